@@ -13,10 +13,10 @@ const Page = (() => {
   }
 
   // Returns a function that posts an action, or without one gets the state. `saved` names what a person has decided.
-  const client = (api, saved) => async (action) => {
+  const client = (api, saved) => async (action, patience = PATIENCE_MS) => {
     const headers = { authorization: 'Bearer ' + encodeURIComponent(location.hash.slice(1)), 'content-type': 'application/json' };
     const post = action ? { method: 'POST', body: JSON.stringify(action) } : {};
-    const reply = await fetch(api, { headers, signal: AbortSignal.timeout(PATIENCE_MS), ...post }).catch(() => {
+    const reply = await fetch(api, { headers, signal: AbortSignal.timeout(patience), ...post }).catch(() => {
       throw new Error(`The command does not answer. Earlier ${saved} are saved: repeat the command, and open the address that it prints.`);
     });
     if (!reply.ok) throw new Error(await reply.text());

@@ -44,6 +44,17 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await shot('review-typing');
   await press('Enter', 1);
   check(last().answer === 'eight', 'typing finds a listed answer');
+  for (const [keys, saved] of [[[], 'seven'], [['ArrowDown'], 'sveen']]) {
+    await page.keyboard.type('sveen');
+    await page.keyboard.press('Enter');
+    await page.getByText('Did you mean seven?').waitFor();
+    check(journal().length === 1, 'a likely slip is not saved unasked');
+    await shot('review-slip');
+    for (const key of keys) await page.keyboard.press(key);
+    await press('Enter', 2);
+    check(last().answer === saved, `the person then chooses ${saved}`);
+    await press('ArrowLeft', 1);
+  }
   await page.keyboard.type('twelve 2');
   await press('Enter', 2);
   check(last().answer === 'twelve 2', 'typing adds a new answer');
@@ -97,5 +108,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   for (let tabs = 0; tabs < 30 && await page.evaluate(() => document.activeElement.id) !== 'finish'; tabs++) await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
   await page.getByText('The review is saved').waitFor();
+  await shot('review-finished');
+  check(read(`${dir}/labels.jsonl`).filter((row) => row.source === 'a person').length === 37, 'finishing updates the labels');
   check((await again.printed).includes('--known-labels'), 'finishing ends the command, which names the next step');
 });

@@ -10,9 +10,10 @@ use quorum_data::ChoiceList;
 use quorum_data::template::Template;
 use quorum_hub::{self as hub, Backends, HubError, Part};
 use quorum_preflight::prepare::RunRequest;
+use quorum_preflight::prepare::labels_file::find_run;
 use quorum_server::launcher::Devices;
-use quorum_store::rundir::{CONFIG, LEDGER};
-use std::path::{Path, PathBuf};
+use quorum_store::rundir::CONFIG;
+use std::path::PathBuf;
 
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
@@ -46,9 +47,10 @@ pub struct RunOptions {
     /// name. Repeatable (teacher.weights).
     #[arg(long, value_name = "NAME=SHARE")]
     pub voter_weight: Vec<String>,
-    /// A person's labels for some rows, which are kept, spread to similar images and weigh the voters: a run that you reviewed (its
-    /// models' answers are reused), FILE or FILE#COLUMN with `id` or `image` and `answer`, a partly filled column of --data, or a
-    /// folder with some images in class sub-folders. Repeatable (teacher.known_labels).
+    /// A person's labels, which are kept, spread to similar images and weigh the voters: a run or an output of `label`
+    /// that you corrected (its models' answers are reused), FILE or FILE#COLUMN with `id` or `image` and `answer`, a
+    /// partly filled column of --data, or a folder with some images in class sub-folders. Repeatable
+    /// (teacher.known_labels).
     #[arg(long, value_name = "SOURCE")]
     pub known_labels: Vec<String>,
     /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
@@ -305,8 +307,8 @@ impl RunOptions {
             set.extend(ChoiceFile::settings(choices.list.clone()).into_iter().chain([format!("{key}=true")]));
         }
         set.extend(self.int8.then(|| "model.int8=true".to_owned()));
-        let reviewed = self.known_labels.iter().rfind(|source| Path::new(source).join(LEDGER).is_file());
-        set.extend(reviewed.map(|run| text("teacher.run", run)));
+        let reviewed = self.known_labels.iter().rev().find_map(|source| find_run(source.as_ref()));
+        set.extend(reviewed.map(|run| text("teacher.run", &run.to_string_lossy())));
         let lists = [
             ("teacher.voters", &self.voter),
             ("teacher.weights", &self.voter_weight),

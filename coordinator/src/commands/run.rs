@@ -64,6 +64,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if options.go_on {
         request.resume = begun(&request)?;
     }
+    request.resume = request.resume.clone().or_else(|| voters::train::find_interrupted(&request));
     from_mirror(options, &mut request).await?;
     options.choices.iter().for_each(|file| file.keep_for(&mut request));
     // Install the handler early, because SIGUSR1 terminates the process by default.
@@ -83,7 +84,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let mut sockets = bind(&config.cluster)?;
     // Validate the voters before creating the run.
     let is_new = config.teacher.has_voters() && request.resume.is_none();
-    let panel = is_new.then(|| Panel::of(&config, options)).transpose()?;
+    let panel = is_new.then(|| Panel::open(&config, options)).transpose()?;
     let mut prepared = prepare(&request, config).await?;
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.

@@ -91,7 +91,7 @@ fn name(value: &impl ValueEnum) -> Option<String> {
 }
 
 /// If the directory stays locked, the child names the process that holds it.
-fn wait_for_release(dir: &Path) {
+pub(super) fn wait_for_release(dir: &Path) {
     let path = dir.join(LOCK);
     let Some(Ok(lock)) = path.is_file().then(|| File::open(path)) else { return };
     poll_for(RELEASE, || (!matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock))).then_some(()));

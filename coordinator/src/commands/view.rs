@@ -37,7 +37,7 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     }
     let mut recovery = recover(&history, supervised_per_step(&config))?;
     let (mut inputs, gone) = looked_at(config, super::at_rest::data_digest(&history))?;
-    inputs.known_labels = quorum_store::rundir::reviewed::initial(run_dir, &history)?;
+    quorum_store::rundir::reviewed::restore(run_dir, &history, &mut inputs)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
         format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")

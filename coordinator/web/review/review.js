@@ -3,6 +3,8 @@
   'use strict';
   const { $, image, alone } = Page, request = Page.client('api/review', 'decisions');
   const MATCHES = 8;
+  // Finishing reads the data again and labels every row.
+  const FINISH_MS = 3600000;
   // `view` is 'queue', 'grid', or 'picked' for a row that was opened from the grid.
   let state = null, view = 'queue', row = null, grid = { group: null, page: 0 }, tile = 0;
   let answers = { of: null, all: [] }, matches = [], match = 0;
@@ -79,7 +81,7 @@
     $('row').hidden = !(view === 'picked' || view === 'queue' && state.row);
     $('grid').hidden = view !== 'grid';
     $('done').hidden = view !== 'queue' || Boolean(state.row);
-    $('done').textContent = isOver ? 'The review is saved, and you can close this page. Next, ' + state.next_step : 'You have seen every image.';
+    $('done').textContent = isOver ? `The review is saved${state.written ? ' in ' + state.written : ''}, and you can close this page. Next, ${state.next_step}` : 'You have seen every image.';
     $('views').hidden = $('tools').hidden = isOver;
     $('left').hidden = !state.estimate && !state.row;
     $('undo').disabled = state.decisions === 0;
@@ -90,9 +92,11 @@
     if (view === 'grid' && !keepsFocus) focusTile(tile);
   }
 
-  const send = (action) => alone(async () => { state = await request(action); await show(view === 'queue' ? 'queue' : 'grid'); });
+  const post = async (action, patience) => { state = await request(action, patience); await show(view === 'queue' ? 'queue' : 'grid'); };
+  const send = (action, patience) => alone(() => post(action, patience));
   const open = (next, wanted) => alone(() => show(next, wanted));
-  const label = (answer) => send({ action: 'label', item: row.item, answer, picked: view === 'picked' });
+  const decision = (answer) => ({ action: 'label', item: row.item, answer, picked: view === 'picked' });
+  const label = (answer) => send(decision(answer));
   const skip = () => (view === 'picked' ? open('grid') : send({ action: 'skip', item: row.item }));
   const undo = () => send({ action: 'undo' });
   const turn = (pages) => { tile = 0; open('grid', { group: grid.group, page: Math.max(0, grid.page + pages) }); };
@@ -108,10 +112,16 @@
   function suggest() {
     const fold = (text) => text.normalize('NFD').replace(/\p{M}/gu, '').replaceAll('_', ' ').toLowerCase();
     const typed = $('other').value.trim(), text = fold(typed);
-    const rank = (names) => Math.min(...names.map(fold).map((name) => (name === text ? 0 : name.startsWith(text) ? 1 : name.includes(text) ? 2 : 3)));
+    const rank = (names) => Math.min(names.includes(typed) ? -1 : 3, ...names.map(fold).map((name) => (name === text ? 0 : name.startsWith(text) ? 1 : name.includes(text) ? 2 : 3)));
     const found = (typed ? answers.all : []).map((names) => ({ names, rank: rank(names) })).filter((m) => m.rank < 3).sort((a, b) => a.rank - b.rank);
     matches = found.slice(0, MATCHES).map(({ names }) => ({ answer: names[0], text: names.slice(0, 4).join(', ') }));
-    if (typed && found[0]?.rank !== 0 && row.answers_of !== null) matches.push({ answer: typed, text: `New answer: ${typed}`, isNew: true });
+    // Without a list, another case or accent makes another answer.
+    const isKnown = found[0]?.rank <= (row.has_choices ? 0 : -1);
+    if (typed && !isKnown && row.answers_of !== null) matches.push({ answer: typed, text: `New answer: ${typed}`, isNew: true });
+    showMatches();
+  }
+
+  function showMatches() {
     $('matches').replaceChildren(...matches.map((m) => element('li', { role: 'option', dir: 'auto', onclick: () => choose(m) }, m.text)));
     $('matches').hidden = !matches.length;
     $('other').ariaExpanded = matches.length > 0;
@@ -123,10 +133,18 @@
     [...$('matches').children].forEach((item, i) => { item.ariaSelected = i === match; });
   }
 
-  function choose({ answer, isNew }) {
+  // A new answer that may be a slip is not saved until the person has been asked, and has chosen it again.
+  const choose = ({ answer, isNew, confirmed }) => alone(async () => {
+    const { question, meant, is_listed } = isNew && !confirmed ? await request({ action: 'check', item: row.item, answer }) : {};
+    if (question) {
+      const keep = { answer, text: `Keep “${answer}” as a new answer`, isNew: true, confirmed: true };
+      matches = [meant && { answer: meant, text: `Did you mean ${meant}?` }, !is_listed && keep].filter(Boolean);
+      showMatches();
+      throw new Error(question);
+    }
     if (isNew) answers.of = null;
-    label(answer);
-  }
+    await post({ ...decision(answer), confirmed });
+  });
 
   // What a key does where the focus is; nothing leaves it to the browser.
   function command({ key, target }) {
@@ -157,7 +175,7 @@
       if (!event.repeat || view === 'grid' && event.key.startsWith('Arrow')) act();
     } else if (!$('row').hidden && /^\p{L}$/u.test(event.key)) $('other').focus();
   });
-  const buttons = { none: () => label(null), skip, undo, finish: () => send({ action: 'finish' }), before: () => turn(-1), after: () => turn(1),
+  const buttons = { none: () => label(null), skip, undo, finish: () => send({ action: 'finish' }, FINISH_MS), before: () => turn(-1), after: () => turn(1),
     'to-queue': () => open('queue'), 'to-grid': () => open('grid') };
   for (const [id, act] of Object.entries(buttons)) $(id).addEventListener('click', clicked(act));
   $('other').addEventListener('input', suggest);

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 
 /// A row of an earlier run that the present data lacks. Its label weighs the voters and spreads to similar images.
 /// Rows without a label show what a typical image looks like, which a small folder cannot.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct EarlierRow {
+    /// Its `Record::content`, by which a later run sees that its data has the row again.
+    pub item: String,
     /// The `Record::question` of the present rows that it serves.
     pub question: String,
     /// Its likeliest answers without any known label, as `TeacherAnswer::label_free` gave them.

@@ -36,11 +36,30 @@ pub struct KnownLabel {
     /// The pseudo-label that a review showed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<String>,
+    /// The row's [`Record::image_hash`], which outlasts a reworded question. Older labels have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_hash: Option<String>,
+    /// When it was decided, in microseconds since 1970. Labels without a time come before all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decided: Option<u64>,
+    /// The file, column or folder that it was read from. A decision in a review's journal has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 impl KnownLabel {
     pub fn new(record: &Record, answer: Option<String>, origin: Origin) -> Self {
-        let (item, id) = (record.content(), record.id.clone());
-        Self { item, row: record.row, id, answer, skipped: false, origin, shown: None }
+        Self {
+            item: record.content(),
+            row: record.row,
+            id: record.id.clone(),
+            answer,
+            skipped: false,
+            origin,
+            shown: None,
+            image_hash: record.image_hash(),
+            decided: None,
+            source: None,
+        }
     }
 }

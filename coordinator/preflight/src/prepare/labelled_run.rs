@@ -1,15 +1,19 @@
-//! A run's pseudo-labels at rest: stores those of `coordinator label`, and opens any run's for review.
+//! A run's pseudo-labels at rest: stores those of `coordinator label`, and opens any run's on its present data.
 
 use super::error::PrepareError;
+use super::known::{adapt, merge_decisions};
+use super::stored_run::{Answers, RowIndex, RowKey, StoredRun};
 use super::{first_rows, looked_at, new_run_id};
+use quorum_cluster::foreign::printable;
+use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind, shell};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::Review;
-use quorum_labels::pool::Labelled;
+use quorum_labels::known::{KnownLabel, Review};
+use quorum_labels::pool::{Labelled, pooled_and_fused};
 use quorum_labels::teacher_answer::TeacherAnswer;
-use quorum_store::ledger::{EvalRow, History, Ledger, POOLED, SAMPLE_ONLY, Write, pool_writes};
+use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write, pool_writes};
 use quorum_store::rundir::{CONFIG, LEDGER, replace, reviewed};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 /// Writes a run without steps to `run.dir`, in place of any earlier one. Its review stays.
@@ -17,13 +21,23 @@ use std::path::Path;
 /// # Errors
 /// It cannot be written.
 pub fn save(inputs: &RunInputs, answered: &[(u64, TeacherAnswer)], labelled: &Labelled) -> Result<(), PrepareError> {
+    save_with(inputs, answered, labelled, Vec::new())
+}
+
+/// As [`save`], with further `writes` for its ledger.
+pub fn save_with(
+    inputs: &RunInputs,
+    answered: &[(u64, TeacherAnswer)],
+    labelled: &Labelled,
+    mut writes: Vec<Write>,
+) -> Result<(), PrepareError> {
     let dir = Path::new(&inputs.config.run.dir);
     let ballots = |(slot, (row, answer)): (u32, &(u64, TeacherAnswer))| {
-        let (purpose, outcome) = (TaskKind::Teach.name(), serde_json::to_string(answer)?);
-        Ok(Write::Eval { version: 0, purpose, slot, row: *row, outcome })
+        let outcome = serde_json::to_string(answer)?;
+        Ok(Write::Eval { version: 0, purpose: TaskKind::Teach.name(), slot, row: *row, outcome })
     };
     let ballots: serde_json::Result<Vec<Write>> = (0..).zip(answered).map(ballots).collect();
-    let mut writes = first_rows(&new_run_id(dir), inputs, Vec::new())?;
+    writes.extend(first_rows(&new_run_id(dir), inputs, Vec::new())?);
     writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
     for part in [ballots, pool_writes(0, labelled)] {
         writes.extend(part.map_err(|e| PrepareError::Unfit(e.to_string()))?);
@@ -32,45 +46,133 @@ pub fn save(inputs: &RunInputs, answered: &[(u64, TeacherAnswer)], labelled: &La
     Ok(Ledger::create(&dir.join(LEDGER), &writes)?)
 }
 
-/// The questions of the run in `dir`, with the known labels that it began with, and its newest pseudo-labels before any decision.
+/// The questions of the run in `dir`, with the known labels that it began with, and its newest pseudo-labels before any
+/// decision.
 ///
 /// # Errors
-/// It has no pseudo-labels, or its data is not as it was.
+/// As for [`Reopened::open`].
 pub fn under_review(dir: &Path, history: &History, config: RunConfig) -> Result<(RunInputs, Review), PrepareError> {
-    let unfit = |why: &str| PrepareError::Unfit(format!("run {} {why}", shell::path(dir)));
-    let teach = TaskKind::Teach.name();
-    let last = if config.pools() { POOLED } else { teach };
-    let version = history.evals.iter().filter(|e| e.purpose == last).map(|e| e.version).max().ok_or_else(|| {
-        unfit(match config.teacher.votes() {
-            true => "has no pseudo-labels yet; wait until its teacher has answered every row, or resume it",
-            false => "has no pseudo-labels to review; `label` makes them, and so does `train` with --voter, --choices or --recipe adapt",
-        })
-    })?;
-    let of = |purpose: &str| {
-        let rows = history.evals.iter().filter(|e| e.version == version && e.purpose == purpose);
-        let read = |e: &EvalRow| e.read::<TeacherAnswer>().map(|answer| (e.row, answer));
-        let mut rows = rows.map(read).collect::<Result<Vec<_>, _>>()?;
-        rows.sort_by_key(|(row, _)| *row);
-        Ok::<_, PrepareError>(rows)
-    };
-    let (answered, pooled) = (of(teach)?, of(last)?);
-    if !answered.iter().map(|(row, _)| row).eq(pooled.iter().map(|(row, _)| row)) {
-        return Err(unfit("lacks some of its teacher's answers; resume it"));
+    let reopened = Reopened::open(dir, history.clone(), config)?;
+    let review = reopened.review()?;
+    Ok((reopened.inputs, review))
+}
+
+/// A run's labels as they stand, with the keys of the present rows.
+pub struct Standing {
+    /// Those that it began with and those of its review, oldest first.
+    pub labels: Vec<KnownLabel>,
+    /// Those of its review that are about present rows.
+    pub decisions: Vec<KnownLabel>,
+}
+
+impl Standing {
+    /// Reads the review of the run in `dir`. `inputs` and `rows` are those of its [`Reopened`].
+    ///
+    /// # Errors
+    /// Its journal cannot be read.
+    pub fn read(dir: &Path, inputs: &RunInputs, rows: &RowIndex) -> Result<Self, PrepareError> {
+        let mut decisions = adapt(inputs, rows, reviewed::decisions(dir)?);
+        let labels = merge_decisions(&inputs.known_labels, &decisions, &adapt(inputs, rows, reviewed::undone(dir)?));
+        decisions.retain(|label| rows.by_item(&label.item).is_some());
+        Ok(Self { labels, decisions })
     }
-    let moved = |why: &str| unfit(&format!("needs its data, but {why}; give its path with --data"));
-    let (mut inputs, gone) = looked_at(config, None)?;
-    gone.map_or(Ok(()), |why| Err(moved(&why)))?;
-    // The digest covers the rows that the run could use. Which those were is known if it answered them all, or skipped none.
-    let (meta, mut used) = (|key: &str| history.meta.get(key).map(String::as_str), inputs.train().clone());
-    let is_whole = meta("train_rows") == Some(&answered.len().to_string());
-    let rows = HashSet::<_>::from_iter(answered.iter().map(|(row, _)| *row));
-    used.retain(|record| !is_whole || rows.contains(&record.row));
-    if (is_whole || meta("set_aside") == Some("0"))
-        && meta("data_shown").is_some_and(|seen| seen != used.shown_digest())
-    {
-        return Err(moved(&format!("{} now holds other questions or images", shell::path(used.path()))));
+}
+
+/// A run on its data as that is now. Rows have their present numbers.
+pub struct Reopened {
+    pub run: StoredRun,
+    /// With the known labels that the run began with.
+    pub inputs: RunInputs,
+    pub rows: RowIndex,
+    /// The run's number of each present row that it had.
+    shared: BTreeMap<u64, u64>,
+}
+
+impl Reopened {
+    /// # Errors
+    /// The run has no pseudo-labels, or the data has none of its rows.
+    pub fn open(dir: &Path, history: History, config: RunConfig) -> Result<Self, PrepareError> {
+        let unfit = |why: &str| PrepareError::Unfit(format!("run {} {why}", shell::path(dir)));
+        if !config.teacher.votes() {
+            return Err(unfit(
+                "has no pseudo-labels to review; `label` makes them, and so does `train` with --voter, --choices or \
+                 --recipe adapt",
+            ));
+        }
+        let moved =
+            |why: &str| unfit(&format!("needs its data, but {why}; if it has moved, give its path with --data"));
+        let (mut inputs, gone) = looked_at(config, None)?;
+        gone.map_or(Ok(()), |why| Err(moved(&why)))?;
+        let run = StoredRun::from_history(dir, history, inputs.train())?;
+        if run.newest_teacher().is_none() {
+            return Err(unfit("has no pseudo-labels yet; wait until its teacher has answered every row, or resume it"));
+        }
+        let shared = run.shared_rows(inputs.train());
+        if shared.is_empty() {
+            return Err(moved(&format!("{} now holds other questions or images", shell::path(inputs.train().path()))));
+        }
+        let rows = RowIndex::with_wordings(inputs.train(), &run.wordings()?);
+        reviewed::restore(dir, &run.history, &mut inputs)?;
+        inputs.known_labels = rows.place(std::mem::take(&mut inputs.known_labels));
+        Ok(Self { run, inputs, rows, shared })
     }
-    inputs.known_labels = reviewed::initial(dir, history)?;
-    let review = Review::new(&inputs, &inputs.config, &answered, &pooled, history.fusion().as_ref());
-    Ok((inputs, review.map_err(|e| PrepareError::Unfit(e.to_string()))?))
+
+    fn renumber(&self, answers: &Answers) -> Vec<(u64, TeacherAnswer)> {
+        self.shared.iter().filter_map(|(now, then)| Some((*now, answers.get(then)?.clone()))).collect()
+    }
+
+    /// Its newest pseudo-labels before any decision.
+    ///
+    /// # Errors
+    /// Its ledger is incomplete or damaged.
+    pub fn review(&self) -> Result<Review, PrepareError> {
+        let answered = self.renumber(&self.run.answered()?);
+        let pooled = self.renumber(&self.run.pooled()?);
+        if !answered.iter().map(|(row, _)| row).eq(pooled.iter().map(|(row, _)| row)) {
+            let dir = shell::path(&self.run.dir);
+            return Err(PrepareError::Unfit(format!("run {dir} lacks some of its teacher's answers; resume it")));
+        }
+        let review =
+            Review::new(&self.inputs, &self.inputs.config, &answered, &pooled, self.run.history.fusion().as_ref());
+        review.map_err(|error| PrepareError::Unfit(error.to_string()))
+    }
+
+    /// Labels the rows again from the stored ballots and under the run's own rules, now with these `labels`.
+    ///
+    /// # Errors
+    /// Its ledger is damaged.
+    pub fn relabel(&mut self, labels: &[KnownLabel]) -> Result<Labelled, PrepareError> {
+        let answered = self.renumber(&self.run.answered()?);
+        let present = labels.iter().filter(|label| !label.skipped && self.rows.by_item(&label.item).is_some());
+        let initial = std::mem::replace(&mut self.inputs.known_labels, present.cloned().collect());
+        let labelled = pooled_and_fused(&self.inputs, &self.run.config, &answered);
+        self.inputs.known_labels = initial;
+        labelled.map_err(|error| PrepareError::Unfit(error.to_string()))
+    }
+
+    /// Notes on how the data has changed since the run.
+    pub fn changes(&self) -> Vec<String> {
+        let note = |keys: Vec<&RowKey>, what: &str, effect: &str| {
+            let first = printable(&keys.first()?.name(), 80);
+            Some(format!("{} {what} since the run, such as `{first}`; {effect}", count(keys.len() as u64, "row")))
+        };
+        let kept: HashSet<&u64> = self.shared.values().collect();
+        let removed = self.run.rows.keys().filter(|key| !kept.contains(&key.row));
+        let mut added = Vec::from_iter(self.rows.keys().filter(|key| !self.shared.contains_key(&key.row)));
+        // Rows that the run could not use look like new ones.
+        let set_aside = self.run.history.meta.get("set_aside").and_then(|rows| rows.parse().ok()).unwrap_or(0);
+        if added.len() as u64 + self.inputs.train().skipped_count() == set_aside {
+            added.clear();
+        }
+        let then = |key: &RowKey| self.run.rows.by_row(*self.shared.get(&key.row)?);
+        let renamed = self.rows.keys().filter(|key| then(key).is_some_and(|then| !then.has_names_of(key)));
+        let by_name = "warning: the data has changed, and this older run knows most of its images only by their names";
+        let notes = [
+            (!self.run.is_exact).then(|| by_name.to_owned()),
+            note(removed.collect(), "removed or changed", "your labels for them are kept"),
+            note(renamed.collect(), "renamed", "their labels follow them"),
+            note(added, "added", "this review leaves them out, and a new run with --known-labels labels them"),
+        ];
+        notes.into_iter().flatten().collect()
+    }
 }

@@ -6,11 +6,13 @@ mod error;
 pub mod fit;
 pub mod known;
 pub mod labelled_run;
+pub mod labels_file;
 pub mod lengths;
 pub mod matching;
 mod model;
 pub mod resume;
 mod sample;
+pub mod stored_run;
 mod teacher_run;
 mod thought;
 pub(crate) mod tiles;
@@ -25,6 +27,7 @@ use crate::prepare::data::usable_datasets;
 use crate::prepare::fit::{fit, fit_positions, unevaluated};
 use crate::prepare::lengths::Ruler;
 use crate::prepare::model::weights;
+use crate::prepare::stored_run::{RowKey, json_write};
 use crate::prepare::unusual::{Known, of_data, unusual};
 use quorum_core::config::{self, DataSection, RunConfig};
 use quorum_core::fusion::voter::endpoint;
@@ -37,7 +40,8 @@ use quorum_labels::sample_only::SampleOnly;
 use quorum_labels::vocabulary::Vocabulary;
 use quorum_model::Checkpoint;
 use quorum_store::ledger::{
-    History, KNOWN_LABELS, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step,
+    EARLIER_ROWS, History, KNOWN_LABELS, Ledger, ROW_KEYS, Recovery, SAMPLE_ONLY, Write, mended, recover,
+    supervised_per_step,
 };
 use quorum_store::record::skipped;
 use quorum_store::rundir::{CONFIG, RunDir};
@@ -134,7 +138,9 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
     let is_here = |voter: &&mut String| endpoint(voter).is_none() && !hub::is_model_name(file_of(voter));
     let voters = config.teacher.voters.iter_mut().filter(is_here);
     // The others name columns.
-    let known = config.teacher.known_labels.iter_mut().filter(|source| Path::new(file_of(source)).exists());
+    let is_path =
+        |source: &&mut String| Path::new(file_of(source)).exists() || known::find_reviewed_run(source).is_some();
+    let known = config.teacher.known_labels.iter_mut().filter(is_path);
     for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters).chain(known) {
         if !path.is_empty() && !hub::is_name(path) {
             *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
@@ -174,11 +180,8 @@ pub async fn prepare_as(
         None | Some(SampleOnly::Probe) => notes(request, &inputs.config, fitted, unusual),
         Some(_) => fitted,
     };
-    if !begun && sample_only.is_none() {
-        let (labels, read) = known::read(&inputs)?;
-        notes.extend(read.into_iter().chain(known::unused(&inputs)));
-        inputs.known_labels = labels;
-    }
+    let known = if begun || sample_only.is_some() { Default::default() } else { known::attach(&mut inputs)? };
+    notes.extend(known.notes);
     let path = Path::new(&inputs.config.run.dir);
     let dir = match request.resume {
         None => RunDir::create(path)?,
@@ -193,12 +196,12 @@ pub async fn prepare_as(
         Some(stored) => stored.run_id.clone(),
         None => {
             let id = new_run_id(path);
-            let (teacher_writes, teacher_note) = teacher_run::taken_over(&inputs)?;
+            let (teacher_writes, teacher_note) = teacher_run::taken_over(&inputs, &hashes)?;
             notes.extend(teacher_note);
             let system = row_system.map(|value| Write::Meta { key: "row_system", value });
             let model = model_as_given(request, &inputs.config).map(|value| Write::Meta { key: MODEL_AS_GIVEN, value });
             let rows = first_rows(&id, &inputs, hashes)?.into_iter().chain(system).chain(model).chain(teacher_writes);
-            Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
+            Ledger::create(&dir.ledger(), &Vec::from_iter(rows.chain(known.writes)))?;
             id
         }
     };
@@ -208,9 +211,7 @@ pub async fn prepare_as(
     }
     notes.extend(mended(&history));
     if begun && sample_only.is_none() {
-        let (labels, changes) = known::resumed(&inputs, dir.path(), &history)?;
-        notes.extend(changes);
-        inputs.known_labels = labels;
+        notes.extend(known::resume(&mut inputs, dir.path(), &history)?);
     }
     let per_step = supervised_per_step(&inputs.config);
     let recovery = recover(&history, per_step)?;
@@ -249,9 +250,18 @@ fn first_rows(run_id: &str, inputs: &RunInputs, hashes: Hashes) -> Result<Vec<Wr
         ("data_shown", inputs.shown_digest()),
         ("quorum_version", env!("CARGO_PKG_VERSION").to_owned()),
     ];
-    let known = serde_json::to_string(&inputs.known_labels).map_err(|e| PrepareError::Unfit(e.to_string()))?;
-    let known = (!inputs.known_labels.is_empty()).then_some((KNOWN_LABELS, known));
-    Ok(own.into_iter().chain(hashes).chain(known).map(|(key, value)| Write::Meta { key, value }).collect())
+    let mut writes = Vec::from_iter(own.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }));
+    if !inputs.known_labels.is_empty() {
+        writes.push(json_write(KNOWN_LABELS, &inputs.known_labels)?);
+    }
+    if !inputs.earlier_rows.is_empty() {
+        writes.push(json_write(EARLIER_ROWS, &inputs.earlier_rows)?);
+    }
+    let of_voter = inputs.test().filter(|_| inputs.sample_only.is_some_and(SampleOnly::votes));
+    if let Some(voted_on) = of_voter.or(inputs.config.teacher.votes().then(|| inputs.train())) {
+        writes.push(json_write(ROW_KEYS, &RowKey::list(voted_on))?);
+    }
+    Ok(writes)
 }
 
 /// Notes on settings of a new run that may surprise the user.

@@ -1,30 +1,33 @@
 //! `teacher.run`: imports another run's teacher answers, so that a model of another seed, size or family can teach.
 
 use super::error::PrepareError;
+use super::known::implies_teacher_run;
+use super::model::Hashes;
+use super::stored_run::StoredRun;
 use quorum_core::task::TaskKind;
-use quorum_core::{RunConfig, Task, config, vote};
+use quorum_core::{RunConfig, Task, vote};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_labels::scores::{MAX_STORED_CHOICES, Scores};
 use quorum_labels::teacher_answer::{Response, TeacherAnswer};
-use quorum_store::ledger::{History, Ledger, Write};
+use quorum_store::ledger::{History, Write};
 use quorum_store::rundir::{LEDGER, RunDir};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 /// Returns ledger writes for the imported answers, and a note. Questions without an answer are sampled as usual.
 ///
 /// # Errors
 /// There is no such run, or none of its answers can be used.
-pub(super) fn taken_over(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareError> {
-    imported(inputs).or_else(|error| {
+pub(super) fn taken_over(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+    imported(inputs, hashes).or_else(|error| {
         let note = super::known::answers_again(&inputs.config, &error.to_string()).ok_or(error)?;
         // Voters say so themselves.
         Ok((Vec::new(), Some(note).filter(|_| !inputs.config.teacher.has_voters())))
     })
 }
 
-fn imported(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+fn imported(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option<String>), PrepareError> {
     let config = &inputs.config;
     if config.teacher.run.is_empty() {
         return Ok((Vec::new(), None));
@@ -35,34 +38,22 @@ fn imported(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareE
     if !path.join(LEDGER).is_file() {
         return Err(unfit(format!("it holds no run ({LEDGER} is missing)")));
     }
-    let history = Ledger::inspect(&path.join(LEDGER))?;
-    if history.meta.get("data_shown") != Some(&inputs.shown_digest()) {
-        return Err(unfit(
-            "its questions are not those of this run; both need the same data.train, with the same records skipped"
-                .into(),
-        ));
-    }
-    let then = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
-    let listed = |c: &RunConfig| (c.data.choices.clone(), c.data.taught_names());
-    let same_list = then.as_ref().is_none_or(|then| listed(then) == listed(config));
-    match (then.is_some_and(|then| then.teacher.has_voters()), config.teacher.has_voters()) {
+    let run = StoredRun::open(path, inputs.train())?;
+    let shared = shared_rows(&run, inputs, hashes).map_err(|why| unfit(why.into()))?;
+    if config.teacher.has_voters() {
         // Ballots are imported later, when each voter runs.
-        (true, true) => return Ok((Vec::new(), None)),
-        (false, false) => {}
-        _ => {
-            return Err(unfit(
-                "only one of the two runs has voters; to let its pseudo-labels vote, give it as --voter".into(),
-            ));
-        }
+        return Ok((Vec::new(), None));
     }
-    let answered = newest(&history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
+    let listed = |c: &RunConfig| (c.data.choices.clone(), c.data.taught_names());
+    let same_list = listed(&run.config) == listed(config);
+    let answered = newest(&run.history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
     let questions = inputs.questions_by_teacher().get(&0).copied().unwrap_or(0);
     let mut writes = Vec::new();
     let mut pseudo_labelled = 0;
     for index in 0..questions {
         let task = Task { purpose: TaskKind::Teach, step: 0, slot: index };
         let row = inputs.record(task).map_err(|e| unfit(e.to_string()))?.row;
-        let Some(teacher_answer) = answered.get(&row) else { continue };
+        let Some(teacher_answer) = shared.get(&row).and_then(|then| answered.get(then)) else { continue };
         let features = teacher_answer.features.clone();
         let teacher_answer = match &teacher_answer.scores {
             Some(scores) if !same_list || !is_scored_alike(inputs, row, scores) => {
@@ -91,6 +82,24 @@ fn imported(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareE
         note += &format!("; {pseudo_labelled} of them have a pseudo-label");
     }
     Ok((writes, Some(note)))
+}
+
+/// The other run's number of each row that both have, or why its answers are of no use.
+fn shared_rows(run: &StoredRun, inputs: &RunInputs, hashes: &Hashes) -> Result<BTreeMap<u64, u64>, &'static str> {
+    let config = &inputs.config;
+    let shared = run.shared_rows(inputs.train());
+    if shared.is_empty() || !run.is_exact {
+        return Err("its questions are not those of this run; both need the same data.train");
+    }
+    if run.config.teacher.has_voters() != config.teacher.has_voters() {
+        return Err("only one of the two runs has voters; to let its pseudo-labels vote, give it as --voter");
+    }
+    let has_other_files =
+        hashes.iter().any(|(key, now)| *key == "model_files" && run.history.meta.get(*key) != Some(now));
+    if has_other_files && run.config.model.path == config.model.path && implies_teacher_run(config) {
+        return Err("the model's files have changed since");
+    }
+    Ok(shared)
 }
 
 /// Whether this run would score the row, and with these choices.

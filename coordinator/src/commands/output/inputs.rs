@@ -5,6 +5,7 @@ use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_data::{Limits, decode};
 use quorum_preflight::prepare::file_of;
+use quorum_preflight::prepare::labels_file::{REVISIONS, find_run};
 use quorum_store::record::skipped;
 use quorum_store::rundir::reviewed::REVIEW;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
@@ -78,6 +79,13 @@ impl Inputs {
             if let Some(input) = self.find(&real) {
                 bail!("cannot write {shown}: it is the input {}; choose another file", input.display());
             }
+            let is_filled = real.metadata().is_ok_and(|file| file.len() > 0);
+            ensure!(
+                !is_filled || find_run(output).or_else(|| find_run(&real)).is_none(),
+                "{shown} exists, and may hold corrections; choose another file, or let `coordinator review {}` read \
+                 them before you move it away",
+                quorum_core::shell::path(output)
+            );
             // Rows can refer to images anywhere, and no command outputs an image, so never overwrite one.
             ensure!(!is_image(&real), "cannot write {shown}: it is an image, and may be an input; choose another file");
         }
@@ -127,8 +135,18 @@ fn is_image(file: &Path) -> bool {
 
 /// Whether `path` is an entry of a run directory that the run writes, now or later.
 fn is_of_a_run(path: &Path) -> bool {
-    const FILES: &[&str] =
-        &[CONFIG, REPORT, ENDPOINTS, LOCK, skipped::FILE, "owner.json", "metrics.jsonl", "timing.jsonl", "trace.json"];
+    const FILES: &[&str] = &[
+        CONFIG,
+        REPORT,
+        ENDPOINTS,
+        LOCK,
+        REVISIONS,
+        skipped::FILE,
+        "owner.json",
+        "metrics.jsonl",
+        "timing.jsonl",
+        "trace.json",
+    ];
     const FOLDERS: &[&str] = &["checkpoints", "logs", "tensorboard", "weights", REVIEW];
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let evaluated = name.strip_prefix("eval-").and_then(|rest| rest.strip_suffix(".jsonl"));

@@ -1,13 +1,16 @@
 //! A review in progress. A decision is saved to the run's journal before it counts.
 
+use super::source::RunOnDisk;
 use anyhow::Context;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin, Review};
 use quorum_preflight::prepare::known::new_answers;
+use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
+use quorum_preflight::prepare::stored_run::RowIndex;
 use quorum_store::rundir::reviewed;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Number of the latest doubtful rows whose corrections are counted.
 const LATEST: usize = 20;
@@ -16,45 +19,72 @@ pub(super) struct Desk {
     pub dir: PathBuf,
     pub inputs: RunInputs,
     pub review: Review,
-    /// Oldest first.
+    rows: RowIndex,
+    /// All of the run's labels, oldest first.
+    labels: Vec<KnownLabel>,
+    /// Those of its journal that are about present rows.
     pub decisions: Vec<KnownLabel>,
     /// The share of rows that is drawn at random.
     pub random: f64,
-    pub next_step: String,
+    pub on_disk: RunOnDisk,
     pub is_finished: bool,
 }
 
 impl Desk {
-    pub fn open(dir: &Path, inputs: RunInputs, review: Review, random: f64, next_step: String) -> anyhow::Result<Self> {
-        let decisions = reviewed::decisions(dir)?;
-        let mut desk = Self { dir: dir.into(), inputs, review, decisions, random, next_step, is_finished: false };
-        desk.suppose(&[]);
+    pub fn open(on_disk: RunOnDisk, opened: Reopened, random: f64) -> anyhow::Result<Self> {
+        let mut desk = Self {
+            dir: on_disk.dir.clone(),
+            review: opened.review()?,
+            inputs: opened.inputs,
+            rows: opened.rows,
+            labels: Vec::new(),
+            decisions: Vec::new(),
+            random,
+            on_disk,
+            is_finished: false,
+        };
+        desk.reload()?;
         desk.inputs.set_answers_in_use(desk.review.guesses().filter_map(|guess| guess.answer));
         Ok(desk)
     }
 
-    /// Has the review follow the saved decisions, and then `more`.
+    /// Updates the guesses as if `more` had been decided after the saved decisions.
     pub fn suppose(&mut self, more: &[KnownLabel]) {
-        self.review.decide(&[&self.inputs.known_labels, &self.decisions, more].concat());
+        self.review.decide(&[&self.labels, more].concat());
     }
 
     pub fn record(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
-        self.save([self.decisions.clone(), new].concat())
+        // What was changed in the labels' file until now is older than these decisions.
+        self.on_disk.read_new_edits();
+        reviewed::append(&self.dir, &self.inputs.known_labels, new).context("the decision is not saved")?;
+        self.reload()
     }
 
+    /// Takes back the last decision on a row that the person can see.
     pub fn undo(&mut self) -> anyhow::Result<()> {
-        self.save(self.decisions[..self.decisions.len().saturating_sub(1)].to_vec())
+        reviewed::undo(&self.dir, |label| self.record_of(&label.item).is_some())
+            .context("the decision still stands")?;
+        self.reload()
     }
 
-    fn save(&mut self, decisions: Vec<KnownLabel>) -> anyhow::Result<()> {
-        reviewed::save(&self.dir, &decisions).context("the decision is not saved")?;
-        self.decisions = decisions;
+    pub fn finish(&mut self) -> anyhow::Result<()> {
+        let written = self.on_disk.write_labels();
+        self.reload()?;
+        self.is_finished = written.is_ok();
+        written
+    }
+
+    fn reload(&mut self) -> anyhow::Result<()> {
+        let standing = Standing::read(&self.dir, &self.inputs, &self.rows)?;
+        self.labels = standing.labels;
+        self.decisions = standing.decisions;
         self.suppose(&[]);
         Ok(())
     }
 
+    /// The row under review that has this content, or had it before its question was reworded.
     pub fn record_of(&self, item: &str) -> Option<&Record> {
-        self.inputs.training_record(self.review.row_of(item)?)
+        self.inputs.training_record(self.review.row_of(&self.rows.by_item(item)?.item)?)
     }
 
     /// The row to show next.
@@ -77,32 +107,28 @@ impl Desk {
 
     /// How many rows a person has labelled, and what that changed.
     pub fn progress(&self) -> String {
-        let (mut rows, mut labelled, mut changed) = (0, 0, [0; 2]);
-        for guess in self.review.guesses() {
-            (rows, labelled) = (rows + 1, labelled + u64::from(guess.by_person));
-            changed[usize::from(guess.by_person)] += u64::from(guess.changed);
-        }
-        format!(
-            "{labelled} of {} labelled, {} corrected, {} changed",
-            count(rows, "row"),
-            changed[1],
-            count(changed[0], "other")
-        )
+        let (by_person, others): (Vec<_>, Vec<_>) = self.review.guesses().partition(|guess| guess.by_person);
+        let rows = count((by_person.len() + others.len()) as u64, "row");
+        let corrected = by_person.iter().filter(|guess| guess.changed).count();
+        let changed = count(others.iter().filter(|guess| guess.changed).count() as u64, "other");
+        format!("{} of {rows} labelled, {corrected} corrected, {changed} changed", by_person.len())
     }
 
     /// How often the latest doubtful rows needed a correction. Further review pays little once this is near 0.
     pub fn latest(&self) -> Option<String> {
         let doubtful = self.decisions.iter().rev().filter(|label| label.origin == Origin::Doubtful && !label.skipped);
         let wrong = Vec::from_iter(doubtful.take(LATEST).map(|label| label.answer != label.shown));
-        let (all, wrong) = (wrong.len(), wrong.iter().filter(|&&wrong| wrong).count());
+        let all = wrong.len();
+        let wrong = wrong.iter().filter(|&&wrong| wrong).count();
         (all > 1).then(|| format!("you corrected {wrong} of the last {all} doubtful rows"))
     }
 
     /// Closing lines for the terminal; none before the first decision.
     pub fn summary(&self) -> Vec<String> {
         let estimate = self.review.estimate().map(|estimate| estimate.line());
-        let lines =
-            [Some(self.progress()), estimate, new_answers(&self.inputs, &self.decisions), Some(self.next_step.clone())];
+        let written = self.on_disk.written_file().map(|file| format!("updated {file}"));
+        let new = new_answers(&self.inputs, &self.decisions);
+        let lines = [Some(self.progress()), estimate, new, written, Some(self.on_disk.next_step())];
         lines.into_iter().flatten().filter(|_| !self.decisions.is_empty()).collect()
     }
 }

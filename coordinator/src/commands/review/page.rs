@@ -30,6 +30,9 @@ pub(super) enum Action {
         answer: Option<String>,
         #[serde(default)]
         picked: bool,
+        /// The person was asked about a new answer, and means it.
+        #[serde(default)]
+        confirmed: bool,
     },
     Skip {
         item: String,
@@ -39,6 +42,11 @@ pub(super) enum Action {
     /// The rest change nothing.
     Row {
         item: String,
+    },
+    /// Asks whether a new answer may be a slip.
+    Check {
+        item: String,
+        answer: String,
     },
     Answers {
         item: String,
@@ -69,17 +77,15 @@ impl Session for Desk {
         // A stale action from a second tab or a repeated request is ignored.
         let if_due = |item: &str| self.due().filter(|(due, _)| due.content() == item);
         let decision = match action.filter(|_| !self.is_finished) {
-            Some(Action::Label { item, answer, picked }) => {
+            Some(Action::Label { item, answer, picked, confirmed }) => {
                 let target = if picked { Some((record(&item)?, Origin::Picked)) } else { if_due(&item) };
-                target.map(|(record, origin)| self.decision(record, answer, origin)).transpose()?
+                target.map(|(record, origin)| self.decision(record, answer, origin, confirmed)).transpose()?
             }
             Some(Action::Skip { item }) => if_due(&item)
                 .map(|(record, origin)| KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) }),
             Some(Action::Undo) => self.undo().map(|()| None)?,
-            Some(Action::Finish) => {
-                self.is_finished = true;
-                None
-            }
+            Some(Action::Finish) => self.finish().map(|()| None)?,
+            Some(Action::Check { item, answer }) => return Ok(self.check_answer(record(&item)?, &answer)),
             Some(Action::Row { item }) => return Ok(self.row(record(&item)?)),
             Some(Action::Answers { item }) => return Ok(self.answers(record(&item)?)),
             Some(Action::Grid { group, page }) => return Ok(self.grid(group, page)),
@@ -95,22 +101,22 @@ impl Session for Desk {
             "latest": self.latest(),
             "random": self.random,
             "row": self.due().filter(|_| !self.is_finished).map(|(record, _)| self.row(record)),
-            "next_step": self.is_finished.then_some(&self.next_step),
+            "next_step": self.is_finished.then(|| self.on_disk.next_step()),
+            "written": self.on_disk.written_file(),
         }))
     }
 }
 
 impl Desk {
-    fn decision(&self, record: &Record, answer: Option<String>, origin: Origin) -> anyhow::Result<KnownLabel> {
-        let label = match answer {
-            // An answer that the page offered is taken as it is.
-            Some(text) if !self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text) => {
-                let label = self.inputs.known_label(record, &text, origin).map_err(anyhow::Error::msg)?;
-                label.with_context(|| format!("`{text}` stands for a missing label; skip the row instead"))?
-            }
-            answer => KnownLabel::new(record, answer, origin),
-        };
-        Ok(KnownLabel { shown: self.answer(record), ..label })
+    fn decision(
+        &self,
+        record: &Record,
+        text: Option<String>,
+        origin: Origin,
+        confirmed: bool,
+    ) -> anyhow::Result<KnownLabel> {
+        let answer = text.map(|text| self.read_answer(record, &text, confirmed)).transpose()?.flatten();
+        Ok(KnownLabel { shown: self.answer(record), ..KnownLabel::new(record, answer, origin) })
     }
 
     fn row(&self, record: &Record) -> Value {
@@ -132,6 +138,7 @@ impl Desk {
             "images": images.unwrap_or_default(),
             "options": Vec::from_iter(options.iter().take(if is_short { KEYS } else { LIKELIEST }).map(option)),
             "label": guess.filter(|guess| guess.by_person).map(|guess| guess.answer.unwrap_or("none of these")),
+            "has_choices": !listed.is_empty(),
             // Rows with the same value share their type-ahead. A row with options of its own has none.
             "answers_of": (self.inputs.uses_list(record) || listed.is_empty()).then(|| guess.map(|guess| guess.pool)),
         })

@@ -7,11 +7,12 @@ mod local;
 mod recorded;
 mod stored;
 pub(super) mod train;
+mod unfinished;
 
 use super::options::RunOptions;
 use anyhow::{Context, ensure};
 use endpoint::Endpoint;
-use local::Local;
+use local::{Local, Turn};
 use quorum_cluster::logging::notify;
 use quorum_core::fusion::voter::{self, Voter};
 use quorum_core::text::{count, duration};
@@ -21,7 +22,8 @@ use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
-use quorum_store::ledger::Ledger;
+use quorum_preflight::prepare::stored_run::{VoterKey, json_write};
+use quorum_store::ledger::{Ledger, VOTER_KEYS, Write};
 use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -57,12 +59,20 @@ pub(super) struct VotingSetup {
     pub within: PathBuf,
     /// Whether the workers are needed after the last voter.
     pub trains: bool,
-    pub workers: u32,
+    pub options: RunOptions,
+}
+
+/// What the voters have answered.
+pub(super) struct Votes {
+    /// One for each record, with every voter's ballot.
+    pub answers: Vec<TeacherAnswer>,
+    /// Stores whose ballots they are.
+    pub voter_keys: Write,
 }
 
 impl Panel {
     /// Opens all voters up front, so that an unusable one fails before the others have answered.
-    pub fn of(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
+    pub fn open(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
         let voters = Voter::all(config).map_err(anyhow::Error::msg)?;
         let kind = |voter: &Voter| {
             let path = Path::new(file_of(&voter.source));
@@ -77,14 +87,8 @@ impl Panel {
         Ok(Self { voters: voters.into_iter().zip(kinds).collect() })
     }
 
-    /// Returns one `TeacherAnswer` per record, holding every voter's ballot.
-    pub fn consult(
-        &self,
-        inputs: &RunInputs,
-        records: &[&Record],
-        options: &RunOptions,
-        setup: &VotingSetup,
-    ) -> anyhow::Result<Vec<TeacherAnswer>> {
+    /// Asks each voter about the records that it has not answered before.
+    pub fn consult(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
         let mut turns = Vec::from_iter(0..self.voters.len());
         turns.sort_by_key(|&v| self.voters[v].1.turn());
         let proposes =
@@ -94,50 +98,41 @@ impl Panel {
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
-        let mut earlier = recorded::Earlier::of(inputs).context("teacher.run")?;
-        // Whether the voters so far have answered as they did in the earlier run.
-        let mut as_before = earlier.as_ref().is_some_and(|earlier| earlier.voters() == self.voters.len());
-        for &v in &turns {
-            let ((voter, kind), began) = (&self.voters[v], Instant::now());
-            let followed = setup.trains || turns.last() != Some(&v);
-            let before = earlier.as_mut().map(|earlier| earlier.take(&voter.source)).unwrap_or_default();
-            let answers = |ballots: &Ballots| {
-                Vec::from_iter(
-                    records.iter().map(|r| ballots.get(&r.row).map(|b| b.answers.clone()).unwrap_or_default()),
-                )
-            };
-            let answers_before = answers(&before);
+        let mut keys = vec![VoterKey::default(); self.voters.len()];
+        let has_models = self.voters.iter().any(|(_, kind)| matches!(kind, Kind::Local(_)));
+        let earlier = if has_models { recorded::Earlier::open_all(inputs, !setup.trains)? } else { Vec::new() };
+        for &index in &turns {
+            let (voter, kind) = &self.voters[index];
+            let began = Instant::now();
             let ballots = match kind {
                 Kind::File => file::of_file(&voter.source, inputs),
-                Kind::Run => recorded::of_run(Path::new(&voter.source), inputs),
+                Kind::Run => recorded::read_run(Path::new(&voter.source), inputs),
                 Kind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
                 Kind::Local(model) => {
-                    let known = earlier
-                        .as_ref()
-                        .map(|earlier| model.reused(inputs, &earlier.config, before, as_before))
-                        .unwrap_or_default();
-                    let rest =
-                        Vec::from_iter(records.iter().copied().filter(|record| !known.contains_key(&record.row)));
-                    let new =
-                        (!rest.is_empty()).then(|| model.ballots(inputs, &rest, &all, options, (setup, v, followed)));
-                    new.transpose().map(|new| known.into_iter().chain(new.into_iter().flatten()).collect())
+                    let is_followed = setup.trains || turns.last() != Some(&index);
+                    let turn = Turn { inputs, setup, index, is_followed, earlier: &earlier, others: &all };
+                    model.vote(&turn, records).map(|(ballots, key)| {
+                        keys[index] = key;
+                        ballots
+                    })
                 }
             };
-            all[v] = ballots.with_context(|| format!("voter {}", voter.name))?;
-            as_before &= answers(&all[v]) == answers_before;
-            notify(&format!(
-                "{} {}",
-                voter.name,
-                answered(&all[v], records, began).with_context(|| format!("voter {}", voter.name))?
-            ));
+            let about = || format!("voter {}", voter.name);
+            all[index] = ballots.with_context(about)?;
+            notify(&format!("{} {}", voter.name, answered(&all[index], records, began).with_context(about)?));
         }
         quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {
             ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
             ..TeacherAnswer::of(vote::vote(&[], &inputs.config.vote))
         };
-        Ok(records.iter().map(teacher_answer).collect())
+        Ok(Votes { answers: records.iter().map(teacher_answer).collect(), voter_keys: json_write(VOTER_KEYS, &keys)? })
     }
+}
+
+/// The digest of plain data, which JSON can always hold.
+fn digest(value: &impl serde::Serialize) -> String {
+    blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_hex().to_string()
 }
 
 fn unasked() -> Ballot {
@@ -148,7 +143,8 @@ fn unasked() -> Ballot {
 fn answered(ballots: &Ballots, records: &[&Record], began: Instant) -> anyhow::Result<String> {
     let of = |record: &Record| ballots.get(&record.row);
     let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));
-    let (all, took) = (records.len(), duration(began.elapsed().as_secs_f64()));
+    let all = records.len();
+    let took = duration(began.elapsed().as_secs_f64());
     let summary = format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, "row"));
     let Some(first) = missing.first() else { return Ok(summary) };
     let why = of(first).and_then(|ballot| ballot.error.clone()).or(unasked().error).unwrap_or_default();

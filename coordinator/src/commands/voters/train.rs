@@ -3,12 +3,22 @@
 use super::{Panel, VotingSetup};
 use crate::commands::options::RunOptions;
 use quorum_core::{Task, TaskKind};
-use quorum_preflight::prepare::Prepared;
+use quorum_preflight::prepare::{Prepared, RunRequest};
 use quorum_store::ledger::Write;
+use quorum_store::rundir::{REPORT, RunDir};
+use std::path::PathBuf;
 use std::time::Instant;
 
 /// The voters' work directory inside the run directory. Removed once the ballots are in the ledger.
 const WORK: &str = "voters";
+
+/// The unfinished run with voters that a repeated command names. Resuming it checks that the settings are the same.
+pub(in crate::commands) fn find_interrupted(request: &RunRequest) -> Option<PathBuf> {
+    let config = quorum_core::config::load(request.config.as_deref(), &request.set).ok()?;
+    let dir = PathBuf::from(&config.run.dir);
+    let is_unfinished = || RunDir::begun(&dir).is_ok_and(|begun| begun) && !dir.join(REPORT).exists();
+    (config.teacher.has_voters() && !config.run.dir.is_empty() && is_unfinished()).then_some(dir)
+}
 
 /// The questions that the voters have still to answer.
 pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
@@ -25,21 +35,24 @@ pub(in crate::commands) async fn consulted(
     panel: Option<Panel>,
     options: &RunOptions,
 ) -> anyhow::Result<Prepared> {
-    let (inputs, options, tasks) = (prepared.material.clone(), options.clone(), unanswered(&prepared));
-    let (within, began) = (std::path::absolute(prepared.dir.path())?, Instant::now());
+    let inputs = prepared.material.clone();
+    let tasks = unanswered(&prepared);
+    let within = std::path::absolute(prepared.dir.path())?;
+    let began = Instant::now();
     let work = within.join(WORK);
-    let setup = VotingSetup { work: work.clone(), within, trains: true, workers: options.workers };
+    let setup = VotingSetup { work: work.clone(), within, trains: true, options: options.clone() };
     // Print notes about the settings now, since voting is the longest part of the run.
     prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::notify(&note));
     let ask = move || {
-        let panel = panel.map_or_else(|| Panel::of(&inputs.config, &options), Ok)?;
+        let panel = panel.map_or_else(|| Panel::open(&inputs.config, &setup.options), Ok)?;
         let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;
-        let teacher_answers = panel.consult(&inputs, &records, &options, &setup)?;
+        let votes = panel.consult(&inputs, &records, &setup)?;
         let write = |((task, record), teacher_answer): ((&Task, &&quorum_data::Record), _)| {
             let outcome = serde_json::to_string(&teacher_answer)?;
             Ok(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row: record.row, outcome })
         };
-        tasks.iter().zip(&records).zip(teacher_answers).map(write).collect::<anyhow::Result<Vec<_>>>()
+        let ballots = tasks.iter().zip(&records).zip(votes.answers).map(write);
+        ballots.chain([Ok(votes.voter_keys)]).collect::<anyhow::Result<Vec<_>>>()
     };
     let mut writes = tokio::task::spawn_blocking(ask).await??;
     writes.push(Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() });

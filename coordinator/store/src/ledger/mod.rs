@@ -22,6 +22,7 @@ pub use browse::{Browser, GroupRow};
 pub use mend::mended;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
+pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, VOTER_KEYS, WORDINGS};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
 pub use recover::{FUSION, KNOWN_LABELS, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
 pub use seal::Damaged;

@@ -1,6 +1,6 @@
 //! Rebuilds the coordinator's start-up state from the ledger.
 
-use crate::ledger::{CheckpointRow, EvalRow, History, Write};
+use crate::ledger::{CheckpointRow, EvalRow, History, LedgerError, Write};
 use quorum_core::config::{MOST_LAG, RunConfig};
 use quorum_core::health::Point;
 use quorum_core::task::TaskKind;
@@ -11,6 +11,7 @@ use quorum_labels::pool::Labelled;
 use quorum_labels::teacher_answer::{Response, TeacherAnswer};
 use quorum_scheduler::{Recovered, Task};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// Meta key that marks a sample-only run.
 pub const SAMPLE_ONLY: &str = "sample_only";
@@ -25,7 +26,16 @@ pub const FUSION: &str = "fusion";
 
 /// Meta key of the known labels that the run began with.
 pub const KNOWN_LABELS: &str = "known_labels";
-/// Meta key of what they did to the newest pseudo-labels.
+/// Meta key of those that are about no row of its data, which it keeps for later runs.
+pub const ABSENT_LABELS: &str = "absent_labels";
+/// Meta key of the rows of earlier runs whose labels serve its own.
+pub const EARLIER_ROWS: &str = "earlier_rows";
+/// Meta key of the earlier wordings of its question.
+pub const WORDINGS: &str = "wordings";
+/// Meta keys of each row's content and each voter's weights, which its ballots belong to. Older runs lack them.
+pub const ROW_KEYS: &str = "row_keys";
+pub const VOTER_KEYS: &str = "voter_keys";
+/// Meta key of what the known labels did to the newest pseudo-labels.
 const KNOWN_SUMMARY: &str = "known_summary";
 
 /// The writes that store the pool stage's result for the teacher of `version`.
@@ -40,6 +50,12 @@ pub fn pool_writes(version: u64, labelled: &Labelled) -> serde_json::Result<Vec<
 }
 
 impl History {
+    /// The JSON under a meta key of the ledger at `path`, if it has the key.
+    pub fn json<T: serde::de::DeserializeOwned>(&self, path: &Path, key: &str) -> Result<Option<T>, LedgerError> {
+        let value = self.meta.get(key).map(|json| serde_json::from_str(json)).transpose();
+        value.map_err(|error| LedgerError::Damaged { path: path.into(), reason: format!("{key}: {error}") })
+    }
+
     /// What the known labels did, once the pseudo-labels are computed.
     pub fn known_summary(&self) -> Option<Summary> {
         serde_json::from_str(self.meta.get(KNOWN_SUMMARY)?).ok()

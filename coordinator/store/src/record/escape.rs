@@ -32,9 +32,14 @@ pub fn fenced(language: &str, code: &str) -> String {
 pub fn write_csv(out: impl Write, rows: impl IntoIterator<Item = Vec<String>>) -> std::io::Result<()> {
     let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(out);
     for row in rows {
-        writer.write_record(row.into_iter().map(|cell| if is_formula(&cell) { format!("'{cell}") } else { cell }))?;
+        writer.write_record(row.into_iter().map(guard_cell))?;
     }
     writer.flush()
+}
+
+/// Puts an apostrophe before a cell that a spreadsheet would compute.
+pub fn guard_cell(cell: String) -> String {
+    if is_formula(&cell) { format!("'{cell}") } else { cell }
 }
 
 /// Like `write_csv`, but returns a string.

@@ -1,28 +1,85 @@
-//! A run's known labels: those that it began with are in its ledger, and those of its review are in a journal beside it.
+//! A run's known labels: those that it began with are in its ledger, and those of its review are in a journal.
 
 use super::journal::{read_lines, write_lines};
 use super::{LEDGER, RunDirError};
-use crate::ledger::{History, KNOWN_LABELS, LedgerError};
+use crate::ledger::{EARLIER_ROWS, History, KNOWN_LABELS};
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The folder of a run's review.
 pub const REVIEW: &str = "review";
 /// Its decisions, relative to the run directory.
 pub const JOURNAL: &str = "review/labels.jsonl";
+/// The decisions that were taken back, so that their copies in ledgers no longer count.
+const UNDONE: &str = "review/undone.jsonl";
 
 /// The labels that the run in `dir` began with.
 pub fn initial(dir: &Path, history: &History) -> Result<Vec<KnownLabel>, RunDirError> {
-    let damaged = |e: serde_json::Error| LedgerError::Damaged { path: dir.join(LEDGER), reason: e.to_string() };
-    Ok(history.meta.get(KNOWN_LABELS).map_or(Ok(Vec::new()), |json| serde_json::from_str(json)).map_err(damaged)?)
+    Ok(history.json(&dir.join(LEDGER), KNOWN_LABELS)?.unwrap_or_default())
+}
+
+/// Gives `inputs` the known labels and the earlier rows that the run in `dir` began with.
+pub fn restore(dir: &Path, history: &History, inputs: &mut RunInputs) -> Result<(), RunDirError> {
+    inputs.known_labels = initial(dir, history)?;
+    inputs.earlier_rows = history.json(&dir.join(LEDGER), EARLIER_ROWS)?.unwrap_or_default();
+    Ok(())
 }
 
 /// The decisions of its review, oldest first.
 pub fn decisions(dir: &Path) -> Result<Vec<KnownLabel>, RunDirError> {
-    let path = dir.join(JOURNAL);
-    if path.is_file() { read_lines(&path, "a decision; correct or remove the line") } else { Ok(Vec::new()) }
+    read_journal(&dir.join(JOURNAL))
+}
+
+/// The decisions of its review that were taken back.
+pub fn undone(dir: &Path) -> Result<Vec<KnownLabel>, RunDirError> {
+    read_if_there(&dir.join(UNDONE))
+}
+
+/// The decisions of a journal, oldest first. No line counts as older than the one above it.
+pub fn read_journal(path: &Path) -> Result<Vec<KnownLabel>, RunDirError> {
+    let mut decisions = read_if_there(path)?;
+    let mut latest = None;
+    for decision in &mut decisions {
+        latest = latest.max(decision.decided);
+        decision.decided = latest;
+    }
+    Ok(decisions)
+}
+
+fn read_if_there(path: &Path) -> Result<Vec<KnownLabel>, RunDirError> {
+    if path.is_file() { read_lines(path, "a decision; correct or remove the line") } else { Ok(Vec::new()) }
 }
 
 pub fn save(dir: &Path, decisions: &[KnownLabel]) -> Result<(), RunDirError> {
     write_lines(&dir.join(JOURNAL), decisions)
+}
+
+/// Adds decisions to the journal. They count as later than its others and than `initial`, whatever the clock says.
+pub fn append(dir: &Path, initial: &[KnownLabel], new: Vec<KnownLabel>) -> Result<(), RunDirError> {
+    let mut all = decisions(dir)?;
+    let latest = all.iter().chain(initial).filter_map(|label| label.decided).max().unwrap_or(0);
+    let now = microseconds(SystemTime::now());
+    for label in new {
+        let decided = label.decided.unwrap_or(now).max(latest.saturating_add(1));
+        all.push(KnownLabel { decided: Some(decided), source: None, ..label });
+    }
+    save(dir, &all)
+}
+
+/// Takes back the last decision that `may_go`.
+pub fn undo(dir: &Path, may_go: impl Fn(&KnownLabel) -> bool) -> Result<(), RunDirError> {
+    let mut all = decisions(dir)?;
+    let Some(last) = all.iter().rposition(may_go) else { return Ok(()) };
+    let mut undone = undone(dir)?;
+    undone.push(all.remove(last));
+    // A decision counts as long as the journal has it, so a kill between these writes changes nothing.
+    write_lines(&dir.join(UNDONE), undone)?;
+    save(dir, &all)
+}
+
+/// A time as [`KnownLabel::decided`] has it.
+pub fn microseconds(time: SystemTime) -> u64 {
+    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
 }

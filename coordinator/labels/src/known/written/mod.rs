@@ -93,6 +93,11 @@ impl RunInputs {
         self.listed_names().find_id(text).filter(|_| holds_ids).or_else(|| self.listed_name(text))
     }
 
+    /// As [`Self::listed_name`] for what a person has chosen, which is never an id.
+    pub fn listed_by_name(&self, text: &str) -> Option<&str> {
+        self.listed_names().find_name(text)
+    }
+
     fn listed_names(&self) -> &ListedNames {
         self.scoring.names.get_or_init(|| ListedNames::new(&self.config.data))
     }

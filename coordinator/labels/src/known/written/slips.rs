@@ -45,7 +45,8 @@ impl AnswersInUse {
         Self { folded: BTreeSet::new(), classes: None }
     }
 
-    pub(super) fn count<'a>(answers: impl IntoIterator<Item = &'a str>) -> Self {
+    /// From one answer for each row that has it.
+    pub fn count<'a>(answers: impl IntoIterator<Item = &'a str>) -> Self {
         let mut rows = BTreeMap::<&str, usize>::new();
         for answer in answers {
             *rows.entry(answer).or_default() += 1;

@@ -1,25 +1,34 @@
-//! Reads `teacher.known_labels`, and says which labels a run leaves unused.
+//! Reads `teacher.known_labels`: tables, class folders, and the reviews of earlier runs.
 
+mod earlier;
+mod notes;
+mod order;
+mod reviews;
 mod tables;
+mod wording;
+
+pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
+pub use order::{last_decisions, merge_decisions};
+pub(super) use reviews::adapt;
+pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 
 pub use tables::check_for_slips;
 
 use super::error::PrepareError;
 use super::file_of;
+use super::stored_run::{RowIndex, json_write, saved_at};
+use order::Source;
 use quorum_cluster::foreign::printable;
-use quorum_core::config::RunConfig;
 use quorum_core::shell;
-use quorum_core::text::{count, one_line};
+use quorum_core::text::one_line;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
-use quorum_store::ledger::{History, Ledger};
-use quorum_store::rundir::{LEDGER, reviewed};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use quorum_store::ledger::{ABSENT_LABELS, History, WORDINGS, Write};
+use quorum_store::rundir::reviewed;
+use reviews::Reviewed;
+use std::collections::HashSet;
 use std::path::Path;
 use tables::{of_column, of_file, of_folder};
-
-/// Answers that a note names.
-const SHOWN: usize = 8;
 
 /// The labels of one source, and the names of its entries that are about no row of the data.
 #[derive(Default)]
@@ -30,28 +39,103 @@ struct Found {
     notes: Vec<String>,
 }
 
-/// The labels of all sources in order, and notes on what was read.
-///
-/// # Errors
-/// A source cannot be read, or labels no row.
-pub fn read(inputs: &RunInputs) -> Result<(Vec<KnownLabel>, Vec<String>), PrepareError> {
-    let (mut labels, mut notes) = (Vec::new(), Vec::new());
-    for source in &inputs.config.teacher.known_labels {
-        let name = format!("--known-labels {}", shell::word(source));
-        let found = of_source(inputs, source).map_err(|why| PrepareError::Unfit(format!("{name}: {why}")))?;
-        notes.extend(described(inputs, &found).into_iter().map(|note| format!("{name}: {note}")));
-        labels.extend(found.labels);
-    }
-    Ok((labels, notes))
+/// The labels of all sources.
+#[derive(Default)]
+struct Gathered {
+    /// Those of the data's rows and those of other rows, each oldest first.
+    present: Vec<KnownLabel>,
+    absent: Vec<KnownLabel>,
+    runs: Vec<Reviewed>,
+    /// Earlier wordings of the data's question.
+    wordings: Vec<String>,
+    rows: RowIndex,
+    notes: Vec<String>,
 }
 
-fn of_source(inputs: &RunInputs, source: &str) -> Result<Found, String> {
-    let (file, data) = (file_of(source), &inputs.config.data);
-    let (path, column) = (Path::new(file), source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#')));
+/// What is left to do after [`attach`].
+#[derive(Default)]
+pub struct Attached {
+    /// For the user.
+    pub notes: Vec<String>,
+    /// For the new run's ledger: what it only keeps for later runs.
+    pub writes: Vec<Write>,
+}
+
+/// The labels of all sources, oldest first, and notes on what was read.
+///
+/// # Errors
+/// A source cannot be read, or has no label.
+pub fn read(inputs: &RunInputs) -> Result<(Vec<KnownLabel>, Vec<String>), PrepareError> {
+    gather(inputs).map(|gathered| (gathered.present, gathered.notes))
+}
+
+/// Gives the `inputs` of a new run their known labels and earlier rows.
+///
+/// # Errors
+/// As for [`read`].
+pub fn attach(inputs: &mut RunInputs) -> Result<Attached, PrepareError> {
+    let gathered = gather(inputs)?;
+    inputs.earlier_rows = earlier::collect(inputs, &gathered)?;
+    inputs.known_labels = gathered.present;
+    let mut attached = Attached { notes: [gathered.notes, unused(inputs)].concat(), writes: Vec::new() };
+    if inputs.config.teacher.has_known_labels() {
+        attached.writes = vec![json_write(ABSENT_LABELS, &gathered.absent)?, json_write(WORDINGS, &gathered.wordings)?];
+    }
+    Ok(attached)
+}
+
+fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
+    let names = &inputs.config.teacher.known_labels;
+    let mut all = Gathered::default();
+    if names.is_empty() {
+        return Ok(all);
+    }
+    let about = |name: &str, text: &str| match reviews::is_own(inputs, name) {
+        true => format!("{}, which this run continues: {text}", shell::path(Path::new(name))),
+        false => format!("--known-labels {}: {text}", shell::word(name)),
+    };
+    let refuse = |name: &str, error: PrepareError| PrepareError::Unfit(about(name, &one_line(&error)));
+    for name in names {
+        let Some(run) = Reviewed::open(inputs, name).map_err(|error| refuse(name, error))? else { continue };
+        let note = wording::adopt(inputs, &run, &mut all.wordings).map_err(|error| refuse(name, error))?;
+        all.notes.extend(note.map(|note| about(name, &note)));
+        all.runs.push(run);
+    }
+    all.rows = RowIndex::with_wordings(inputs.train(), &all.wordings);
+    let mut sources = Vec::new();
+    for name in names {
+        let (source, notes) = read_source(inputs, name, &all).map_err(|error| refuse(name, error))?;
+        all.notes.extend(notes.iter().map(|note| about(name, note)));
+        sources.push(source);
+    }
+    let is_present = |label: &KnownLabel| all.rows.by_item(&label.item).is_some();
+    (all.present, all.absent) = order::merge_sources(sources, is_present).into_iter().partition(is_present);
+    Ok(all)
+}
+
+/// The labels of one source, and notes on them.
+fn read_source(inputs: &RunInputs, name: &str, all: &Gathered) -> Result<(Source, Vec<String>), PrepareError> {
+    if let Some(run) = all.runs.iter().find(|run| run.name == name) {
+        return run.read(inputs, &all.rows);
+    }
+    if reviews::is_journal(Path::new(name)) {
+        return reviews::read_journal(inputs, name, &all.rows);
+    }
+    let found = read_table(inputs, name).map_err(PrepareError::Unfit)?;
+    let notes = notes::describe(inputs, &found);
+    let decided = Some(saved_at(Path::new(file_of(name))));
+    let cells = found.labels.into_iter().map(|label| KnownLabel { decided, ..label }).collect();
+    Ok((Source { file: Some(name.into()), cells, is_table: true, ..Source::default() }, notes))
+}
+
+fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
+    let file = file_of(source);
+    let data = &inputs.config.data;
+    let path = Path::new(file);
+    let column = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
     let is_the_data =
         path.canonicalize().is_ok_and(|path| Path::new(&data.train).canonicalize().is_ok_and(|data| data == path));
     let found = match column {
-        _ if path.join(LEDGER).is_file() => return of_run(inputs, path),
         Some(column) if is_the_data => of_column(inputs, column)?,
         None if is_the_data && path.is_file() => of_column(inputs, "answer|label")?,
         _ if path.is_file() => of_file(inputs, path, column)?,
@@ -69,141 +153,34 @@ fn of_source(inputs: &RunInputs, source: &str) -> Result<Found, String> {
             return Err(format!("there is no such file, folder, run or column{columns}"));
         }
     };
-    let answers = HashSet::<_>::from_iter(
-        found.labels.iter().filter_map(|label| Some((is_new(inputs, label), label.answer.as_ref()?))),
-    );
-    match found.labels.first() {
-        None => Err("it labels no row of the data; fill in an answer, or leave the option out".into()),
-        Some(first) if answers.len() > 1 && answers.iter().all(|(is_new, _)| *is_new) => Err(format!(
-            "none of its answers, such as `{}`, is in --choices; write them as the list does, or add them to it",
-            printable(first.answer.as_deref().unwrap_or_default(), 60)
-        )),
-        Some(_) => Ok(found),
+    if found.labels.is_empty() {
+        return Err("it labels no row of the data; fill in an answer, or leave the option out".into());
     }
+    check_listed(inputs, &found.labels).map(|()| found)
 }
 
-fn of_run(inputs: &RunInputs, dir: &Path) -> Result<Found, String> {
-    let history = Ledger::inspect(&dir.join(LEDGER)).map_err(|e| e.to_string())?;
-    let all = reviewed::initial(dir, &history).and_then(|initial| Ok([initial, reviewed::decisions(dir)?].concat()));
-    let all = all.map_err(|e| one_line(&e))?;
-    if all.iter().all(|label| label.skipped) {
+/// Refuses labels that seem to be for another list of answers.
+fn check_listed(inputs: &RunInputs, labels: &[KnownLabel]) -> Result<(), String> {
+    let answers = Vec::from_iter(labels.iter().filter_map(|label| label.answer.as_ref()));
+    let are_new = labels.iter().all(|label| label.answer.is_none() || notes::is_new(inputs, label));
+    if are_new && HashSet::<_>::from_iter(&answers).len() > 1 {
         return Err(format!(
-            "nobody has labelled a row of this run; do so with `coordinator review {}`",
-            shell::path(dir)
+            "none of its answers, such as `{}`, is in --choices; write them as the list does, or add them to it",
+            printable(answers[0], 60)
         ));
     }
-    let by_content: HashMap<_, _> =
-        inputs.train().records().iter().rev().map(|record| (record.content(), record)).collect();
-    let mut found = Found::default();
-    for label in all {
-        let Some(record) = by_content.get(&label.item) else {
-            found.strays.extend((!label.skipped).then(|| label.id.unwrap_or_else(|| format!("row {}", label.row))));
-            continue;
-        };
-        // The list may have gained the answer, or a synonym for it.
-        let answer = label.answer.map(|answer| inputs.grader(Some(record)).choice(&answer).unwrap_or(answer));
-        found.labels.push(KnownLabel { row: record.row, answer, ..label });
-    }
-    match found.labels.is_empty() {
-        false => Ok(found),
-        true => Err(format!(
-            "it had other images or another question; to match its labels by id or row, give {}",
-            shell::path(&dir.join(reviewed::JOURNAL))
-        )),
-    }
+    Ok(())
 }
 
-/// Whether the label adds an answer to the list.
-fn is_new(inputs: &RunInputs, label: &KnownLabel) -> bool {
-    let record = inputs.training_record(label.row).filter(|record| inputs.uses_list(record));
-    record
-        .zip(label.answer.as_ref())
-        .is_some_and(|(record, answer)| inputs.grader(Some(record)).choice(answer).is_none())
-}
-
-/// The commonest answers with their numbers of rows.
-fn tally<'a>(labels: impl Iterator<Item = &'a KnownLabel>) -> Option<String> {
-    let mut rows = BTreeMap::<&str, usize>::new();
-    labels.for_each(|label| *rows.entry(label.answer.as_deref().unwrap_or("no answer fits")).or_default() += 1);
-    let mut rows = Vec::from_iter(rows);
-    rows.sort_by_key(|(_, rows)| std::cmp::Reverse(*rows));
-    let named = rows.iter().take(SHOWN).map(|(answer, rows)| format!("{} ({rows})", printable(answer, 40)));
-    named.chain((rows.len() > SHOWN).then(|| "…".into())).reduce(|all, one| all + ", " + &one)
-}
-
-/// The newest label of each row.
-fn newest(labels: &[KnownLabel]) -> Vec<&KnownLabel> {
-    BTreeMap::from_iter(labels.iter().filter(|label| !label.skipped).map(|label| (&label.item, label)))
-        .into_values()
-        .collect()
-}
-
-/// A warning if the labels have answers that the list lacks, as they may be misspelt.
-pub fn new_answers(inputs: &RunInputs, labels: &[KnownLabel]) -> Option<String> {
-    let new = tally(newest(labels).into_iter().filter(|label| is_new(inputs, label)))?;
-    Some(format!("these are not in --choices, so they are new answers; check their spelling: {new}"))
-}
-
-fn described(inputs: &RunInputs, found: &Found) -> Vec<String> {
-    let labels = newest(&found.labels);
-    let all = tally(labels.iter().copied()).map(|tally| format!("{}: {tally}", count(labels.len() as u64, "label")));
-    let strays = found.strays.first().map(|first| {
-        let strays = count(found.strays.len() as u64, "label");
-        format!("warning: no usable row of the data fits {strays}, such as that of `{}`", printable(first, 80))
-    });
-    all.into_iter().chain(found.notes.clone()).chain(new_answers(inputs, &found.labels)).chain(strays).collect()
-}
-
-/// A note if `teacher.run` was only implied by `--known-labels`, so that a run need not fail for `why` its answers cannot be reused.
-pub fn answers_again(config: &RunConfig, why: &str) -> Option<String> {
-    let run = &config.teacher.run;
-    let is_implied =
-        config.teacher.known_labels.contains(run) || config.teacher.has_known_labels() && *run == config.run.dir;
-    is_implied.then(|| format!("the models answer again, because the earlier answers cannot be reused ({why})"))
-}
-
-/// Notes on the labels that a new run is given, but does not learn from.
-pub fn unused(inputs: &RunInputs) -> Vec<String> {
-    let (c, data) = (&inputs.config, inputs.train());
-    if c.rollout.reward.rule().needs_labels || c.objective.kind.needs_responses() {
-        return Vec::new();
-    }
-    let is_known =
-        |source: &str| c.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
-    let audit = (!c.data.train_labels.is_empty() && !is_known(&c.data.train_labels)).then(|| {
-        let file = shell::word(&c.data.train_labels);
-        format!("data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give --known-labels {file}")
-    });
-    // A column that is filled in throughout is most likely a benchmark's.
-    let filled = data.records().iter().filter(|record| record.answer.is_some()).count();
-    let column = data.columns().iter().find(|column| column.role == Some("answer"));
-    let column = column
-        .filter(|column| filled > 0 && filled < data.len() && !is_known(&column.name) && !is_known(&c.data.train));
-    let column = column.map(|column| {
-        let (rows, name) = (count(filled as u64, "row"), shell::word(&column.name));
-        format!("the column {name} has an answer in {rows}, which training does not see; to use them, give --known-labels {name}")
-    });
-    let run = Some(&c.teacher.run).filter(|run| !run.is_empty() && !is_known(run));
-    audit.into_iter().chain(column).chain(run.and_then(|run| unused_review(Path::new(run), "give"))).collect()
-}
-
-fn unused_review(dir: &Path, how: &str) -> Option<String> {
-    let labels = newest(&reviewed::decisions(dir).ok()?).len() as u64;
-    let (dir, labels) = (shell::path(dir), count(Some(labels).filter(|labels| *labels > 0)?, "label"));
-    Some(format!(
-        "warning: this run does not use the review of {dir} ({labels}); to use it, {how} --known-labels {dir}"
-    ))
-}
-
-/// The labels that a resumed run began with, and notes on those that came since.
-pub(super) fn resumed(
-    inputs: &RunInputs,
-    dir: &Path,
-    history: &History,
-) -> Result<(Vec<KnownLabel>, Vec<String>), PrepareError> {
-    let labels = reviewed::initial(dir, history)?;
-    let changed = read(inputs).is_ok_and(|(now, _)| now != labels).then(|| {
-        "warning: the known labels have changed, and this run keeps those that it began with; start a new run to use the others".to_owned()
-    });
-    Ok((labels, changed.into_iter().chain(unused_review(dir, "start a new run with")).collect()))
+/// Gives a resumed run the labels that it began with. Returns notes on those that came since.
+pub(super) fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> Result<Vec<String>, PrepareError> {
+    reviewed::restore(dir, history, inputs)?;
+    let answers = |labels: &[KnownLabel]| {
+        Vec::from_iter(last_decisions(labels).into_values().map(|label| (label.item.clone(), label.answer.clone())))
+    };
+    let has_changed = read(inputs).is_ok_and(|(now, _)| answers(&now) != answers(&inputs.known_labels));
+    let changed = "warning: the known labels have changed, and this run keeps those that it began with; start a new run \
+                   to use the others";
+    let unused = notes::unused_review(dir, "start a new run with");
+    Ok(has_changed.then(|| changed.to_owned()).into_iter().chain(unused).collect())
 }

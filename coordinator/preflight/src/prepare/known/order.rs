@@ -1,0 +1,135 @@
+//! Puts labels from files, journals and their copies in ledgers into the order in which they were decided. Pure.
+
+use quorum_labels::known::KnownLabel;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// The labels of one entry of `teacher.known_labels`.
+#[derive(Default)]
+pub(super) struct Source {
+    /// Those that a run began with.
+    pub copies: Vec<KnownLabel>,
+    /// Those of its journal, and those that were taken back there.
+    pub decisions: Vec<KnownLabel>,
+    pub undone: Vec<KnownLabel>,
+    /// The table or labels' file that was read, and its labels with the time at which it was saved.
+    pub file: Option<String>,
+    pub cells: Vec<KnownLabel>,
+    pub is_table: bool,
+    /// Whether it is the run that the new one replaces. It has no place in the user's order of sources.
+    pub is_own: bool,
+}
+
+/// The last decision on each item, leaving out skips.
+pub fn last_decisions(labels: &[KnownLabel]) -> BTreeMap<&str, &KnownLabel> {
+    labels.iter().filter(|label| !label.skipped).map(|label| (label.item.as_str(), label)).collect()
+}
+
+/// What a decision and its copies have in common.
+fn identity(label: &KnownLabel) -> impl Eq + std::hash::Hash {
+    (&label.item, label.decided, &label.answer, label.skipped)
+}
+
+/// The `decisions` and those `copies` that were not `undone`, oldest first and each once.
+pub fn merge_decisions(copies: &[KnownLabel], decisions: &[KnownLabel], undone: &[KnownLabel]) -> Vec<KnownLabel> {
+    let undone: HashSet<_> = undone.iter().map(identity).collect();
+    let all = copies.iter().filter(|copy| !undone.contains(&identity(copy))).chain(decisions);
+    let mut seen = HashSet::new();
+    let mut merged = Vec::from_iter(all.rev().filter(|label| seen.insert(identity(label))).cloned());
+    merged.reverse();
+    merged.sort_by_key(|label| label.decided);
+    merged
+}
+
+/// All labels, oldest first. A file that is read now replaces what runs have copied from it for the present rows.
+pub(super) fn merge_sources(sources: Vec<Source>, is_present: impl Fn(&KnownLabel) -> bool) -> Vec<KnownLabel> {
+    let mut copies = Vec::from_iter(sources.iter().flat_map(|source| &source.copies).cloned());
+    copies.sort_by_key(|copy| copy.decided);
+    let originals = date_originals(&sources, &copies);
+    let files: HashSet<&String> = sources.iter().filter_map(|source| source.file.as_ref()).collect();
+    copies.retain(|copy| !(is_present(copy) && copy.source.as_ref().is_some_and(|file| files.contains(file))));
+    let undone = Vec::from_iter(sources.iter().flat_map(|source| &source.undone).cloned());
+    merge_decisions(&copies, &originals, &undone)
+}
+
+/// The decisions and cells of all sources in order. A file does not tell when a cell was filled in, so a cell keeps the
+/// time of its copy until it changes. A table's cells also win over the sources before it, and new ones yield to the
+/// reviews after it.
+fn date_originals(sources: &[Source], copies: &[KnownLabel]) -> Vec<KnownLabel> {
+    let is_cell = |copy: &&KnownLabel| copy.source.is_some() || copy.origin == quorum_labels::known::Origin::Given;
+    let by_file: HashMap<_, _> = copies.iter().filter(is_cell).map(|c| ((c.source.as_ref(), &c.item), c)).collect();
+    let by_item: HashMap<_, _> = copies.iter().filter(is_cell).map(|copy| (&copy.item, copy)).collect();
+    let mut latest = HashMap::<String, Option<u64>>::new();
+    let mut originals = Vec::new();
+    for (at, source) in sources.iter().enumerate() {
+        let yields = source.is_table && sources[at + 1..].iter().any(|later| !later.is_table && !later.is_own);
+        let start = originals.len();
+        originals.extend_from_slice(&source.decisions);
+        for cell in &source.cells {
+            let of_any_file = by_item.get(&cell.item).filter(|_| source.is_table);
+            let decided = match by_file.get(&(source.file.as_ref(), &cell.item)).or(of_any_file) {
+                Some(copy) if copy.answer == cell.answer => copy.decided,
+                Some(copy) => cell.decided.max(copy.decided),
+                None => cell.decided.filter(|_| !yields),
+            };
+            let before = latest.get(&cell.item).copied().flatten().filter(|_| source.is_table);
+            let copied = of_any_file.and_then(|copy| copy.decided);
+            originals.push(KnownLabel {
+                decided: decided.max(before).max(copied),
+                source: source.file.clone(),
+                ..cell.clone()
+            });
+        }
+        for label in source.copies.iter().chain(&originals[start..]) {
+            let time = latest.entry(label.item.clone()).or_default();
+            *time = label.decided.max(*time);
+        }
+    }
+    originals
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_labels::known::Origin;
+
+    fn label(answer: &str, time: u64) -> KnownLabel {
+        KnownLabel { decided: Some(time), ..KnownLabel::new(&Default::default(), Some(answer.into()), Origin::Picked) }
+    }
+
+    fn table(name: &str, answer: &str, saved: u64) -> Source {
+        Source { file: Some(name.into()), cells: vec![label(answer, saved)], is_table: true, ..Source::default() }
+    }
+
+    fn review(answer: &str, time: u64) -> Source {
+        Source { decisions: vec![label(answer, time)], ..Source::default() }
+    }
+
+    fn winner<const N: usize>(sources: [Source; N]) -> String {
+        merge_sources(sources.into(), |_| true).pop().and_then(|label| label.answer).unwrap_or_default()
+    }
+
+    #[test]
+    fn tables_rank_by_their_place_and_reviews_by_their_time() {
+        assert_eq!(winner([table("a", "plum", 9), table("b", "pear", 1)]), "pear");
+        assert_eq!(winner([table("a", "plum", 9), review("pear", 1)]), "pear");
+        assert_eq!(winner([review("plum", 9), table("a", "pear", 1)]), "pear");
+        assert_eq!(winner([review("pear", 9), review("plum", 1)]), "pear");
+    }
+
+    #[test]
+    fn a_cell_is_as_old_as_its_last_change() {
+        let copies = merge_sources(vec![table("a", "plum", 1)], |_| true);
+        let own = || Source { copies: copies.clone(), is_own: true, ..review("melon", 5) };
+        assert_eq!(winner([table("a", "plum", 9), own()]), "melon");
+        assert_eq!(winner([table("a", "pear", 9), own()]), "pear");
+        let emptied = Source { cells: Vec::new(), ..table("a", "", 9) };
+        assert_eq!(winner([emptied, Source { decisions: Vec::new(), ..own() }]), "");
+    }
+
+    #[test]
+    fn a_copy_outlives_its_journal_but_not_an_undo() {
+        let copy = || Source { copies: vec![label("plum", 1)], ..Source::default() };
+        assert_eq!(winner([Source::default(), copy()]), "plum");
+        assert_eq!(winner([Source { undone: vec![label("plum", 1)], ..Source::default() }, copy()]), "");
+    }
+}

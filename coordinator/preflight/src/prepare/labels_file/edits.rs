@@ -1,0 +1,190 @@
+//! Reads the cells that a person changed in a labels' file as corrections.
+
+use super::lineage::Descent;
+use super::rewritten::may_become;
+use super::{LabelsFile, Line};
+use crate::prepare::error::PrepareError;
+use crate::prepare::known::last_decisions;
+use crate::prepare::stored_run::{RowIndex, saved_at};
+use quorum_cluster::foreign::printable;
+use quorum_core::shell;
+use quorum_core::text::count;
+use quorum_data::Record;
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, strip_new_marker};
+use quorum_store::rundir::reviewed;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+/// What a person has changed since a review last read the file.
+#[derive(Default)]
+pub struct Edits {
+    pub labels: Vec<KnownLabel>,
+    pub notes: Vec<String>,
+    /// The changed cells, also those that a later decision overrules.
+    cells: Vec<(Descent, String)>,
+    /// The lines whose label was cleared, or marked as open.
+    pub(super) cleared: BTreeSet<usize>,
+}
+
+/// The answers that a changed cell is held against.
+struct Vocabulary<'a> {
+    /// Those of the list, and all that the file was written with.
+    answers: HashSet<&'a str>,
+    /// Those that still stand in a line as they were written, so that no spreadsheet has rewritten them.
+    intact: HashSet<&'a str>,
+    /// What tells a new answer from a slip.
+    in_use: AnswersInUse,
+}
+
+impl LabelsFile {
+    /// The corrections in the file. `known` has the run's labels so far, oldest first, placed by `rows`.
+    ///
+    /// # Errors
+    /// A changed cell is no answer, or two lines label one image differently.
+    pub fn edits(&self, inputs: &RunInputs, rows: &RowIndex, known: &[KnownLabel]) -> Result<Edits, PrepareError> {
+        let vocabulary = self.vocabulary(inputs);
+        let known = last_decisions(known);
+        let saved = Some(saved_at(&self.path));
+        let mut edits = Edits::default();
+        let mut answers = HashMap::new();
+        let mut overruled = Vec::new();
+        for line in self.lines() {
+            let at = |why: String| {
+                let number = self.table.line_number(line.index);
+                PrepareError::Unfit(format!("{}, line {number}: {why}", shell::path(&self.path)))
+            };
+            let Some(text) = self.changed_text(&line, inputs, &vocabulary).map_err(at)? else { continue };
+            if self.revisions.all[line.descent.revision].taken.get(&line.descent.row) == Some(&text) {
+                continue;
+            }
+            let Some(label) = read_label(&line, &text, inputs, rows, &vocabulary).map_err(at)? else {
+                edits.cleared.insert(line.index);
+                continue;
+            };
+            if *answers.entry(label.item.clone()).or_insert_with(|| label.answer.clone()) != label.answer {
+                return Err(at("an earlier line gives the same image another label; give both the same".into()));
+            }
+            edits.cells.push((line.descent, text));
+            match known.get(label.item.as_str()) {
+                Some(last) if last.answer == label.answer => {}
+                Some(last) if last.answer != line.written.label && last.decided > saved => overruled.push(line.index),
+                last => edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label }),
+            }
+        }
+        edits.notes = self.notes(&edits, &overruled);
+        Ok(edits)
+    }
+
+    /// Saves the corrections in the run's journal, and that their cells have been read.
+    ///
+    /// # Errors
+    /// The run directory cannot be written.
+    pub fn take_up(&mut self, edits: &Edits, initial: &[KnownLabel]) -> Result<(), PrepareError> {
+        if edits.cells.is_empty() {
+            return Ok(());
+        }
+        reviewed::append(&self.dir, initial, edits.labels.clone())?;
+        for (descent, text) in &edits.cells {
+            self.revisions.all[descent.revision].taken.insert(descent.row, text.clone());
+        }
+        self.revisions.save(&self.dir)
+    }
+
+    fn vocabulary<'a>(&'a self, inputs: &'a RunInputs) -> Vocabulary<'a> {
+        let listed = inputs.config.data.choices.iter().filter_map(|names| Some(names.first()?.as_str()));
+        let written = Vec::from_iter(self.lines().filter_map(|line| line.written.label.as_deref()));
+        let mut in_use = AnswersInUse::count(written.iter().copied());
+        for cell in self.lines().filter_map(|line| self.table.get(line.index, "label")) {
+            if let Some(meant) = strip_new_marker(&cell) {
+                in_use.allow(meant);
+            }
+        }
+        let intact = self.lines().filter(|line| self.table.get(line.index, "label") == line.written.label);
+        Vocabulary {
+            in_use,
+            answers: listed.chain(written).collect(),
+            intact: intact.filter_map(|line| line.written.label.as_deref()).collect(),
+        }
+    }
+
+    /// What a person wrote in place of the line's label or its id.
+    fn changed_text(&self, line: &Line, inputs: &RunInputs, vocabulary: &Vocabulary) -> Result<Option<String>, String> {
+        let written = line.written.label.as_deref().unwrap_or_default();
+        let cell = self.table.get(line.index, "label").unwrap_or_default().trim().to_owned();
+        let is_other_answer =
+            cell != written && vocabulary.answers.contains(cell.as_str()) && vocabulary.intact.contains(written);
+        if is_other_answer || !may_become(written, &cell) {
+            return Ok(Some(cell));
+        }
+        let list = &inputs.config.data;
+        let written_id = line.written.label_id.as_deref().unwrap_or_default();
+        let id = self.table.get(line.index, "label_id").filter(|_| self.has_ids);
+        let Some(id) = id.filter(|id| !may_become(written_id, id)) else { return Ok(None) };
+        let position = list.choice_ids.iter().position(|listed| may_become(listed, &id));
+        let name = position.and_then(|at| list.choices.get(at)?.first().cloned());
+        name.map(Some).ok_or_else(|| format!("`{}` is no id of the list; change `label` instead", printable(&id, 60)))
+    }
+
+    fn notes(&self, edits: &Edits, overruled: &[usize]) -> Vec<String> {
+        let file = shell::path(&self.path);
+        let about = |lines: &[usize], what: &str| {
+            let first = self.table.line_number(*lines.first()?);
+            Some(format!("warning: {file} has {}, first on line {first}, {what}", count(lines.len() as u64, "label")))
+        };
+        let is_stray = |line: &usize| self.descents[*line].is_none() && self.table.get(*line, "label").is_some();
+        let strays = Vec::from_iter((0..self.table.len()).filter(is_stray));
+        let cleared = Vec::from_iter(edits.cleared.iter().copied());
+        let corrections = count(edits.labels.len() as u64, "correction");
+        let is_outdated = self.lines().any(|line| line.descent.revision < self.revisions.published);
+        let notes = [
+            is_outdated.then(|| format!("{file} is an older copy, so only the cells that were changed in it count")),
+            (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
+            about(overruled, "that a later decision of the review replaces"),
+            about(&strays, "for no usable row of its run"),
+            about(
+                &cleared,
+                &format!("that somebody cleared, which decides nothing; write an answer or `{NONE_OF_THESE}`"),
+            ),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+}
+
+/// The label that `text` gives the line's row, whose images need not be at hand. `None` for a blank.
+fn read_label(
+    line: &Line,
+    text: &str,
+    inputs: &RunInputs,
+    rows: &RowIndex,
+    vocabulary: &Vocabulary,
+) -> Result<Option<KnownLabel>, String> {
+    let key = rows.find(line.key).unwrap_or(line.key);
+    let record = Record {
+        row: key.row,
+        id: key.id.clone(),
+        question: key.question.clone(),
+        choices: key.choices.clone(),
+        ..Record::default()
+    };
+    let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
+    let label = match vocabulary.answers.contains(text) && !has_options {
+        true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),
+        false => inputs.known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)?,
+    };
+    Ok(label.map(|label| KnownLabel {
+        item: key.item.clone(),
+        image_hash: key.image_hash.clone(),
+        origin: Origin::Picked,
+        shown: line.written.label.clone(),
+        ..label
+    }))
+}
+
+/// A spreadsheet also rewrites what a person types, such as the listed `8-12` to `12-Aug`.
+fn restore_listed<'a>(text: &'a str, inputs: &'a RunInputs) -> &'a str {
+    let names = inputs.config.data.choices.iter().filter_map(|names| names.first());
+    match Vec::from_iter(names.filter(|name| !text.is_empty() && may_become(name, text)))[..] {
+        [name] => name,
+        _ => text,
+    }
+}

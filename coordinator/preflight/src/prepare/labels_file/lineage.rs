@@ -1,0 +1,175 @@
+//! Traces each line of a labels' file to the row and the revision that it was written for. It needs no images.
+
+use super::revisions::{Cells, Revisions};
+use super::rewritten::may_become;
+use super::table::Table;
+use crate::prepare::stored_run::RowKey;
+use quorum_data::without_images;
+use std::collections::HashMap;
+
+/// How much each finding speaks against a revision. People change labels, but hardly their confidence or source. If
+/// one label is all the difference, a model's is taken for an old copy, and a person's for a change of mind.
+const OTHER_MARKS: usize = 10;
+const OTHER_MODEL_LABEL: usize = 3;
+const OTHER_PERSONS_LABEL: usize = 1;
+const OUTDATED: usize = 1;
+
+/// Where a line comes from.
+#[derive(Clone, Copy)]
+pub(super) struct Descent {
+    pub revision: usize,
+    /// An index in [`Revisions::rows`].
+    pub row: usize,
+}
+
+/// A line beside what one revision had for its row.
+struct Comparison {
+    descent: Descent,
+    has_marks: bool,
+    has_label: bool,
+    by_person: bool,
+}
+
+impl Comparison {
+    fn cost(&self) -> usize {
+        match self {
+            Self { has_marks: false, .. } => OTHER_MARKS,
+            Self { has_label: true, .. } => 0,
+            Self { by_person: true, .. } => OTHER_PERSONS_LABEL,
+            Self { by_person: false, .. } => OTHER_MODEL_LABEL,
+        }
+    }
+}
+
+/// The descent of each line that is about a row of the run.
+///
+/// # Errors
+/// The file is not one that the run wrote, or its columns no longer belong together.
+pub(super) fn trace(table: &Table, revisions: &Revisions) -> Result<Vec<Option<Descent>>, String> {
+    let finder = RowFinder::new(&revisions.rows);
+    let mut costs =
+        Vec::from_iter((0..revisions.all.len()).map(|at| if at < revisions.published { OUTDATED } else { 0 }));
+    let mut lines = Vec::new();
+    for line in 0..table.len() {
+        let comparisons = compare(table, line, &finder.find(table, line)?, revisions)?;
+        for (revision, cost) in costs.iter_mut().enumerate() {
+            let own = comparisons.iter().find(|comparison| comparison.descent.revision == revision);
+            *cost += own.map_or(OTHER_MARKS, Comparison::cost);
+        }
+        lines.push(comparisons);
+    }
+    if lines.iter().all(Vec::is_empty) {
+        return Err("none of its lines names an image of its run".into());
+    }
+    let base = (0..costs.len()).rev().min_by_key(|&revision| costs[revision]);
+    let choose = |comparisons: &Vec<Comparison>| {
+        let is_base = |comparison: &Comparison| Some(comparison.descent.revision) == base;
+        // A line may have been pasted in from another copy.
+        let likeliest =
+            comparisons.iter().max_by_key(|c| (c.has_marks && is_base(c), c.has_marks, c.has_label, is_base(c)));
+        likeliest.map(|comparison| comparison.descent)
+    };
+    let strange = lines.iter().filter(|all| !all.is_empty() && all.iter().all(|c| !c.has_marks)).count();
+    let is_models = |line: &usize| table.get(*line, "source").is_some_and(|source| is_credit(&source));
+    if 2 * strange > lines.len() && 2 * (0..table.len()).filter(is_models).count() > lines.len() {
+        return Err("most of its confidences are not those that its run wrote".into());
+    }
+    Ok(lines.iter().map(choose).collect())
+}
+
+fn is_credit(source: &str) -> bool {
+    source.starts_with("model-labelled by")
+}
+
+/// Compares a line with each revision that has one of its `rows`.
+fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) -> Result<Vec<Comparison>, String> {
+    let label = table.get(line, "label").unwrap_or_default();
+    let source = table.get(line, "source");
+    let confidence = table.get(line, "confidence");
+    let is_foreign = |source: &str| is_credit(source) && !revisions.all.iter().any(|r| may_become(&r.credit, source));
+    if !rows.is_empty() && source.as_deref().is_some_and(is_foreign) {
+        return Err(format!("line {} was written by another run", table.line_number(line)));
+    }
+    let mut comparisons = Vec::new();
+    for (revision, written) in revisions.all.iter().enumerate() {
+        let Some((&row, cells)) = rows.iter().find_map(|row| written.cells.get_key_value(row)) else { continue };
+        let own_source = cells.source(&written.credit).unwrap_or_default();
+        comparisons.push(Comparison {
+            descent: Descent { revision, row },
+            has_marks: source.as_ref().is_none_or(|source| may_become(own_source, source))
+                && confidence.as_ref().is_none_or(|confidence| has_confidence(cells, confidence)),
+            has_label: may_become(cells.label.as_deref().unwrap_or_default(), &label),
+            by_person: cells.by_person,
+        });
+    }
+    Ok(comparisons)
+}
+
+/// Whether a cell may be the written confidence, rounded. One that is no share says nothing.
+fn has_confidence(cells: &Cells, cell: &str) -> bool {
+    let cell = cell.trim().replace(',', ".");
+    let Some(read) = cell.parse::<f64>().ok().filter(|share| (0.0..=1.0).contains(share)) else { return true };
+    let digits = cell.split_once('.').map_or(0, |(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
+    cells.confidence.is_some_and(|written| (written - read).abs() <= 0.1f64.powi(digits.min(6) as i32))
+}
+
+/// Finds the written rows that a line may be about. A row that was renamed or renumbered is there several times.
+struct RowFinder<'a> {
+    rows: &'a [RowKey],
+    by_number: HashMap<u64, Vec<usize>>,
+    /// For each of [`NAMING`].
+    by_name: [HashMap<&'a str, Vec<usize>>; 3],
+}
+
+/// The columns that name a row, the strongest first.
+const NAMING: [&str; 3] = ["image_hash", "image", "id"];
+
+fn names(key: &RowKey) -> [Option<&str>; 3] {
+    [key.image_hash.as_deref(), key.image.as_deref(), key.id.as_deref()]
+}
+
+impl<'a> RowFinder<'a> {
+    fn new(rows: &'a [RowKey]) -> Self {
+        let mut finder = Self { rows, by_number: HashMap::new(), by_name: Default::default() };
+        for (index, key) in rows.iter().enumerate() {
+            finder.by_number.entry(key.row).or_default().push(index);
+            for (rows, name) in finder.by_name.iter_mut().zip(names(key)) {
+                if let Some(name) = name {
+                    rows.entry(name).or_default().push(index);
+                }
+            }
+        }
+        finder
+    }
+
+    fn find(&self, table: &Table, line: usize) -> Result<Vec<usize>, String> {
+        let cells = NAMING.map(|column| table.get(line, column));
+        let question = table.get(line, "question").map(|question| without_images(&question));
+        let has_names = |row: &usize| {
+            let mut pairs = names(&self.rows[*row]).into_iter().zip(&cells);
+            pairs.all(|(name, cell)| cell.as_ref().is_none_or(|cell| may_become(name.unwrap_or_default(), cell)))
+        };
+        let has_question =
+            |row: &usize| question.as_ref().is_none_or(|cell| may_become(&self.rows[*row].question, cell));
+        let numbered = table.row_number(line).and_then(|row| self.by_number.get(&row));
+        let intact = Vec::from_iter(numbered.into_iter().flatten().copied().filter(has_names).filter(has_question));
+        if !intact.is_empty() {
+            return Ok(intact);
+        }
+        let mut named = self.by_name.iter().zip(&cells).filter_map(|(rows, cell)| Some(rows.get(cell.as_deref()?)));
+        let mut rows = named.next().flatten().cloned().unwrap_or_default();
+        for weaker in named.flatten() {
+            let is_known = !rows.is_empty();
+            rows.retain(|row| weaker.binary_search(row).is_ok());
+            if is_known && rows.is_empty() {
+                let line = table.line_number(line);
+                return Err(format!("line {line} names two different images, as if only some columns were sorted"));
+            }
+        }
+        if rows.iter().any(has_question) {
+            rows.retain(has_question);
+        }
+        let is_one_row = rows.iter().all(|row| self.rows[*row].item == self.rows[rows[0]].item);
+        Ok(if is_one_row { rows } else { Vec::new() })
+    }
+}

@@ -1,0 +1,106 @@
+//! The file that `coordinator label` wrote beside its run: reads what a person changed in it, and updates it in place.
+
+mod edits;
+mod lineage;
+mod revisions;
+mod rewritten;
+mod table;
+mod update;
+
+pub use edits::Edits;
+pub use revisions::{Cells, REVISIONS, Revisions};
+pub(super) use table::Table;
+
+use super::error::PrepareError;
+use super::stored_run::{RowKey, StoredRun};
+use lineage::Descent;
+use quorum_core::shell;
+use quorum_store::ledger::SAMPLE_ONLY;
+use quorum_store::rundir::LEDGER;
+use std::path::{Path, PathBuf};
+
+/// What the column `error` says of a row whose label is "none of these".
+pub const NO_ANSWER_FITS: &str = "no answer fits";
+
+/// The run directory of a labels' file.
+pub fn run_beside(file: &Path) -> PathBuf {
+    file.with_added_extension("run")
+}
+
+/// The run that `path` stands for: a run directory itself, or a labels' file with its run beside it.
+pub fn find_run(path: &Path) -> Option<PathBuf> {
+    let dir = if path.is_dir() { path.to_owned() } else { run_beside(path) };
+    dir.join(LEDGER).is_file().then_some(dir)
+}
+
+/// Where the labels' file of a run directory belongs, going by the directory's name.
+pub(super) fn file_beside(dir: &Path) -> Option<PathBuf> {
+    let is_named = |dir: &PathBuf| dir.extension().is_some_and(|extension| extension == "run");
+    let file = [Some(dir.to_owned()), dir.canonicalize().ok()].into_iter().flatten().find(is_named)?.with_extension("");
+    let format = file.extension()?.to_ascii_lowercase();
+    ["csv", "jsonl", "parquet"].iter().any(|known| format == *known).then_some(file)
+}
+
+impl StoredRun {
+    /// Where its labels' file belongs. `None` for a training run, or if the directory was renamed.
+    pub fn labels_file(&self) -> Option<PathBuf> {
+        file_beside(&self.dir).filter(|_| self.history.meta.contains_key(SAMPLE_ONLY))
+    }
+}
+
+pub struct LabelsFile {
+    path: PathBuf,
+    /// Of its run.
+    dir: PathBuf,
+    table: Table,
+    revisions: Revisions,
+    /// Whether `label_id` is the run's column, and not one that a person added.
+    has_ids: bool,
+    /// One for each line.
+    descents: Vec<Option<Descent>>,
+}
+
+/// A line of the file, with what was written into it.
+struct Line<'a> {
+    index: usize,
+    descent: Descent,
+    key: &'a RowKey,
+    written: &'a Cells,
+}
+
+impl LabelsFile {
+    /// The labels' file of a run, if it is there.
+    ///
+    /// # Errors
+    /// It cannot be read, or it is not the run's.
+    pub fn open(run: &StoredRun) -> Result<Option<Self>, PrepareError> {
+        let is_there = |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+        let Some(path) = run.labels_file().filter(is_there) else { return Ok(None) };
+        let unusable = |why: String| {
+            PrepareError::Unfit(format!(
+                "cannot tell what was changed in {}: {why}; mend it, or rename it so that a review writes a new one",
+                shell::path(&path)
+            ))
+        };
+        let table = Table::read(&path).map_err(|error| unusable(error.to_string()))?;
+        let revisions = Revisions::load(run)?;
+        let descents = lineage::trace(&table, &revisions).map_err(unusable)?;
+        Ok(Some(Self {
+            path,
+            dir: run.dir.clone(),
+            table,
+            revisions,
+            has_ids: !run.config.data.choice_ids.is_empty(),
+            descents,
+        }))
+    }
+
+    /// The lines that are about a row of the run.
+    fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+        self.descents.iter().enumerate().filter_map(|(index, descent)| {
+            let descent = (*descent)?;
+            let written = &self.revisions.all[descent.revision].cells[&descent.row];
+            Some(Line { index, descent, key: &self.revisions.rows[descent.row], written })
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! What spreadsheets and data frames make of a cell that nobody touches. Pure.
+
+use encoding_rs::{MACINTOSH, WINDOWS_1252};
+
+/// What pandas reads as a missing value.
+const MISSING: [&str; 7] = ["na", "n/a", "#n/a", "nan", "null", "none", "<na>"];
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+/// The serial numbers that spreadsheets give the days from 1927 to 2099.
+const DAYS: std::ops::Range<u32> = 10_000..73_051;
+
+/// Whether opening and saving a file can turn the text `written` into `cell`.
+pub(super) fn may_become(written: &str, cell: &str) -> bool {
+    let written = written.trim();
+    let cell = cell.trim();
+    if written == cell || written.lines().eq(cell.lines()) || written.strip_prefix('\'') == Some(cell) {
+        return true;
+    }
+    let lower = written.to_lowercase();
+    match cell {
+        "" => MISSING.contains(&lower.as_str()),
+        "#NAME?" | "#VALUE!" | "#REF!" | "#ERROR!" => written.starts_with(['=', '+', '-', '@']),
+        "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => lower == "true",
+        "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => lower == "false",
+        _ => is_same_number(written, cell) || is_same_date(&lower, &cell.to_lowercase()) || is_garbled(written, cell),
+    }
+}
+
+/// The values that a text may stand for: a comma separates thousands or decimals.
+fn values(text: &str) -> Vec<f64> {
+    let mut text = text.replace(['$', '€', '£', '\u{a0}'], "").trim().to_owned();
+    if let Some(debit) = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+        text = format!("-{debit}");
+    }
+    let scale = if text.ends_with('%') { 0.01 } else { 1.0 };
+    let text = text.trim_end_matches(['%', ' ']);
+    let has_thousands = text.split(',').skip(1).all(|group| group.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    let readings = [Some(text.replace(',', ".")), has_thousands.then(|| text.replace(',', ""))];
+    let values = readings.into_iter().filter_map(|reading| reading?.parse::<f64>().ok());
+    values.filter(|value| value.is_finite()).map(|value| value * scale).collect()
+}
+
+fn is_same_number(written: &str, cell: &str) -> bool {
+    // Only a person puts zeros, a plus or a currency before a number.
+    let adds = |sign: char| cell.starts_with(sign) && !written.contains(sign);
+    if matches!(cell.as_bytes(), [b'0', b'0'..=b'9', ..]) || ['+', '$', '€', '£'].into_iter().any(adds) {
+        return false;
+    }
+    if written.len() > 15 && written.len() == cell.len() && written.bytes().all(|byte| byte.is_ascii_digit()) {
+        // Spreadsheets keep 15 digits.
+        return cell.strip_prefix(&written[..15]).is_some_and(|rest| rest.bytes().all(|digit| digit == b'0'));
+    }
+    let tolerance = match cell.split_once(['E', 'e']) {
+        Some((mantissa, exponent)) if exponent.starts_with(['+', '-']) => {
+            5.0 * 0.1f64.powi(mantissa.bytes().filter(u8::is_ascii_digit).count().max(3) as i32)
+        }
+        _ => 2.0 * f64::EPSILON,
+    };
+    values(written).iter().any(|old| values(cell).iter().any(|new| (old - new).abs() <= tolerance * old.abs()))
+}
+
+/// A text that a spreadsheet takes for a date or a time.
+struct Date {
+    /// Its numbers and its month in order, with years as two digits.
+    parts: Vec<u32>,
+    /// Its separators, with `0` for each number and `m` for a month's name.
+    shape: String,
+}
+
+impl Date {
+    fn parse(text: &str) -> Option<Self> {
+        let mut date = Self { parts: Vec::new(), shape: String::new() };
+        let mut rest = text.trim_end_matches(" am").trim_end_matches(" pm");
+        while let Some(first) = rest.chars().next() {
+            let differs =
+                |c: char| c.is_ascii_digit() != first.is_ascii_digit() || c.is_alphabetic() != first.is_alphabetic();
+            let (part, after) = rest.split_at(rest.find(differs).unwrap_or(rest.len()));
+            if first.is_ascii_digit() {
+                date.parts.push(part.parse::<u32>().ok().filter(|n| *n < 100 || (1900..2100).contains(n))? % 100);
+                date.shape.push('0');
+            } else if first.is_alphabetic() {
+                date.parts.push(month(part)?);
+                date.shape.push('m');
+            } else if part.chars().all(|c| "-/.:, ".contains(c)) {
+                date.shape.push_str(part);
+            } else {
+                return None;
+            }
+            rest = after;
+        }
+        (date.parts.len() > 1).then_some(date)
+    }
+}
+
+fn month(word: &str) -> Option<u32> {
+    let english = match word {
+        "mrz" | "mär" => "mar",
+        "mai" => "may",
+        "okt" => "oct",
+        "dez" => "dec",
+        word => word,
+    };
+    (1..).zip(MONTHS).find(|(_, name)| english.len() >= 3 && name.starts_with(english)).map(|(number, _)| number)
+}
+
+fn is_same_date(written: &str, cell: &str) -> bool {
+    let Some(old) = Date::parse(written) else { return false };
+    let is_decimal = !values(written).is_empty();
+    let Some(mut new) = Date::parse(cell) else {
+        return !is_decimal && cell.parse().is_ok_and(|day| DAYS.contains(&day));
+    };
+    if old.shape == new.shape {
+        return old.parts == new.parts && (old.parts.len() > 2 || old.shape.contains([':', 'm']));
+    }
+    let is_spelled_out = new.parts.len() > 2 || new.shape.contains('m');
+    let mut take = |part: &u32| new.parts.iter().position(|own| own == part).map(|at| new.parts.remove(at));
+    is_spelled_out && old.parts.iter().all(|part| take(part).is_some())
+}
+
+/// Whether UTF-8 was read in a legacy encoding, or saved in one that lacks its letters.
+fn is_garbled(written: &str, cell: &str) -> bool {
+    if written.is_ascii() {
+        return false;
+    }
+    let is_lost = |(old, new): (char, char)| old == new || !old.is_ascii() && matches!(new, '?' | '_' | '\u{fffd}');
+    [WINDOWS_1252, MACINTOSH].iter().any(|encoding| encoding.decode(written.as_bytes()).0.trim() == cell)
+        || written.chars().count() == cell.chars().count() && written.chars().zip(cell.chars()).all(is_lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spreadsheets_rewriting_is_told_from_a_correction() {
+        let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
+            1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
+            MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
+        let corrected = "7>007|7>8|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
+            4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
+        for (pairs, expected) in [(rewritten, true), (corrected, false)] {
+            for pair in pairs.split('|') {
+                let (written, cell) = pair.split_once('>').unwrap();
+                assert_eq!(may_become(written, cell), expected, "{pair}");
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! A labels' file as a person saved it. Single cells can be replaced, and all else stays as it is.
+
+mod delimited;
+mod parquet_file;
+
+use delimited::Delimited;
+use parquet_file::ParquetFile;
+use serde_json::{Map, Value};
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+/// The columns that are read or replaced.
+const COLUMNS: [&str; 10] =
+    ["row", "id", "image", "question", "label", "label_id", "confidence", "source", "error", "image_hash"];
+
+/// The cells of a line by column.
+type Line = Map<String, Value>;
+
+enum Format {
+    Jsonl,
+    Csv(Delimited),
+    Parquet(ParquetFile),
+}
+
+pub(crate) struct Table {
+    path: PathBuf,
+    /// Of the bytes that were read.
+    digest: blake3::Hash,
+    format: Format,
+    /// They have at least those of [`COLUMNS`] that the file has.
+    lines: Vec<Line>,
+}
+
+impl Table {
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let bytes = fs::read(path)?;
+        let digest = blake3::hash(&bytes);
+        let mut lines = Vec::new();
+        let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+            Some("csv") => Format::Csv(Delimited::read(&bytes, &mut lines)?),
+            Some("parquet") => Format::Parquet(ParquetFile::read(bytes, &mut lines)?),
+            _ => {
+                let text = bytes.strip_prefix(delimited::BOM).unwrap_or(&bytes);
+                lines = serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<_, _>>()?;
+                Format::Jsonl
+            }
+        };
+        if !lines.iter().any(|line| line.contains_key("label")) {
+            return Err(io::Error::other("it has no rows with a column `label`"));
+        }
+        Ok(Self { path: path.into(), digest, format, lines })
+    }
+
+    pub fn len(&self) -> usize {
+        self.lines.len()
+    }
+
+    /// A cell as text, unless it is blank.
+    pub fn get(&self, line: usize, column: &str) -> Option<String> {
+        text(self.lines[line].get(column)?).filter(|text| !text.trim().is_empty())
+    }
+
+    pub fn row_number(&self, line: usize) -> Option<u64> {
+        self.get(line, "row")?.trim().trim_end_matches(".0").parse().ok()
+    }
+
+    /// The number that an editor shows for a line.
+    pub fn line_number(&self, line: usize) -> usize {
+        match &self.format {
+            Format::Csv(file) => file.header + 2 + line,
+            Format::Jsonl | Format::Parquet(_) => line + 1,
+        }
+    }
+
+    /// Replaces a cell, unless a person has removed its column.
+    pub fn set(&mut self, line: usize, column: &str, value: impl Into<Value>) {
+        // Some tools leave null fields out of a line of JSON.
+        if column == "label" || self.lines[line].contains_key(column) {
+            self.lines[line].insert(column.into(), value.into());
+        }
+    }
+
+    /// Replaces the file atomically and durably, unless somebody has saved it since it was read.
+    pub fn save(&self) -> io::Result<()> {
+        let bytes = match &self.format {
+            Format::Csv(file) => file.encode(&self.lines)?,
+            Format::Parquet(file) => file.encode(&self.lines)?,
+            Format::Jsonl => {
+                let lines = self.lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
+                lines.collect::<io::Result<String>>()?.into_bytes()
+            }
+        };
+        let target = self.path.canonicalize()?;
+        quorum_core::durable::write_with(&target, |draft| {
+            draft.set_permissions(target.metadata()?.permissions())?;
+            draft.write_all(&bytes)?;
+            // The slow part comes first, so that the check is as late as it can be.
+            draft.sync_all()?;
+            if blake3::hash(&fs::read(&target)?) != self.digest {
+                return Err(io::Error::other("another program has just saved it; try again"));
+            }
+            Ok(())
+        })
+    }
+}
+
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}

@@ -1,0 +1,91 @@
+//! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
+
+use super::{Cells, Edits, LabelsFile, Line, NO_ANSWER_FITS};
+use crate::prepare::error::PrepareError;
+use crate::prepare::known::last_decisions;
+use crate::prepare::stored_run::{RowIndex, RowKey};
+use quorum_core::shell;
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::known::KnownLabel;
+use quorum_labels::pool::Labelled;
+use std::collections::{HashMap, HashSet};
+
+/// What becomes of a line.
+struct Change {
+    index: usize,
+    key: RowKey,
+    is_renamed: bool,
+    cells: Cells,
+    stays_cleared: bool,
+}
+
+impl LabelsFile {
+    /// Replaces the file by one with the labels of `labelled`, which follow the `known` labels and its own `edits`.
+    ///
+    /// # Errors
+    /// It cannot be written, or has been saved again since it was opened.
+    pub fn update(
+        mut self,
+        inputs: &RunInputs,
+        rows: &RowIndex,
+        labelled: &Labelled,
+        known: &[KnownLabel],
+        edits: &Edits,
+    ) -> Result<(), PrepareError> {
+        let list = &inputs.config.data;
+        let answers: HashMap<_, _> = labelled.lessons.iter().map(|(row, answer)| (*row, answer)).collect();
+        let known = last_decisions(known);
+        let unrenamed = self.lines().filter_map(|line| rows.find(line.key).filter(|now| now.has_names_of(line.key)));
+        let mut has_line: HashSet<u64> = unrenamed.map(|now| now.row).collect();
+        let mut changes = Vec::new();
+        for line in self.lines() {
+            let now = rows.find(line.key);
+            let cells = match (now.and_then(|now| answers.get(&now.row)), known.get(line.key.item.as_str())) {
+                (Some(answer), _) => Cells::new(answer, list),
+                (None, Some(label)) => Cells::decided(label.answer.as_deref(), list),
+                (None, None) => self.last_by_models(&line),
+            };
+            let renamed = now.filter(|now| has_line.insert(now.row));
+            let names = renamed.unwrap_or(line.key);
+            changes.push(Change {
+                index: line.index,
+                key: RowKey { id: names.id.clone(), image: names.image.clone(), ..line.key.clone() },
+                is_renamed: renamed.is_some(),
+                stays_cleared: edits.cleared.contains(&line.index) && (!cells.by_person || cells == *line.written),
+                cells,
+            });
+        }
+        let credit = labelled.fusion.as_ref().map(|fusion| fusion.credit()).unwrap_or_default();
+        changes.iter().for_each(|change| self.apply(change, &credit));
+        self.revisions.push(credit, changes.into_iter().map(|change| (change.key, change.cells)).collect());
+        let failed = |error| PrepareError::Unfit(format!("cannot write {}: {error}", shell::path(&self.path)));
+        self.revisions.publish(&self.dir, || self.table.save().map_err(failed))
+    }
+
+    /// The models' last label for a row that the data no longer has.
+    fn last_by_models(&self, line: &Line) -> Cells {
+        let mut written = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
+        written.rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
+    }
+
+    fn apply(&mut self, change: &Change, credit: &str) {
+        let line = change.index;
+        let cells = &change.cells;
+        if change.is_renamed {
+            self.table.set(line, "id", change.key.id.clone());
+            self.table.set(line, "image", change.key.image.clone());
+        }
+        if !change.stays_cleared {
+            self.table.set(line, "label", cells.label.clone());
+        }
+        if self.has_ids {
+            self.table.set(line, "label_id", cells.label_id.clone());
+        }
+        self.table.set(line, "confidence", cells.confidence);
+        self.table.set(line, "source", cells.source(credit));
+        let error = self.table.get(line, "error").unwrap_or_default();
+        let others = error.split("; ").filter(|part| !part.is_empty() && *part != NO_ANSWER_FITS);
+        let parts = Vec::from_iter(cells.fits_nothing.then_some(NO_ANSWER_FITS).into_iter().chain(others));
+        self.table.set(line, "error", (!parts.is_empty()).then(|| parts.join("; ")));
+    }
+}

@@ -1,0 +1,69 @@
+//! What a run stores to know a voter again. Its settings are those of the run's configuration.
+
+use super::StoredRun;
+use crate::prepare::error::PrepareError;
+use crate::prepare::hash_model;
+use quorum_core::fusion::voter::Voter;
+use quorum_model::Checkpoint;
+use quorum_store::ledger::VOTER_KEYS;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+/// What a local model's ballots depend on, beside the run's settings. Empty for other voters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterKey {
+    /// The digest of its files.
+    pub weights: Option<String>,
+    /// The digest of the other voters' proposals, if it chose among them.
+    pub proposals: Option<String>,
+}
+
+/// A model on this machine.
+pub struct ModelFiles {
+    pub dir: PathBuf,
+    pub digest: String,
+}
+
+impl ModelFiles {
+    /// Reads all of the model's files once.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn hash(dir: &Path, checkpoint: &Checkpoint) -> Result<Self, PrepareError> {
+        Ok(Self { dir: dir.into(), digest: hash_model(dir, checkpoint, &Default::default())? })
+    }
+}
+
+impl StoredRun {
+    /// Its voters in ballot order, or its teacher alone.
+    pub(crate) fn voters(&self) -> Vec<Voter> {
+        Voter::all(&self.config).unwrap_or_default()
+    }
+
+    /// The key of one of its voters, unless the run is too old to have it.
+    pub fn voter_key(&self, index: usize) -> Option<VoterKey> {
+        if let Ok(Some(keys)) = self.json::<Vec<VoterKey>>(VOTER_KEYS) {
+            return keys.into_iter().nth(index);
+        }
+        // Every training run has the digest of its start model.
+        let start = self.history.meta.get("model_files").filter(|_| index == 0)?;
+        Some(VoterKey { weights: Some(start.clone()), proposals: None })
+    }
+
+    /// The index of its voter that had the weights which `source` has now.
+    pub fn find_model(&self, source: &str, model: &ModelFiles) -> Option<usize> {
+        let is_untouched = || {
+            let mut files = model.dir.read_dir().into_iter().flatten().flatten();
+            self.is_untouched(&model.dir) && files.all(|file| self.is_untouched(&file.path()))
+        };
+        self.voters().iter().enumerate().position(|(index, voter)| match self.voter_key(index) {
+            Some(key) => key.weights.as_ref() == Some(&model.digest),
+            None => voter.source == source && is_untouched(),
+        })
+    }
+
+    /// Whether it had a voter from `source`, whatever its weights were.
+    pub fn had_voter(&self, source: &str) -> bool {
+        self.voters().iter().any(|voter| voter.source == source)
+    }
+}

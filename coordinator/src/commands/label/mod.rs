@@ -1,0 +1,170 @@
+//! `coordinator label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay
+//! beside the output until that is complete, so the same command resumes. Their answers are then kept as a run without
+//! steps, for `coordinator review`.
+
+mod rows;
+mod update;
+
+pub(super) use update::{Update, update_file};
+
+use super::options::RunOptions;
+use super::output::Inputs;
+use super::output::table::TableFile;
+use super::scratch::{self, unless_stopped};
+use super::voters::{Panel, VotingSetup};
+use super::work_dir;
+use crate::show::print;
+use anyhow::{Context, ensure};
+use clap::Args;
+use quorum_cluster::logging::notify;
+use quorum_core::config::{ClusterSection, to_toml};
+use quorum_core::text::count;
+use quorum_core::{RunConfig, shell};
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::known::Summary;
+use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
+use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
+use quorum_preflight::prepare::stored_run::StoredRun;
+use quorum_preflight::prepare::unusual::{of_choices, of_data};
+use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, unlabelled_data};
+use quorum_store::ledger::Write;
+use quorum_store::record::voters;
+use quorum_store::rundir::LEDGER;
+use rows::Lines;
+use std::path::{Path, PathBuf};
+
+/// Marks a run directory as this command's, which it may replace.
+const MARK: &str = "label.lock";
+
+#[derive(Debug, Clone, Args)]
+pub struct LabelOptions {
+    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work. The voters' answers
+    /// and your review are kept in FILE.run.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start yourself.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    pub workers: u32,
+}
+
+/// A labelling whose inputs have been checked.
+struct Job {
+    inputs: RunInputs,
+    panel: Panel,
+    setup: VotingSetup,
+    output: TableFile,
+    /// For its ledger.
+    writes: Vec<Write>,
+}
+
+pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
+    let job = Job::prepare(run, options)?;
+    let work = job.setup.work.clone();
+    let lock = work_dir::claim(&work, "label", |_| false)?;
+    let written = unless_stopped(move || job.run());
+    let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
+    work_dir::release(lock, &work, written.is_err() && begun);
+    let (labelled, lines) = written?;
+    report(&labelled, &lines, &options.to);
+    Ok(())
+}
+
+fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
+    labelled.fusion.iter().flat_map(voters::lines).for_each(|line| print(&line));
+    labelled.known.iter().flat_map(Summary::lines).for_each(|line| print(&line));
+    print(&format!("wrote {} to {}, {}", count(lines.count(), "row"), to.display(), lines.credit));
+    if lines.count_unlabelled() > 0 {
+        notify(&format!("{} got no label (see the column `error`)", count(lines.count_unlabelled(), "row")));
+    }
+    print(&format!("to check and correct them: coordinator review {}", shell::path(&run_beside(to))));
+}
+
+impl Job {
+    fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
+        let run = RunOptions { workers: options.workers, ..run.clone() };
+        let mut config = settings(&run, options.workers)?;
+        continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
+        let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+        let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
+        let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
+        let output = TableFile::new(&options.to, &read)?;
+        let config = run.fetched(config, false)?;
+        let panel = Panel::open(&config, &run)?;
+        let data = unlabelled_data(&config)?;
+        of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
+        let toml = to_toml(&config)?;
+        let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
+        let attached = known::attach(&mut inputs)?;
+        attached.notes.iter().for_each(|note| notify(note));
+        let work = std::path::absolute(options.to.with_added_extension("work"))?;
+        let setup = VotingSetup { within: work.clone(), work, trains: false, options: run };
+        Ok(Self { inputs, panel, setup, output, writes: attached.writes })
+    }
+
+    /// Asks the voters, and stores the run and the output.
+    fn run(mut self) -> anyhow::Result<(Labelled, Lines)> {
+        let inputs = &self.inputs;
+        let records = Vec::from_iter(inputs.train().records());
+        let votes = self.panel.consult(inputs, &records, &self.setup)?;
+        self.writes.push(votes.voter_keys);
+        let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(votes.answers));
+        if let Some(note) = slow_note(answered.len()) {
+            notify(&note);
+        }
+        let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
+        let lines = Lines::new(inputs, &labelled)?;
+        let dir = Path::new(&inputs.config.run.dir);
+        work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;
+        // A spreadsheet may still hold the output of the run that this one replaces.
+        let mut revisions = match dir.join(LEDGER).is_file() {
+            true => Revisions::load(&StoredRun::open(dir, inputs.train())?)?,
+            false => Revisions::default(),
+        };
+        revisions.push(lines.credit.clone(), lines.cells());
+        revisions.publish(dir, || {
+            labelled_run::save_with(inputs, &answered, &labelled, self.writes)?;
+            lines.write(&self.output)
+        })?;
+        Ok((labelled, lines))
+    }
+}
+
+/// Puts the run in `dir`, and has it take up a person's labels from any earlier run there.
+fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
+    config.run.dir = dir.display().to_string();
+    let is_free = !dir.exists() || std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
+    ensure!(
+        is_free || dir.join(MARK).exists(),
+        "{} is needed for the voters' answers but holds other files; choose another --to",
+        dir.display()
+    );
+    let sources = &mut config.teacher.known_labels;
+    if let Some(kept) = known::labels_to_keep(dir)?
+        && !sources.iter().any(|source| Path::new(source) == kept)
+    {
+        sources.push(kept.display().to_string());
+    }
+    Ok(())
+}
+
+fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
+    ensure!(run.test.is_none(), "label reads --data; remove --test");
+    let mut request = RunOptions { resume: None, ..run.clone() }.request();
+    if request.config.is_none() && run.preset.is_none() {
+        // No bundled model and data by default.
+        request.set.insert(0, "data.train=".to_owned());
+    }
+    let mut config = configuration(&request)?;
+    ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
+    ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    config.data.test.clear();
+    // Label every row; users can filter by the confidence column.
+    config.pool.keep = 1.0;
+    let cluster = &config.cluster;
+    let usual = ClusterSection::default();
+    if workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
+        // Use free ports, so that the command can run alongside a training run.
+        config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
+    }
+    Ok(config)
+}

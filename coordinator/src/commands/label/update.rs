@@ -1,0 +1,48 @@
+//! Keeps a labels' file and its run's review in step. A person's edits reach the journal before the file is replaced.
+
+use super::rows::Lines;
+use crate::commands::output::Inputs;
+use crate::commands::output::table::TableFile;
+use quorum_cluster::logging::notify;
+use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
+use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions};
+use std::path::Path;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::commands) enum Update {
+    Always,
+    IfEdited,
+}
+
+/// Reads the corrections in the run's labels' file, and writes the labels that follow from all decisions into it.
+pub(in crate::commands) fn update_file(opened: &mut Reopened, when: Update) -> anyhow::Result<()> {
+    let Some(mut file) = LabelsFile::open(&opened.run)? else {
+        return opened
+            .run
+            .labels_file()
+            .filter(|_| when == Update::Always)
+            .map_or(Ok(()), |path| write_anew(opened, &path));
+    };
+    let edits = file.edits(&opened.inputs, &opened.rows, &standing(opened)?.labels)?;
+    file.take_up(&edits, &opened.inputs.known_labels)?;
+    edits.notes.iter().for_each(|note| notify(note));
+    if when == Update::IfEdited && edits.labels.is_empty() {
+        return Ok(());
+    }
+    let labels = standing(opened)?.labels;
+    let labelled = opened.relabel(&labels)?;
+    Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
+}
+
+fn standing(opened: &Reopened) -> anyhow::Result<Standing> {
+    Ok(Standing::read(&opened.run.dir, &opened.inputs, &opened.rows)?)
+}
+
+fn write_anew(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+    let output = TableFile::new(path, &Inputs::of(&opened.inputs.config))?;
+    let labelled = opened.relabel(&standing(opened)?.labels)?;
+    let lines = Lines::new(&opened.inputs, &labelled)?;
+    let mut revisions = Revisions::load(&opened.run)?;
+    revisions.push(lines.credit.clone(), lines.cells());
+    revisions.publish(&opened.run.dir, || lines.write(&output))
+}

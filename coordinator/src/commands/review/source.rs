@@ -1,0 +1,116 @@
+//! The run under review as it is on disk, where a spreadsheet or another `label` may change it at any time.
+
+use crate::commands::at_rest;
+use crate::commands::label::{Update, update_file};
+use anyhow::Context;
+use quorum_cluster::logging::notify;
+use quorum_core::shell;
+use quorum_preflight::prepare::labelled_run::Reopened;
+use quorum_preflight::prepare::labels_file::run_beside;
+use quorum_store::ledger::SAMPLE_ONLY;
+use quorum_store::rundir::CONFIG;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Changes whenever a file is saved.
+type Stamp = [i64; 4];
+
+pub(super) struct RunOnDisk {
+    pub dir: PathBuf,
+    /// `--data`.
+    data: Option<PathBuf>,
+    is_of_label: bool,
+    file: Option<PathBuf>,
+    /// Of the labels' file, before it was last read.
+    stamp: Option<Stamp>,
+    /// Whether that file has all decisions.
+    pub is_written: bool,
+}
+
+fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
+    let (history, mut config) = at_rest::opened(dir)?;
+    if let Some(data) = data {
+        config.data.train = data.display().to_string();
+    }
+    Ok(Reopened::open(dir, history, config)?)
+}
+
+impl RunOnDisk {
+    pub fn open(dir: &Path, data: Option<&Path>) -> anyhow::Result<(Self, Reopened)> {
+        let opened = reopen(dir, data)?;
+        let run = Self {
+            dir: dir.into(),
+            data: data.map(Path::to_owned),
+            is_of_label: opened.run.history.meta.contains_key(SAMPLE_ONLY),
+            file: opened.run.labels_file(),
+            stamp: None,
+            is_written: false,
+        };
+        Ok((run, opened))
+    }
+
+    fn present_stamp(&self) -> Option<Stamp> {
+        let file = self.file.as_ref()?.metadata().ok()?;
+        Some([file.ino().cast_signed(), file.len().cast_signed(), file.ctime(), file.ctime_nsec()])
+    }
+
+    /// Takes up what a person has changed in the labels' file. A fault in it only keeps the file from being updated.
+    pub fn read_edits(&mut self, opened: &mut Reopened) {
+        self.stamp = self.present_stamp();
+        if let Err(error) = update_file(opened, Update::IfEdited) {
+            notify(&format!("warning: {error:#}"));
+        }
+    }
+
+    /// As `read_edits`, if the file has been saved since.
+    pub fn read_new_edits(&mut self) {
+        if self.stamp != self.present_stamp()
+            && let Ok(mut opened) = reopen(&self.dir, self.data.as_deref())
+        {
+            self.read_edits(&mut opened);
+        }
+    }
+
+    /// Writes all decisions into the labels' file, if the run has one.
+    pub fn write_labels(&mut self) -> anyhow::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        let updated =
+            reopen(&self.dir, self.data.as_deref()).and_then(|mut opened| update_file(&mut opened, Update::Always));
+        updated.with_context(|| format!("the decisions are saved, but {} is not updated", shell::path(file)))?;
+        self.is_written = true;
+        Ok(())
+    }
+
+    /// The labels' file, once it has all decisions.
+    pub fn written_file(&self) -> Option<String> {
+        self.file.as_deref().filter(|_| self.is_written).map(shell::path)
+    }
+
+    /// How to use the decisions.
+    pub fn next_step(&self) -> String {
+        let run = shell::path(&self.dir);
+        match self.file.as_deref().map(shell::path) {
+            Some(file) if self.is_written => {
+                format!("to use your labels for other images or in training, give --known-labels {file}")
+            }
+            Some(file) => format!("to write the new labels into {file}, press Finish in: coordinator review {run}"),
+            None if self.is_of_label => {
+                let config = shell::path(&self.dir.join(CONFIG));
+                format!(
+                    "write the new labels with: coordinator label --config {config} --known-labels {run} --to {}",
+                    free_name()
+                )
+            }
+            None => format!(
+                "to train on the new labels, repeat the run's command with --known-labels {run} and another run directory"
+            ),
+        }
+    }
+}
+
+/// A name for an output that neither a file nor a run has.
+fn free_name() -> String {
+    let mut names =
+        std::iter::once("reviewed.csv".to_owned()).chain((2..u32::MAX).map(|n| format!("reviewed-{n}.csv")));
+    names.find(|name| !Path::new(name).exists() && !run_beside(name.as_ref()).exists()).unwrap_or_default()
+}

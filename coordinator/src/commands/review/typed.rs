@@ -1,0 +1,51 @@
+//! Reads the answer that the page sends. What a person chose or typed is saved as it is.
+
+use super::desk::Desk;
+use anyhow::{Context, ensure};
+use quorum_data::Record;
+use quorum_labels::known::{Origin, strip_new_marker};
+use serde_json::{Value, json};
+
+impl Desk {
+    /// The `question` that the page should ask before it saves a new answer, if any, and the answer that may be `meant`.
+    pub(super) fn check_answer(&self, record: &Record, text: &str) -> Value {
+        let doubt = match self.read_answer(record, text, false) {
+            Ok(Some(name)) if name != text && self.inputs.listed_by_name(text).is_some() => {
+                return json!({"question": format!("the list has `{text}` as `{name}`"), "meant": name, "is_listed": true});
+            }
+            read => read.err().map(|error| error.to_string()),
+        };
+        // The advice that follows is for files.
+        let question = doubt.as_deref().and_then(|doubt| doubt.split(" If it is an answer of its own").next());
+        let meant = question.and_then(|question| question.split_once("did you mean `")?.1.strip_suffix("`?"));
+        let meant = meant.filter(|meant| self.read_answer(record, meant, false).is_ok());
+        json!({"question": question, "meant": meant})
+    }
+
+    /// The label for `text`; `None` if it says that no answer fits.
+    ///
+    /// # Errors
+    /// It is no answer, or it may be a slip and the person has not `confirmed` it.
+    pub(super) fn read_answer(&self, record: &Record, text: &str, confirmed: bool) -> anyhow::Result<Option<String>> {
+        let listed = self.inputs.choices(record).synonyms();
+        let is_button = listed.iter().any(|names| names[0] == text)
+            || self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text);
+        if is_button {
+            return Ok(Some(text.into()));
+        }
+        let text = text.trim();
+        ensure!(!text.is_empty(), "the answer is empty; skip the row instead");
+        if let Some(name) = self.inputs.listed_by_name(text).filter(|_| self.inputs.uses_list(record)) {
+            return Ok(Some(name.into()));
+        }
+        let takes_new_answers = listed.is_empty() || self.inputs.uses_list(record);
+        if takes_new_answers && (confirmed || self.review.guesses().any(|guess| guess.answer == Some(text))) {
+            return Ok(Some(text.into()));
+        }
+        let label = self.inputs.known_label(record, text, Origin::Picked).map_err(anyhow::Error::msg)?;
+        let label = label.with_context(|| format!("`{text}` stands for a missing label; skip the row instead"))?;
+        Ok(label
+            .answer
+            .map(|read| if takes_new_answers { strip_new_marker(text).unwrap_or(text).into() } else { read }))
+    }
+}
