@@ -68,6 +68,11 @@ fn another_word_confirms_where_ok_is_an_answer() {
     assert_says(&folder.review("b.csv").unwrap(), "write confirm,");
     assert_says(&folder.answer("b.csv", &["confirm", "confirm", "ok"]).unwrap(), "replaced the pseudo-label of 1 row");
     assert_eq!(folder.decisions(), "ok dented ok");
+
+    folder.write("list.txt", "OK\ndented");
+    folder.label("--voter model.csv --choices list.txt").unwrap();
+    folder.review("c.csv").unwrap();
+    assert_says(&folder.answer("c.csv", &["ok"; 3]).unwrap_err(), "Write `confirm`");
 }
 
 #[test]

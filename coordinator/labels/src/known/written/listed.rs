@@ -7,6 +7,7 @@ use unicode_normalization::UnicodeNormalization;
 /// A text without case, spacing, quote marks, a full stop, or the zeros that spreadsheets add to and take from numbers.
 pub(super) fn fold(text: &str) -> String {
     let text = text.trim_matches(|c: char| c.is_whitespace() || "\"'`“”‘’\u{200b}\u{feff}".contains(c));
+    let text = text.strip_prefix("**").and_then(|bold| bold.strip_suffix("**")).unwrap_or(text);
     let text = text.trim_end_matches('.').to_lowercase();
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
     if !whole.is_empty() && whole.chars().chain(fraction.chars()).all(|c| c.is_ascii_digit()) {

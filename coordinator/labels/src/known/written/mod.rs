@@ -65,7 +65,7 @@ impl RunInputs {
         if meant.is_none() && PLACEHOLDERS.contains(&text.to_lowercase().as_str()) {
             return Ok(None);
         }
-        if meant.is_none() && is_same_spelling(text, NONE_OF_THESE) {
+        if is_same_spelling(text, NONE_OF_THESE) {
             return label(None);
         }
         if has_options {

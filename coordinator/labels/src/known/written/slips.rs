@@ -51,7 +51,9 @@ impl AnswersInUse {
         for answer in answers {
             *rows.entry(answer).or_default() += 1;
         }
-        let mut recurring = Vec::from_iter(rows.iter().filter(|(_, rows)| **rows > 1));
+        // Where answers recur as a rule, one that does not is a rare class.
+        let are_classes = 3 * rows.len() <= 2 * rows.values().sum::<usize>();
+        let mut recurring = Vec::from_iter(rows.iter().filter(|(_, rows)| are_classes || **rows > 1));
         recurring.sort_by_key(|(_, rows)| std::cmp::Reverse(**rows));
         let classes = recurring.into_iter().take(MOST_CLASSES).map(|(answer, _)| (*answer).to_owned());
         Self { classes: Some(classes.collect()), folded: rows.keys().map(|answer| fold(answer)).collect() }
@@ -112,7 +114,8 @@ pub(super) fn query(
         return Some(suggest("names several answers, but a row has one", first));
     }
     let folded = fold(text);
-    let is_signed = |name: &&String| folded.trim_matches(SIGNS) == fold(name).trim_matches(SIGNS);
+    let is_word = |name: &str| name.len() > 2 && name.ends_with(char::is_lowercase);
+    let is_signed = |name: &&String| !is_word(name) && folded.trim_matches(SIGNS) == fold(name).trim_matches(SIGNS);
     if names.iter().any(is_signed) || NO_PLURALS.split(' ').any(|noun| noun == folded) {
         return None;
     }

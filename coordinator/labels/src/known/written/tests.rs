@@ -24,7 +24,7 @@ fn a_name_wins_over_an_id() {
     assert!(read(&counts, "0").unwrap_err().contains("did you mean `1`"));
     assert_eq!(counts.listed_name_in("label_id", "3"), Some("4"));
     let fruit = with_list(&["lime", "Red_apple"]);
-    for text in ["1", "1.0", "001.Red_apple", "red apple.", "a red-apple"] {
+    for text in ["1", "1.0", "001.Red_apple", "red apple.", "**red apple**", "a red-apple"] {
         assert_eq!(read(&fruit, text).unwrap(), "Red_apple", "{text}");
     }
 }
@@ -43,12 +43,14 @@ fn a_mark_or_a_slip_becomes_an_answer_only_on_request() {
     let open = with_list(&[]);
     open.set_answers_in_use(["apple", "lime", "4-6"].repeat(2));
     for inputs in [&listed, &open] {
-        for text in ["yes", "X", "OK!", "not sure", "lmie", "aple", "apple?", "6-Apr", "#NAME?", "none of thse"] {
+        for text in
+            ["yes", "X", "OK!", "not sure", "lmie", "aple", "apple?", "appl-", "6-Apr", "#NAME?", "none of thse"]
+        {
             assert!(read(inputs, text).unwrap_err().contains("did you mean"), "{text}");
             assert_eq!(read(inputs, &format!("new: {text}")).unwrap(), text);
         }
     }
-    for text in ["apples", "apple, lime"] {
+    for text in ["apples", "apple*", "apple, lime"] {
         assert!(read(&listed, text).unwrap_err().contains("did you mean `apple`"), "{text}");
     }
 }
@@ -56,6 +58,6 @@ fn a_mark_or_a_slip_becomes_an_answer_only_on_request() {
 #[test]
 fn without_a_list_opposites_and_corrected_readings_are_answers() {
     let inputs = with_list(&[]);
-    inputs.set_answers_in_use(["no", "no", "Wiliams"]);
+    inputs.set_answers_in_use(["no", "no", "Wiliams", "Jones"]);
     assert_eq!([read(&inputs, "yes").unwrap(), read(&inputs, "Williams").unwrap()], ["yes", "Williams"]);
 }

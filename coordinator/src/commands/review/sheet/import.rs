@@ -33,7 +33,7 @@ impl Remark {
             Self::Blank => format!("it has {rows} without an answer, {first}"),
             Self::Gone => format!("warning: left out {rows} whose image is no longer in the data, {first}"),
             Self::Superseded => format!(
-                "warning: kept the later decision on {rows}, {first}; to replace it, write `new: ANSWER` there and \
+                "warning: kept the later decision on {rows}, {first}; to replace it, change that cell, as to `new: ANSWER`, and \
                  repeat the command"
             ),
             Self::TypedOver => format!(
@@ -67,9 +67,11 @@ pub(super) fn import(desk: &mut Desk, bytes: &[u8], path: &Path) -> anyhow::Resu
     let history = History::load(&desk.dir)?;
     let lines = read_lines(bytes, &history)?;
     let mut import = Import::new(desk, history, &lines, path)?;
-    for filled in import.find_rows(desk, &lines)? {
-        import.take(&filled).with_context(|| format!("nothing was saved; line {}", filled.line.number))?;
+    let rows = import.find_rows(desk, &lines)?;
+    for filled in &rows {
+        import.take(filled).with_context(|| format!("nothing was saved; line {}", filled.line.number))?;
     }
+    import.check_ok_is_meant(&rows)?;
     let number = count(import.new.len() as u64, "new label");
     // The decisions come first: after a kill between the two, reading the sheet again finds nothing to change.
     if !import.new.is_empty() {
@@ -196,6 +198,24 @@ impl Import {
         entry.readings.retain(|reading| reading.cell != cell);
         entry.readings.push(Reading { cell: cell.to_owned(), file: self.file.clone(), decisions });
         self.history.put(entry);
+        Ok(())
+    }
+
+    /// Refuses a sheet that has the listed answer `ok` throughout, whatever the rows showed. It was most likely meant
+    /// to confirm them.
+    fn check_ok_is_meant(&self, rows: &[Filled]) -> anyhow::Result<()> {
+        let [ok, confirm, _] = CONFIRMATIONS;
+        let Some(changed @ [first, _, ..]) = self.remarks.get(&Remark::ChangedToOk).map(Vec::as_slice) else {
+            return Ok(());
+        };
+        let mut filled = rows.iter().filter(|row| !row.cell().is_empty());
+        let is_throughout = filled.all(|row| plain(row.cell()) == ok && row.desk.inputs.listed_name(ok).is_some());
+        ensure!(
+            !is_throughout || changed.len() == self.new.len(),
+            "nothing was saved; `{ok}` is a listed answer and would replace the pseudo-label of {}, first on line \
+             {first}. Write `{confirm}` where the pseudo-label is right, or `new: {ok}` to change it",
+            count(changed.len() as u64, "row")
+        );
         Ok(())
     }
 
