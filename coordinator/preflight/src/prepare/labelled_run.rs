@@ -10,7 +10,7 @@ use quorum_core::{RunConfig, TaskKind, shell};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Review};
 use quorum_labels::pool::{Labelled, pooled_and_fused};
-use quorum_labels::teacher_answer::TeacherAnswer;
+use quorum_labels::teacher_answer::{FinalLabel, TeacherAnswer};
 use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write, pool_writes};
 use quorum_store::rundir::{CONFIG, LEDGER, replace, reviewed};
 use std::collections::{BTreeMap, HashSet};
@@ -142,12 +142,28 @@ impl Reopened {
     /// # Errors
     /// Its ledger is damaged.
     pub fn relabel(&mut self, labels: &[KnownLabel]) -> Result<Labelled, PrepareError> {
-        let answered = self.renumber(&self.run.answered()?);
+        let stored = self.run.answered()?;
+        let is_unchanged = self.shared.values().eq(stored.keys());
+        let answered = self.renumber(&stored);
+        drop(stored);
         let present = labels.iter().filter(|label| !label.skipped && self.rows.by_item(&label.item).is_some());
         let initial = std::mem::replace(&mut self.inputs.known_labels, present.cloned().collect());
         let labelled = pooled_and_fused(&self.inputs, &self.run.config, &answered);
         self.inputs.known_labels = initial;
-        labelled.map_err(|error| PrepareError::Unfit(error.to_string()))
+        let mut labelled = labelled.map_err(|error| PrepareError::Unfit(error.to_string()))?;
+        if !is_unchanged {
+            // The review starts from the stored pseudo-labels, to which the rows that have gone still contribute.
+            let mut review = self.review()?;
+            review.decide(labels);
+            for (row, answer) in &mut labelled.lessons {
+                answer.known = review.guess(*row).map(|guess| FinalLabel {
+                    answer: guess.answer.map(str::to_owned),
+                    confidence: guess.confidence,
+                    by_person: guess.by_person,
+                });
+            }
+        }
+        Ok(labelled)
     }
 
     /// Notes on how the data has changed since the run.
@@ -171,7 +187,7 @@ impl Reopened {
             (!self.run.is_exact).then(|| by_name.to_owned()),
             note(removed.collect(), "removed or changed", "your labels for them are kept"),
             note(renamed.collect(), "renamed", "their labels follow them"),
-            note(added, "added", "this review leaves them out, and a new run with --known-labels labels them"),
+            note(added, "added", "the review leaves them out until a new run has labelled them"),
         ];
         notes.into_iter().flatten().collect()
     }

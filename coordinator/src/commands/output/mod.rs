@@ -8,6 +8,7 @@ mod tests;
 pub(super) use inputs::Inputs;
 
 use anyhow::{Context, ensure};
+use quorum_store::rundir::reviewed::REVIEW;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -128,6 +129,7 @@ pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     Inputs::default().protect(path)?;
     let (target, shown) = (resolved(path), path.display());
     if target.exists() {
+        ensure!(!target.join(REVIEW).is_dir(), "{shown} is not empty and holds a review; choose another directory");
         let mut entries = fs::read_dir(&target).with_context(|| format!("{shown} exists; choose a new directory"))?;
         ensure!(entries.next().is_none(), "{shown} is not empty; choose another directory, or remove it");
     }

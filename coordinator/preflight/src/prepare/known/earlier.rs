@@ -9,7 +9,7 @@ use quorum_core::fusion::voter::{Voter, endpoint};
 use quorum_data::without_images;
 use quorum_hub::{self as hub, Part};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{EarlierRow, KnownLabel};
+use quorum_labels::known::EarlierRow;
 use quorum_labels::teacher_answer::{Ballot, TeacherAnswer};
 use quorum_model::Checkpoint;
 use quorum_store::ledger::EARLIER_ROWS;
@@ -51,18 +51,14 @@ pub(super) fn collect(inputs: &RunInputs, known: &Gathered) -> Result<Vec<Earlie
     }
     let mut rows = Vec::from_iter(rows.into_values());
     rows.retain(|row| questions.contains_key(&without_images(&row.question)));
-    attach_labels(&mut rows, known);
+    let labels = last_decisions(&known.absent);
+    for row in &mut rows {
+        row.label = labels.get(row.item.as_str()).copied().cloned();
+    }
     let mut unlabelled = 0..UNLABELLED;
     rows.retain(|row| row.label.is_some() || unlabelled.next().is_some());
     // Without a label of an absent row, removing a photograph must not leave its trace in the others' labels.
     Ok(if rows.iter().any(|row| row.label.is_some()) { rows } else { Vec::new() })
-}
-
-fn attach_labels(rows: &mut [EarlierRow], known: &Gathered) {
-    let labels = last_decisions(&known.absent);
-    for row in rows {
-        row.label = labels.get(row.item.as_str()).map(|label| KnownLabel::clone(label));
-    }
 }
 
 /// The run's own rows and those that it took along, as far as the data lacks them, with the run's ballots.

@@ -104,22 +104,24 @@ fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
     all.rows = RowIndex::with_wordings(inputs.train(), &all.wordings);
     let mut sources = Vec::new();
     for name in names {
-        let (source, notes) = read_source(inputs, name, &all).map_err(|error| refuse(name, error))?;
-        all.notes.extend(notes.iter().map(|note| about(name, note)));
-        sources.push(source);
+        let run = all.runs.iter().find(|run| run.name == *name);
+        let of_run = run.map(|run| run.read(inputs, &all.rows));
+        let of_file = run.is_none_or(|run| run.is_also_table).then(|| read_source(inputs, name, &all.rows));
+        for read in of_run.into_iter().chain(of_file) {
+            let (source, notes) = read.map_err(|error| refuse(name, error))?;
+            all.notes.extend(notes.iter().map(|note| about(name, note)));
+            sources.push(source);
+        }
     }
     let is_present = |label: &KnownLabel| all.rows.by_item(&label.item).is_some();
     (all.present, all.absent) = order::merge_sources(sources, is_present).into_iter().partition(is_present);
     Ok(all)
 }
 
-/// The labels of one source, and notes on them.
-fn read_source(inputs: &RunInputs, name: &str, all: &Gathered) -> Result<(Source, Vec<String>), PrepareError> {
-    if let Some(run) = all.runs.iter().find(|run| run.name == name) {
-        return run.read(inputs, &all.rows);
-    }
+/// The labels of a source that is no run, and notes on them.
+fn read_source(inputs: &RunInputs, name: &str, rows: &RowIndex) -> Result<(Source, Vec<String>), PrepareError> {
     if reviews::is_journal(Path::new(name)) {
-        return reviews::read_journal(inputs, name, &all.rows);
+        return reviews::read_journal(inputs, name, rows);
     }
     let found = read_table(inputs, name).map_err(PrepareError::Unfit)?;
     let notes = notes::describe(inputs, &found);

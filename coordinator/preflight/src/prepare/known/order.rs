@@ -1,6 +1,6 @@
 //! Puts labels from files, journals and their copies in ledgers into the order in which they were decided. Pure.
 
-use quorum_labels::known::KnownLabel;
+use quorum_labels::known::{KnownLabel, Origin};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The labels of one entry of `teacher.known_labels`.
@@ -55,7 +55,7 @@ pub(super) fn merge_sources(sources: Vec<Source>, is_present: impl Fn(&KnownLabe
 /// time of its copy until it changes. A table's cells also win over the sources before it, and new ones yield to the
 /// reviews after it.
 fn date_originals(sources: &[Source], copies: &[KnownLabel]) -> Vec<KnownLabel> {
-    let is_cell = |copy: &&KnownLabel| copy.source.is_some() || copy.origin == quorum_labels::known::Origin::Given;
+    let is_cell = |copy: &&KnownLabel| copy.source.is_some() || copy.origin == Origin::Given;
     let by_file: HashMap<_, _> = copies.iter().filter(is_cell).map(|c| ((c.source.as_ref(), &c.item), c)).collect();
     let by_item: HashMap<_, _> = copies.iter().filter(is_cell).map(|copy| (&copy.item, copy)).collect();
     let mut latest = HashMap::<String, Option<u64>>::new();
@@ -90,7 +90,6 @@ fn date_originals(sources: &[Source], copies: &[KnownLabel]) -> Vec<KnownLabel> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_labels::known::Origin;
 
     fn label(answer: &str, time: u64) -> KnownLabel {
         KnownLabel { decided: Some(time), ..KnownLabel::new(&Default::default(), Some(answer.into()), Origin::Picked) }

@@ -5,10 +5,11 @@ use super::order::{Source, last_decisions, merge_decisions};
 use super::{Found, check_listed};
 use crate::prepare::error::PrepareError;
 use crate::prepare::file_of;
-use crate::prepare::labels_file::{LabelsFile, find_run};
+use crate::prepare::labels_file::{LabelsFile, find_run, run_beside};
 use crate::prepare::stored_run::{RowIndex, RowKey, StoredRun};
 use quorum_core::text::count;
 use quorum_core::{config, shell};
+use quorum_data::dataset::read_fields;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin};
 use quorum_store::ledger::{ABSENT_LABELS, History, Ledger, WORDINGS};
@@ -121,13 +122,22 @@ pub(super) struct Reviewed {
     /// As `teacher.known_labels` has it.
     pub name: String,
     pub run: StoredRun,
+    /// Whether the source is its labels' file, and is to be read as a person's table as well.
+    pub is_also_table: bool,
+}
+
+/// Whether a labels' file has a filled column `answer`, or none of the columns that show a model's work.
+fn is_persons_table(path: &Path) -> bool {
+    read_fields(path, [&["answer"], &["source", "confidence", "image_hash"]])
+        .is_ok_and(|table| table.found[1].is_none() || table.rows.iter().any(|[answer, _]| answer.text.is_some()))
 }
 
 impl Reviewed {
     /// `None` if the source stands for no run.
     pub fn open(inputs: &RunInputs, name: &str) -> Result<Option<Self>, PrepareError> {
         let Some(dir) = find_reviewed_run(name) else { return Ok(None) };
-        Ok(Some(Self { name: name.into(), run: StoredRun::open(&dir, inputs.train())? }))
+        let is_also_table = run_beside(name.as_ref()) == dir && is_persons_table(name.as_ref());
+        Ok(Some(Self { is_also_table, name: name.into(), run: StoredRun::open(&dir, inputs.train())? }))
     }
 
     /// Whether the user named its journal, and so says that it answers the present question.
@@ -140,7 +150,7 @@ impl Reviewed {
         let mut notes = Vec::new();
         let names_file = self.run.labels_file().is_some_and(|file| file == Path::new(&self.name));
         let file = match LabelsFile::open(&self.run) {
-            Err(error) if !names_file => {
+            Err(error) if !names_file || self.is_also_table => {
                 notes.push(format!("warning: {error}"));
                 None
             }
@@ -152,7 +162,7 @@ impl Reviewed {
             notes.extend(match_images(&mut source.decisions, rows));
         }
         let labels = source.labels();
-        if last_decisions(&labels).is_empty() && !source.is_own {
+        if last_decisions(&labels).is_empty() && !source.is_own && !self.is_also_table {
             let review = format!("`coordinator review {}`", shell::path(&self.run.dir));
             return Err(PrepareError::Unfit(match names_file {
                 true => format!(
@@ -162,13 +172,30 @@ impl Reviewed {
                 false => format!("nobody has labelled a row of this run; do so with {review}"),
             }));
         }
-        let notes = match source.is_own {
-            true => {
-                vec![format!("it keeps a person's labels of {}", count(last_decisions(&labels).len() as u64, "row"))]
-            }
-            false => describe_review(inputs, rows, labels, notes),
+        notes.extend(self.warn_of_other_questions(&labels, rows));
+        if source.is_own {
+            notes.push(format!("it keeps a person's labels of {}", count(last_decisions(&labels).len() as u64, "row")));
+            return Ok((source, notes));
+        }
+        Ok((source, describe_review(inputs, rows, labels, notes)))
+    }
+
+    fn warn_of_other_questions(&self, labels: &[KnownLabel], rows: &RowIndex) -> Option<String> {
+        let mut images: HashSet<&String> = rows.keys().filter_map(|key| key.image_hash.as_ref()).collect();
+        let (used, unused): (Vec<&KnownLabel>, Vec<_>) =
+            last_decisions(labels).into_values().partition(|label| rows.by_item(&label.item).is_some());
+        for hash in used.iter().filter_map(|label| label.image_hash.as_ref()) {
+            images.remove(hash);
+        }
+        let others =
+            unused.iter().filter(|label| label.image_hash.as_ref().is_some_and(|hash| images.contains(hash))).count();
+        let journal = shell::path(&self.run.dir.join(JOURNAL));
+        let advice = match self.is_vouched_for() {
+            true => String::new(),
+            false => format!("; only if it means the same, give --known-labels {journal}"),
         };
-        Ok((source, notes))
+        let labels = count(others as u64, "label");
+        (others > 0).then(|| format!("warning: left out {labels} for another question about the same image{advice}"))
     }
 }
 

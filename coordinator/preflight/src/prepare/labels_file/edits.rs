@@ -24,6 +24,9 @@ pub struct Edits {
     cells: Vec<(Descent, String)>,
     /// The lines whose label was cleared, or marked as open.
     pub(super) cleared: BTreeSet<usize>,
+    /// The lines whose change is no correction, for the notes.
+    rewritten: Vec<usize>,
+    overruled: Vec<usize>,
 }
 
 /// The answers that a changed cell is held against.
@@ -47,13 +50,18 @@ impl LabelsFile {
         let saved = Some(saved_at(&self.path));
         let mut edits = Edits::default();
         let mut answers = HashMap::new();
-        let mut overruled = Vec::new();
         for line in self.lines() {
             let at = |why: String| {
                 let number = self.table.line_number(line.index);
                 PrepareError::Unfit(format!("{}, line {number}: {why}", shell::path(&self.path)))
             };
-            let Some(text) = self.changed_text(&line, inputs, &vocabulary).map_err(at)? else { continue };
+            let Some(text) = self.changed_text(&line, inputs, &vocabulary).map_err(at)? else {
+                let cell = self.table.get(line.index, "label");
+                if cell.as_deref().map(str::trim) != line.written.label.as_deref().map(str::trim) {
+                    edits.rewritten.push(line.index);
+                }
+                continue;
+            };
             if self.revisions.all[line.descent.revision].taken.get(&line.descent.row) == Some(&text) {
                 continue;
             }
@@ -67,11 +75,13 @@ impl LabelsFile {
             edits.cells.push((line.descent, text));
             match known.get(label.item.as_str()) {
                 Some(last) if last.answer == label.answer => {}
-                Some(last) if last.answer != line.written.label && last.decided > saved => overruled.push(line.index),
+                Some(last) if last.answer != line.written.label && last.decided > saved => {
+                    edits.overruled.push(line.index)
+                }
                 last => edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label }),
             }
         }
-        edits.notes = self.notes(&edits, &overruled);
+        edits.notes = self.notes(&edits);
         Ok(edits)
     }
 
@@ -125,7 +135,7 @@ impl LabelsFile {
         name.map(Some).ok_or_else(|| format!("`{}` is no id of the list; change `label` instead", printable(&id, 60)))
     }
 
-    fn notes(&self, edits: &Edits, overruled: &[usize]) -> Vec<String> {
+    fn notes(&self, edits: &Edits) -> Vec<String> {
         let file = shell::path(&self.path);
         let about = |lines: &[usize], what: &str| {
             let first = self.table.line_number(*lines.first()?);
@@ -139,7 +149,8 @@ impl LabelsFile {
         let notes = [
             is_outdated.then(|| format!("{file} is an older copy, so only the cells that were changed in it count")),
             (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
-            about(overruled, "that a later decision of the review replaces"),
+            about(&edits.rewritten, "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`"),
+            about(&edits.overruled, "that a later decision of the review replaces"),
             about(&strays, "for no usable row of its run"),
             about(
                 &cleared,
