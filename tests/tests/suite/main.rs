@@ -28,6 +28,7 @@ mod parts;
 mod peers;
 mod quickstart;
 mod recipes;
+mod review_page;
 mod signals;
 mod smolvlm;
 mod strangers;

@@ -5,6 +5,7 @@ mod first_use;
 mod int8;
 mod lists;
 mod review;
+mod shop;
 mod voters;
 
 use quorum_coordinator::ledger::{Browser, Ledger};

@@ -2,58 +2,21 @@
 
 use super::voters::{COLOURS, colours};
 use super::{ADAPT, Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
+use crate::review_page::Page;
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
 
 const LABEL: &str = "label --data rows.jsonl --choices choices.txt --voter siglip";
 
-/// A running `coordinator review`, which is killed when it is dropped.
-struct Page {
-    child: Child,
-    origin: String,
-    token: String,
-}
-
 impl Page {
-    fn open(desk: &Desk, run: &str) -> Self {
-        let mut child =
-            desk.command(&format!("review {run} --http 127.0.0.1:0")).stderr(Stdio::piped()).spawn().unwrap();
-        let line = BufReader::new(child.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
-        let (origin, token) = line.rsplit_once(" at ").and_then(|(_, url)| url.split_once("/#")).expect(&line);
-        Self { child, origin: origin.into(), token: token.into() }
-    }
-
-    fn send(&self, action: &Value, origin: &str, token: &str) -> (u16, String) {
-        let client = reqwest::blocking::ClientBuilder::from(quorum_cluster::http::client().no_proxy()).build().unwrap();
-        let request = client.post(format!("{}/api/review", self.origin)).header("content-type", "application/json");
-        let reply = request.header("origin", origin).bearer_auth(token).body(action.to_string()).send().unwrap();
-        (reply.status().as_u16(), reply.text().unwrap())
-    }
-
-    fn post(&self, action: Value) -> Value {
-        let (status, body) = self.send(&action, &self.origin, &self.token);
-        assert_eq!(status, 200, "{body}");
-        serde_json::from_str(&body).unwrap()
-    }
-
-    /// An action that is stale gives the state and changes nothing.
-    fn state(&self) -> Value {
-        self.post(json!({"action": "skip", "item": "stale"}))
+    pub(super) fn open(desk: &Desk, run: &str) -> Self {
+        Self::start(&mut desk.command(&format!("review {run}")))
     }
 
     fn label_next(&self) -> Value {
         let row = self.state()["row"].take();
         let number: usize = row["name"].as_str().unwrap().trim_start_matches("row ").parse().unwrap();
         self.post(json!({"action": "label", "item": row["item"], "answer": COLOURS[number % 3].to_uppercase()}))
-    }
-}
-
-impl Drop for Page {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 
@@ -92,10 +55,12 @@ fn a_killed_review_loses_nothing_and_its_labels_are_used_without_asking_the_vote
     fs::write(desk.at("fewer.jsonl"), String::from_iter(desk.read("rows.jsonl").split_inclusive('\n').skip(1)))
         .unwrap();
     let other = desk.output_of("label --data fewer.jsonl --choices choices.txt --voter siglip --known-labels out.jsonl.run --to fewer-out.jsonl");
-    assert!(other.contains("the models answer again"), "{other}");
+    assert!(!other.contains("siglip votes"), "{other}");
     let moved = people(&desk, "new.jsonl").into_iter().filter_map(|(i, label)| Some((i.checked_sub(1)?, label)));
     assert_eq!(people(&desk, "fewer-out.jsonl"), Vec::from_iter(moved));
     fs::copy(desk.at("fewer.jsonl"), desk.at("rows.jsonl")).unwrap();
+    assert!(Page::open(&desk, "out.jsonl").notes.contains("1 row removed or changed since the run, such as `0.png`"));
+    desk.rows("rows.jsonl", |_| json!({"question": "Shape?"}));
     desk.refuses("review out.jsonl", "now holds other questions or images");
 }
 
@@ -130,10 +95,11 @@ fn a_file_a_column_and_class_folders_give_the_same_labels() {
             .contains("check their spelling: teal (1)")
     );
     assert_eq!(people(&desk, "new.jsonl")[..2], [(1, json!("teal")), (2, Value::Null)]);
+    fs::copy(desk.at("0.jsonl"), desk.at("copy.jsonl")).unwrap();
     fs::write(desk.at("twice.csv"), "id,answer\nr1,red\nr1,blue\n").unwrap();
     fs::write(desk.at("numbers.csv"), "id,answer\nr1,1\nr2,2\n").unwrap();
     for (source, expected) in [
-        ("0.jsonl", "was written by a model"),
+        ("copy.jsonl", "was written by a model"),
         ("twice.csv", "is ambiguous"),
         ("numbers.csv", "none of its answers"),
         ("chekced", "the data's columns are"),

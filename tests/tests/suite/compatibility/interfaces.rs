@@ -1,6 +1,6 @@
 //! Flags, configuration, metrics and the protocol.
 
-use crate::compatibility::{assert_preserved, leaves, released, snapshot};
+use crate::compatibility::{RELEASES, assert_preserved, fixtures, leaves, snapshots};
 use clap::{Arg, Command, CommandFactory};
 use quorum_tests::{coordinator, repository, stdout};
 use serde_json::Value;
@@ -44,17 +44,25 @@ fn commands_and_flags_are_kept() {
         command.build();
         command_facts(name, &command, &mut facts);
     }
-    assert_preserved(snapshot("flags.txt").lines(), &facts);
+    assert_preserved(snapshots("flags.txt").concat().lines(), &facts);
 }
 
 #[test]
 fn keys_and_defaults_are_kept() {
-    let tables: Value = toml::from_str(&snapshot("config.toml")).unwrap();
+    for snapshot in snapshots("config.toml") {
+        assert_defaults(&toml::from_str(&snapshot).unwrap());
+    }
+}
+
+fn assert_defaults(tables: &Value) {
     for (arguments, differences) in tables.as_object().unwrap() {
         let mut expected = leaves(&tables["--model m --data d"]);
         expected.extend(leaves(differences));
         let printed = stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let now = leaves(&toml::from_str(&printed.replace(&format!("{}/", repository().display()), "")).unwrap());
+        // New runs may follow newer rules, since a stored run keeps its own.
+        let version = |text: &String| text.parse::<u32>().ok();
+        expected.retain(|key, then| !(key.ends_with(".rules") && now.get(key).and_then(version) > version(then)));
         let fact = |(key, value)| format!("config {arguments}: {key} = {value}");
         assert_preserved(expected.into_iter().map(fact), &now.into_iter().map(fact).collect::<Vec<_>>());
     }
@@ -63,7 +71,7 @@ fn keys_and_defaults_are_kept() {
 #[test]
 fn metrics_are_kept() {
     let facts = quorum_core::metric::ALL.iter().map(|m| format!("{} {:?} {:?}", m.name, m.kind, m.labels));
-    assert_preserved(snapshot("metrics.txt").lines(), &facts.collect::<Vec<_>>());
+    assert_preserved(snapshots("metrics.txt").concat().lines(), &facts.collect::<Vec<_>>());
 }
 
 fn proto_facts(dir: &Path) -> Vec<String> {
@@ -88,5 +96,6 @@ fn proto_facts(dir: &Path) -> Vec<String> {
 
 #[test]
 fn rpcs_and_their_fields_are_kept() {
-    assert_preserved(proto_facts(&released()), &proto_facts(&repository().join("proto/proto/quorum/v1")));
+    let released = RELEASES.iter().flat_map(|release| proto_facts(&fixtures(release)));
+    assert_preserved(released, &proto_facts(&repository().join("proto/proto/quorum/v1")));
 }

@@ -1,17 +1,22 @@
-//! What release 8061c0e offered and stored keeps working. Its snapshots are in `tests/fixtures/8061c0e`.
+//! What the releases offered and stored keeps working. Their snapshots are in `tests/fixtures`, by commit.
 
 mod interfaces;
+mod labelling;
 mod rust_paths;
 mod stored_run;
 
 use std::path::PathBuf;
 
-fn released() -> PathBuf {
-    quorum_tests::repository().join("tests/fixtures/8061c0e")
+/// The releases that have snapshots, oldest first.
+const RELEASES: [&str; 2] = ["8061c0e", "c5e8fb0b"];
+
+fn fixtures(release: &str) -> PathBuf {
+    quorum_tests::repository().join("tests/fixtures").join(release)
 }
 
-fn snapshot(name: &str) -> String {
-    std::fs::read_to_string(released().join(name)).expect("the snapshot is there")
+/// The snapshot of this name from each release.
+fn snapshots(name: &str) -> [String; RELEASES.len()] {
+    RELEASES.map(|release| std::fs::read_to_string(fixtures(release).join(name)).expect("the snapshot is there"))
 }
 
 /// Fails with every released fact that no longer holds. New facts are fine.

@@ -1,6 +1,6 @@
-//! A run directory that the release wrote is served, viewed, resumed and exported.
+//! A run directory that release 8061c0e wrote is served, viewed, resumed and exported.
 
-use crate::compatibility::{assert_preserved, leaves, released, snapshot};
+use crate::compatibility::{assert_preserved, fixtures, leaves, snapshots};
 use quorum_coordinator::questions::evaluate::{EvalMetrics, Gains};
 use quorum_core::digest::sha256_hex;
 use quorum_tests::{Cluster, coordinator, copy_dir, repository, stdout};
@@ -14,6 +14,14 @@ const LIMIT: Duration = Duration::from_secs(180);
 const EXPORT_SHA256: &str = "320a7ec7e4e3d3779f6458ea0bef92964cba4050d6c2f00d81782ef016c54bb7";
 /// The routes that `view` does not have.
 const LIVE_ONLY: [&str; 5] = ["/metrics", "/status", "/sd", "/healthz", "/readyz"];
+
+fn released() -> PathBuf {
+    fixtures("8061c0e")
+}
+
+fn snapshot(name: &str) -> String {
+    fs::read_to_string(released().join(name)).expect("the snapshot is there")
+}
 
 /// A copy of the run, with this checkout's model and data.
 fn run_in(scratch: &Path) -> PathBuf {
@@ -54,7 +62,7 @@ fn routes_are_kept() {
     let waiting = Cluster::resume(&run_in(scratch.path()), 0);
     let endpoints: Value = waiting
         .wait_for("its address", LIMIT, |dir| serde_json::from_slice(&fs::read(dir.join("endpoints.json")).ok()?).ok());
-    snapshot("routes.txt").lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
+    snapshots("routes.txt").concat().lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
 }
 
 #[test]
@@ -64,7 +72,9 @@ fn it_is_viewed_and_exported_as_it_was_left() {
     let view = Cluster::spawn(&dir, coordinator(&["view", "--http=127.0.0.1:0"]).args([&dir, &dir]));
     let address = view
         .wait_for("its address", LIMIT, |_| Some(view.log().split_once("http://")?.1.split_once('/')?.0.to_owned()));
-    for line in snapshot("routes.txt").lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route))) {
+    for line in
+        snapshots("routes.txt").concat().lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route)))
+    {
         assert_served(&address, line);
     }
     assert_served(&address, "/api/v1/runs/1/run application/json run_id");

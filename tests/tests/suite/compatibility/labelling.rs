@@ -1,0 +1,115 @@
+//! A `label` run, its review and an endpoint's replies, as release c5e8fb0b stored them.
+
+use crate::compatibility::{assert_preserved, fixtures, leaves};
+use crate::review_page::Page;
+use quorum_tests::{coordinator, copy_dir, repository, stdout};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+const CONFIG: &str = "labels.csv.run/config.resolved.toml";
+/// Indices of columns.
+const LABEL: usize = 4;
+const CONFIDENCE: usize = 5;
+const SOURCE: usize = 8;
+
+/// A copy of the folder in which the release ran.
+struct Folder(tempfile::TempDir);
+
+impl Folder {
+    fn new() -> Self {
+        let folder = Self(tempfile::tempdir().unwrap());
+        copy_dir(&fixtures("c5e8fb0b").join("labelling"), folder.0.path());
+        std::os::unix::fs::symlink(repository().join("tests/fixtures/siglip"), folder.at("siglip")).unwrap();
+        folder.replace(CONFIG, "/tmp/labelling", folder.0.path().to_str().unwrap());
+        let ledger = fs::File::open(folder.at("labels.csv.run/ledger.db")).unwrap();
+        ledger.set_modified(std::time::SystemTime::now()).unwrap();
+        folder
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn replace(&self, name: &str, old: &str, new: &str) {
+        let text = fs::read_to_string(self.at(name)).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(self.at(name), text.replace(old, new)).unwrap();
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = coordinator(&Vec::from_iter(line.split_whitespace()));
+        command.current_dir(self.0.path()).env("QUORUM_CACHE_DIR", self.at("cache"));
+        command
+    }
+
+    /// The header and the rows.
+    fn table(&self, name: &str) -> Vec<csv::StringRecord> {
+        let reader = csv::ReaderBuilder::new().has_headers(false).from_path(self.at(name)).unwrap();
+        reader.into_records().map(Result::unwrap).collect()
+    }
+
+    /// New columns may follow the released ones, and processors round differently.
+    fn assert_same_cells(&self, released: &str, now: &str) {
+        assert_eq!(self.table(released).len(), self.table(now).len());
+        for (then, now) in self.table(released).iter().zip(self.table(now)) {
+            for (column, cell) in then.iter().enumerate().filter(|(column, cell)| now[*column] != **cell) {
+                let is_near = || (cell.parse::<f64>().unwrap() - now[column].parse::<f64>().unwrap()).abs() < 1e-4;
+                assert!(column == CONFIDENCE && is_near(), "{then:?}\n{now:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
+    let folder = Folder::new();
+    stdout(&mut folder.command(&format!("label --config {CONFIG} --to plain.csv")));
+    folder.assert_same_cells("labels.csv", "plain.csv");
+    stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to again.csv")));
+    folder.assert_same_cells("reviewed.csv", "again.csv");
+}
+
+#[test]
+fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
+    let folder = Folder::new();
+    let page = Page::start(&mut folder.command("review labels.csv"));
+    let then = leaves(&serde_json::from_slice(&fs::read(folder.at("page.json")).unwrap()).unwrap());
+    let now = leaves(&page.state());
+    assert_preserved(then.keys(), &Vec::from_iter(now.keys().cloned()));
+    for field in [".decisions", ".progress", ".row.item"] {
+        assert_eq!(now[field], then[field]);
+    }
+    page.finish();
+    folder.assert_same_cells("reviewed.csv", "labels.csv");
+}
+
+#[test]
+fn its_review_and_an_edit_outlast_changes_to_the_photographs() {
+    let folder = Folder::new();
+    fs::remove_file(folder.at("photos/00000.png")).unwrap();
+    fs::rename(folder.at("photos/00001.png"), folder.at("photos/teal.png")).unwrap();
+    folder.replace("labels.csv", "00006.png,What is this?,red", "00006.png,What is this?,blue");
+    let page = Page::start(&mut folder.command("review labels.csv"));
+    assert!(page.notes.contains("only by their names") && page.items().len() == 23, "{}", page.notes);
+    page.finish();
+    let table = folder.table("labels.csv");
+    assert_eq!([&table[2][2], &table[2][LABEL], &table[7][LABEL]], ["teal.png", "teal", "blue"]);
+    assert_eq!(table.iter().filter(|row| &row[SOURCE] == "a person").count(), 8);
+}
+
+#[test]
+fn an_endpoint_is_not_asked_again() {
+    let folder = Folder::new();
+    let voter = quorum_tests::chat::serve(|_, _| panic!("every reply is stored")) + "#wise";
+    fs::create_dir_all(folder.at("cache/answers")).unwrap();
+    let stored = format!(
+        "cache/answers/{:.16}.jsonl",
+        blake3::hash(voter.replace('#', "/chat/completions#").as_bytes()).to_hex()
+    );
+    fs::rename(folder.at("replies.jsonl"), folder.at(&stored)).unwrap();
+    let mut label = folder.command(&format!("label --data photos --choices choices.txt --voter {voter} --to paid.csv"));
+    stdout(label.args(["--question", "What is this?"]));
+    let answers = Vec::from_iter(folder.table("paid.csv")[1..].iter().map(|row| row[CONFIDENCE + 1].to_owned()));
+    assert_eq!(answers, ["red", "green", "blue"].repeat(8));
+}
