@@ -31,6 +31,8 @@ const NO_PLURALS: &str = "glasses spectacles shorts tights jeans pants trunks sc
 const SIGNS: [char; 6] = ['+', '-', '−', '–', '#', '*'];
 /// Without a list, a text is compared with this many of the commonest answers.
 const MOST_CLASSES: usize = 256;
+/// Two wrong keys take two letters from a name and add two others.
+const MOST_OTHER_LETTERS: u32 = 4;
 
 /// The answers that rows already have.
 #[derive(Debug, Clone)]
@@ -89,7 +91,6 @@ pub(super) fn query(
         true => Vec::from_iter(in_use.classes.as_ref()?),
         false => Vec::from_iter(list.iter().flatten()),
     };
-    let suggest = |what: &str, name: &str| format!("{what}; did you mean `{}`?", printable(name, 60));
     if is_mark(text) {
         return Some(format!(
             "looks like a mark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?"
@@ -113,6 +114,24 @@ pub(super) fn query(
     if let Some(first) = first_of_several(inputs, text) {
         return Some(suggest("names several answers, but a row has one", first));
     }
+    query_spelling(inputs, record, text, names, origin)
+}
+
+/// What to ask about a text that is spelled nearly like one of the `names`.
+fn query_spelling(
+    inputs: &RunInputs,
+    record: &Record,
+    text: &str,
+    mut names: Vec<&String>,
+    origin: Origin,
+) -> Option<String> {
+    let list = &inputs.config.data.choices;
+    // Codes and amounts that differ in a digit are no slips, and they are the bulk of what is read from images.
+    if list.is_empty() && text.contains(char::is_numeric) {
+        return None;
+    }
+    let letters = letter_set(text);
+    names.retain(|name| (letters ^ letter_set(name)).count_ones() <= MOST_OTHER_LETTERS);
     let folded = fold(text);
     let is_word = |name: &str| name.len() > 2 && name.ends_with(char::is_lowercase);
     let is_signed = |name: &&String| !is_word(name) && folded.trim_matches(SIGNS) == fold(name).trim_matches(SIGNS);
@@ -129,6 +148,21 @@ pub(super) fn query(
     }
     let mut names = names.into_iter().map(String::as_str).chain([NONE_OF_THESE, "confirm"]);
     names.find(|name| is_misspelling(text, name)).map(|name| suggest("may be misspelt", name))
+}
+
+fn suggest(what: &str, name: &str) -> String {
+    format!("{what}; did you mean `{}`?", printable(name, 60))
+}
+
+/// A bit for each ASCII letter that a text has, to rule out most names before the slower comparisons.
+fn letter_set(text: &str) -> u32 {
+    let mut set = 0;
+    for byte in text.as_bytes() {
+        if let letter @ b'a'..=b'z' = byte.to_ascii_lowercase() {
+            set |= 1 << (letter - b'a');
+        }
+    }
+    set
 }
 
 fn is_mark(text: &str) -> bool {
