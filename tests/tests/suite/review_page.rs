@@ -1,6 +1,7 @@
 //! `coordinator review`, driven through the requests that its page makes.
 
 use serde_json::{Value, json};
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -9,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 pub struct Page {
     child: Child,
     client: reqwest::blocking::Client,
+    items: OnceCell<BTreeMap<String, Value>>,
     pub origin: String,
     pub token: String,
     /// What it printed up to its address.
@@ -23,7 +25,7 @@ impl Page {
         while !notes.contains("/#") && printed.read_line(&mut notes).unwrap() > 0 {}
         let (origin, token) = notes.trim().rsplit_once(" at ").and_then(|(_, url)| url.split_once("/#")).expect(&notes);
         let client = reqwest::blocking::ClientBuilder::from(quorum_cluster::http::client().no_proxy()).build().unwrap();
-        Self { child, client, origin: origin.into(), token: token.into(), notes }
+        Self { child, client, items: OnceCell::new(), origin: origin.into(), token: token.into(), notes }
     }
 
     pub fn send(&self, action: &Value, origin: &str, token: &str) -> (u16, String) {
@@ -45,7 +47,11 @@ impl Page {
     }
 
     /// The item of each row on the grid's first pages, by name.
-    pub fn items(&self) -> BTreeMap<String, Value> {
+    pub fn items(&self) -> &BTreeMap<String, Value> {
+        self.items.get_or_init(|| self.list_items())
+    }
+
+    fn list_items(&self) -> BTreeMap<String, Value> {
         let grid = |group: &Value| self.post(json!({"action": "grid", "group": group, "page": 0}));
         let mut items = BTreeMap::new();
         for group in grid(&Value::Null)["groups"].as_array().unwrap() {

@@ -126,18 +126,20 @@ pub(super) struct Reviewed {
     pub is_also_table: bool,
 }
 
-/// Whether a labels' file has a filled column `answer`, or none of the columns that show a model's work.
-fn is_persons_table(path: &Path) -> bool {
-    read_fields(path, [&["answer"], &["source", "confidence", "image_hash"]])
-        .is_ok_and(|table| table.found[1].is_none() || table.rows.iter().any(|[answer, _]| answer.text.is_some()))
+/// Whether a labels' file has a filled column `answer`, or only some rows and no column that shows a model's work.
+fn is_persons_table(path: &Path, run: &StoredRun) -> bool {
+    let Ok(table) = read_fields(path, [&["answer"], &["source", "confidence", "image_hash"]]) else { return false };
+    let is_selection = table.found[1].is_none() && table.rows.len() < run.rows.keys().count();
+    is_selection || table.rows.iter().any(|[answer, _]| answer.text.is_some())
 }
 
 impl Reviewed {
     /// `None` if the source stands for no run.
     pub fn open(inputs: &RunInputs, name: &str) -> Result<Option<Self>, PrepareError> {
         let Some(dir) = find_reviewed_run(name) else { return Ok(None) };
-        let is_also_table = run_beside(name.as_ref()) == dir && is_persons_table(name.as_ref());
-        Ok(Some(Self { is_also_table, name: name.into(), run: StoredRun::open(&dir, inputs.train())? }))
+        let run = StoredRun::open(&dir, inputs.train())?;
+        let is_also_table = run_beside(name.as_ref()) == dir && is_persons_table(name.as_ref(), &run);
+        Ok(Some(Self { is_also_table, name: name.into(), run }))
     }
 
     /// Whether the user named its journal, and so says that it answers the present question.

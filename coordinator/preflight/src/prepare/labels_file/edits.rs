@@ -119,6 +119,9 @@ impl LabelsFile {
 
     /// What a person wrote in place of the line's label or its id.
     fn changed_text(&self, line: &Line, inputs: &RunInputs, vocabulary: &Vocabulary) -> Result<Option<String>, String> {
+        if self.table.is_nested(line.index, "label") {
+            return Err("a row has one label; write it as text".into());
+        }
         let written = line.written.label.as_deref().unwrap_or_default();
         let cell = self.table.get(line.index, "label").unwrap_or_default().trim().to_owned();
         let is_other_answer =

@@ -42,6 +42,21 @@ fn a_persons_own_column_or_table_is_read_beside_a_run_too() {
 }
 
 #[test]
+fn an_id_corrects_a_line_of_json_and_a_list_does_not() {
+    let desk = Desk::shop(2);
+    desk.put("data.yaml", "names: [red, green, blue]\n");
+    desk.output_of(&format!("{LABEL} --choices data.yaml --to out.jsonl"));
+    let written = desk.read("out.jsonl");
+    let page = Page::open(&desk, "out.jsonl");
+    desk.put("out.jsonl", &written.replace(r#""label":"red""#, r#""label":["red","blue"]"#));
+    assert!(page.refusal(json!({"action": "finish"})).contains("line 1: a row has one label"));
+    desk.put("out.jsonl", &written.replace(r#""label_id":"0""#, r#""label_id":2,"tags":["ripe"]"#));
+    page.finish();
+    assert_eq!(desk.decided("out.jsonl"), ["0=blue"]);
+    assert_eq!(desk.lines("out.jsonl")[0]["tags"], json!(["ripe"]));
+}
+
+#[test]
 fn a_data_frame_may_drop_and_add_columns() {
     let desk = Desk::shop(2);
     desk.output_of(&format!("{LABEL} --to out.parquet"));

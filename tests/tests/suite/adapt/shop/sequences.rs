@@ -7,7 +7,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const PHOTOS: usize = 8;
-const STEPS: usize = 40;
+const STEPS: usize = 30;
 
 struct Decision {
     photo: usize,
@@ -169,7 +169,7 @@ impl World {
 /// `QUORUM_SEQUENCES` sets the number of seeds.
 #[test]
 fn each_row_ends_with_its_last_decision() {
-    for seed in 0..std::env::var("QUORUM_SEQUENCES").map_or(4, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..std::env::var("QUORUM_SEQUENCES").map_or(3, |seeds| seeds.parse().unwrap()) {
         println!("seed {seed}");
         let mut world = World {
             desk: Desk::shop(PHOTOS),

@@ -61,6 +61,11 @@ impl Table {
         text(self.lines[line].get(column)?).filter(|text| !text.trim().is_empty())
     }
 
+    /// Whether a cell holds a list or an object.
+    pub fn is_nested(&self, line: usize, column: &str) -> bool {
+        self.lines[line].get(column).is_some_and(|cell| cell.is_array() || cell.is_object())
+    }
+
     pub fn row_number(&self, line: usize) -> Option<u64> {
         self.get(line, "row")?.trim().trim_end_matches(".0").parse().ok()
     }
