@@ -55,6 +55,12 @@ await inBrowser(shots, async (page, complaints, shot) => {
     check(last().answer === saved, `the person then chooses ${saved}`);
     await press('ArrowLeft', 1);
   }
+  await page.keyboard.type('yes');
+  await page.keyboard.press('Enter');
+  await page.getByText('Choose another answer').waitFor();
+  await page.keyboard.press('Enter');
+  await page.locator('#error').waitFor({ state: 'hidden' });
+  check(journal().length === 1, 'pressing Enter twice makes no class of a mark');
   await page.keyboard.type('twelve 2');
   await press('Enter', 2);
   check(last().answer === 'twelve 2', 'typing adds a new answer');

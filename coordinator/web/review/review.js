@@ -135,10 +135,11 @@
 
   // A new answer that may be a slip is not saved until the person has been asked, and has chosen it again.
   const choose = ({ answer, isNew, confirmed }) => alone(async () => {
+    if (answer === undefined) return showRow(row);
     const { question, meant, is_listed } = isNew && !confirmed ? await request({ action: 'check', item: row.item, answer }) : {};
     if (question) {
       const keep = { answer, text: `Keep “${answer}” as a new answer`, isNew: true, confirmed: true };
-      matches = [meant && { answer: meant, text: `Did you mean ${meant}?` }, !is_listed && keep].filter(Boolean);
+      matches = [meant ? { answer: meant, text: `Did you mean ${meant}?` } : { text: 'Choose another answer' }, ...(is_listed ? [] : [keep])];
       showMatches();
       throw new Error(question);
     }

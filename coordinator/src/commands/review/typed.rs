@@ -7,11 +7,12 @@ use quorum_labels::known::{Origin, strip_new_marker};
 use serde_json::{Value, json};
 
 impl Desk {
-    /// The `question` that the page should ask before it saves a new answer, if any, and the answer that may be `meant`.
+    /// The `question` to ask before a new answer is saved, if any, and the answer that may be `meant`.
     pub(super) fn check_answer(&self, record: &Record, text: &str) -> Value {
         let doubt = match self.read_answer(record, text, false) {
             Ok(Some(name)) if name != text && self.inputs.listed_by_name(text).is_some() => {
-                return json!({"question": format!("the list has `{text}` as `{name}`"), "meant": name, "is_listed": true});
+                let question = format!("the list has `{text}` as `{name}`");
+                return json!({"question": question, "meant": name, "is_listed": true});
             }
             read => read.err().map(|error| error.to_string()),
         };
