@@ -30,7 +30,9 @@ pub(super) fn keep_names(text: &str) -> Result<String, String> {
     }
     // If most lines end in a colon, they are answers, such as the fields of a form.
     let has_headings = 2 * lines.iter().filter(|line| is_heading(line)).count() <= lines.len();
-    let answers = Vec::from_iter(lines.into_iter().filter(|line| !(has_headings && is_heading(line))));
+    // Nothing stands under the last line, so it is an answer too, such as `Other:`.
+    let is_answer = |at: &usize| !has_headings || !is_heading(lines[*at]) || at + 1 == lines.len();
+    let answers = Vec::from_iter((0..lines.len()).filter(is_answer).map(|at| lines[at]));
     // In `+ ve` and `- ve`, the signs are all that tells the answers apart.
     let has_signs = ["+ ", "- "].iter().all(|sign| answers.iter().any(|line| line.starts_with(sign)));
     let names = answers.into_iter().map(|line| if has_signs { line } else { strip_bullet(line) });
@@ -98,7 +100,9 @@ pub(super) fn check_synonyms(answers: &[Vec<String>]) -> Result<(), String> {
         [["yes", "no"], ["true", "false"], ["small", "large"], ["red", "green"]].iter().any(|pair| pair.iter().all(has))
     };
     let all_have_values = answers.len() > 1 && answers.iter().all(|names| names.len() > 2);
-    if all_have_values && answers.iter().any(|names| is_attribute(&names[0]) || has_opposites(names)) {
+    let attributes = answers.iter().filter(|names| is_attribute(&names[0]) || has_opposites(names)).count();
+    // A long list of things may well have a `tag` or a `pattern`.
+    if all_have_values && 4 * attributes >= answers.len() {
         return Err(refuse_attributes(&Vec::from_iter(answers.iter().map(|names| names[0].as_str()))));
     }
     Ok(())

@@ -141,6 +141,7 @@ fn bullets_headings_and_colours_are_not_answers() {
         assert_eq!(shown("a.txt", text), "oak|red pine", "{text}");
     }
     assert_eq!(shown("a.txt", "/b/bakery/shop 0\n/o/orchard 1"), "0=bakery shop|1=orchard");
+    assert_eq!(shown("a.txt", "oak\nelm\nOther:"), "oak|elm|Other:");
     assert_eq!(shown("a.txt", "Date:\nTotal:"), "Date:|Total:");
     assert_eq!(shown("a.txt", "+ ve\n- ve"), "+ ve|- ve");
 }
@@ -155,6 +156,8 @@ fn attributes_are_not_taken_for_answers_with_synonyms() {
     ] {
         assert!(read(text.as_bytes()).unwrap_err().contains("several attributes"), "{text}");
     }
+    let things = ["tag", "cup", "pen", "key", "box"].map(|name| format!("{name}: [old {name}, new {name}]\n"));
+    assert!(shown("a.yaml", &things.concat()).starts_with("tag/old tag/new tag|cup/"));
     assert_eq!(
         shown("a.json", r#"{"car": ["auto", "sedan"], "bus": ["coach", "omnibus"]}"#),
         "car/auto/sedan|bus/coach/omnibus"
