@@ -13,7 +13,7 @@ use quorum_preflight::prepare::RunRequest;
 use quorum_preflight::prepare::labels_file::find_run;
 use quorum_server::launcher::Devices;
 use quorum_store::rundir::CONFIG;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
@@ -162,10 +162,9 @@ impl ChoiceFile {
         [format!("data.choices={answers}"), format!("data.choice_ids={ids}")]
     }
 
-    /// Lets a resumed run keep the list that earlier `data.rules` read from this file.
-    pub(super) fn keep_for(&self, request: &mut RunRequest) {
-        let stored = request.resume.as_ref().and_then(|dir| load_resolved(&dir.join(CONFIG), &[]).ok());
-        let Some(then) = stored.map(|config| config.data) else { return };
+    /// Lets a request keep the list that the run in `dir` read from this file, although it is read otherwise today.
+    pub(super) fn keep_for(&self, dir: &Path, request: &mut RunRequest) {
+        let Ok(then) = load_resolved(&dir.join(CONFIG), &[]).map(|config| config.data) else { return };
         let read = if then.speaks_choices() { ChoiceList::read_with_decorations } else { ChoiceList::read_literally };
         let same = read(&self.path).ok().filter(|list| list.answers == then.choices);
         request.set.extend(same.into_iter().flat_map(Self::settings));

@@ -66,7 +66,11 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     request.resume = request.resume.clone().or_else(|| voters::train::find_interrupted(&request));
     from_mirror(options, &mut request).await?;
-    options.choices.iter().for_each(|file| file.keep_for(&mut request));
+    if let Some(file) = &options.choices
+        && let Some(dir) = request.resume.clone()
+    {
+        file.keep_for(&dir, &mut request);
+    }
     // Install the handler early, because SIGUSR1 terminates the process by default.
     let mut give_back = signal(SignalKind::user_defined1())?;
     let config = configuration(&request)?;

@@ -42,7 +42,8 @@ pub struct LabelOptions {
     /// and your review are kept in FILE.run.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
-    /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start yourself.
+    /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start
+    /// yourself.
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub workers: u32,
 }
@@ -82,7 +83,8 @@ fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
 impl Job {
     fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
         let run = RunOptions { workers: options.workers, ..run.clone() };
-        let mut config = settings(&run, options.workers)?;
+        let work = std::path::absolute(options.to.with_added_extension("work"))?;
+        let mut config = settings(&run, options.workers, &work)?;
         continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
         let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
         let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
@@ -96,7 +98,6 @@ impl Job {
         let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
         let attached = known::attach(&mut inputs)?;
         attached.notes.iter().for_each(|note| notify(note));
-        let work = std::path::absolute(options.to.with_added_extension("work"))?;
         let setup = VotingSetup { within: work.clone(), work, trains: false, options: run };
         Ok(Self { inputs, panel, setup, output, writes: attached.writes })
     }
@@ -147,12 +148,17 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
+fn settings(run: &RunOptions, workers: u32, work: &Path) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
     let mut request = RunOptions { resume: None, ..run.clone() }.request();
     if request.config.is_none() && run.preset.is_none() {
         // No bundled model and data by default.
         request.set.insert(0, "data.train=".to_owned());
+    }
+    if let Some(file) = &run.choices {
+        for interrupted in std::fs::read_dir(work).into_iter().flatten().flatten() {
+            file.keep_for(&interrupted.path(), &mut request);
+        }
     }
     let mut config = configuration(&request)?;
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");

@@ -113,3 +113,19 @@ fn an_endpoint_is_not_asked_again() {
     let answers = Vec::from_iter(folder.table("paid.csv")[1..].iter().map(|row| row[CONFIDENCE + 1].to_owned()));
     assert_eq!(answers, ["red", "green", "blue"].repeat(8));
 }
+
+#[test]
+fn an_interrupted_labelling_keeps_the_list_that_it_began_with() {
+    let folder = Folder::new();
+    let mut stored: toml::Table = toml::from_str(&fs::read_to_string(folder.at(CONFIG)).unwrap()).unwrap();
+    stored["data"]["choices"] = vec![vec!["* oak"], vec!["* elm"]].into();
+    fs::create_dir_all(folder.at("new.csv.work/voter-2")).unwrap();
+    fs::write(folder.at("new.csv.work/label.lock"), "").unwrap();
+    fs::write(folder.at("new.csv.work/voter-2/config.resolved.toml"), stored.to_string()).unwrap();
+    fs::write(folder.at("trees.txt"), "* oak\n* elm").unwrap();
+    fs::write(folder.at("trees.csv"), "image,label\n00000.png,* oak").unwrap();
+    stdout(
+        &mut folder.command("label --data photos --question Which? --choices trees.txt --voter trees.csv --to new.csv"),
+    );
+    assert_eq!(&folder.table("new.csv")[1][LABEL], "* oak");
+}
