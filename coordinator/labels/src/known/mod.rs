@@ -19,4 +19,4 @@ pub use label::*;
 pub use review::{Guess, Review};
 pub use summary::Summary;
 pub(crate) use written::ListedNames;
-pub use written::{AnswersInUse, is_same_spelling, may_be_spreadsheet_date, strip_new_marker};
+pub use written::{AnswersInUse, Respellings, UnclearLabel, is_same_spelling, strip_new_marker};

@@ -153,7 +153,7 @@ fn what_a_person_writes_is_read_as_the_list_names_it() {
         pool.inputs.known_label(record, text, Origin::Given).map(|label| label.map(|l| l.answer))
     };
     let listed = &pool.inputs.train().records()[0];
-    for text in ["pear", " Pear.", "nashi", "11", "11.0"] {
+    for text in ["pear", " Pears.", "nashi", "11", "11.0"] {
         assert_eq!(read(listed, text), Ok(Some(Some("pear".into()))), "{text}");
     }
     assert_eq!(["", "NaN", "?"].map(|text| read(listed, text)), [Ok(None), Ok(None), Ok(None)]);

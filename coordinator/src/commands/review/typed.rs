@@ -3,24 +3,33 @@
 use super::desk::Desk;
 use anyhow::{Context, ensure};
 use quorum_data::Record;
-use quorum_labels::known::{Origin, strip_new_marker};
+use quorum_labels::known::{Origin, UnclearLabel, strip_new_marker};
 use serde_json::{Value, json};
 
 impl Desk {
     /// The `question` to ask before a new answer is saved, if any, and the answer that may be `meant`.
     pub(super) fn check_answer(&self, record: &Record, text: &str) -> Value {
-        let doubt = match self.read_answer(record, text, false) {
+        match self.read_answer(record, text, false).map_err(anyhow::Error::downcast::<UnclearLabel>) {
             Ok(Some(name)) if name != text && self.inputs.listed_by_name(text).is_some() => {
                 let question = format!("the list has `{text}` as `{name}`");
-                return json!({"question": question, "meant": name, "is_listed": true});
+                json!({"question": question, "meant": name, "is_listed": true})
             }
-            read => read.err().map(|error| error.to_string()),
-        };
-        // The advice that follows is for files.
-        let question = doubt.as_deref().and_then(|doubt| doubt.split(" If it is an answer of its own").next());
-        let meant = question.and_then(|question| question.split_once("did you mean `")?.1.strip_suffix("`?"));
-        let meant = meant.filter(|meant| self.read_answer(record, meant, false).is_ok());
-        json!({"question": question, "meant": meant})
+            Ok(answer) => {
+                let meant = self.read_as_cell(record, text).filter(|name| Some(name) != answer.as_ref());
+                let question = meant.as_ref().map(|name| format!("`{text}` is not listed; did you mean `{name}`?"));
+                json!({"question": question, "meant": meant})
+            }
+            Err(Ok(unclear)) => {
+                let meant = unclear.meant.filter(|meant| self.read_answer(record, meant, false).is_ok());
+                json!({"question": unclear.reason, "meant": meant})
+            }
+            Err(Err(error)) => json!({"question": error.to_string(), "meant": null}),
+        }
+    }
+
+    /// The answer that a file would give by this text, where plurals and ids stand for listed names.
+    fn read_as_cell(&self, record: &Record, text: &str) -> Option<String> {
+        self.inputs.known_label(record, text, Origin::Given).ok()??.answer
     }
 
     /// The label for `text`; `None` if it says that no answer fits.
@@ -43,7 +52,7 @@ impl Desk {
         if takes_new_answers && (confirmed || self.review.guesses().any(|guess| guess.answer == Some(text))) {
             return Ok(Some(text.into()));
         }
-        let label = self.inputs.known_label(record, text, Origin::Picked).map_err(anyhow::Error::msg)?;
+        let label = self.inputs.known_label_among(self.inputs.answers_in_use(), record, text, Origin::Picked)?;
         let label = label.with_context(|| format!("`{text}` stands for a missing label; skip the row instead"))?;
         Ok(label
             .answer

@@ -38,3 +38,19 @@ fn a_partly_sorted_folder_gives_the_list_and_the_labels() {
     assert_says(&folder.label("--voter model.csv --choices photos --known-labels photos").unwrap(), "2 answers");
     assert_eq!(folder.column("label"), "Red_apple Lime Lime");
 }
+
+#[test]
+fn a_plural_is_read_as_the_listed_answer_with_a_note() {
+    let folder = Folder::new(&["apple"; 2]);
+    folder.write("mine.csv", "image,label\n0.png, Pears.\n1.png,new: limes");
+    assert_says(&folder.label(&format!("{KNOWN} --choices fruit.txt")).unwrap(), "`Pears.` as `pear`");
+    assert_eq!(folder.column("label"), "pear limes");
+}
+
+#[test]
+fn an_id_that_names_the_image_wins_over_a_column_of_thumbnails() {
+    let folder = Folder::new(&["apple"; 2]);
+    folder.write("mine.csv", "id,photo,label\n1.png,small.png,pear");
+    folder.label(KNOWN).unwrap();
+    assert_eq!(folder.column("label"), "apple pear");
+}

@@ -139,3 +139,14 @@ fn a_removed_photograph_costs_its_line_alone() {
     assert_says(&folder.answer("a.csv", &["fig", "ok"]).unwrap(), "left out 1 row");
     assert_eq!(folder.decisions(), "pear");
 }
+
+#[test]
+fn a_plural_is_the_listed_answer_until_it_is_asked_for() {
+    let folder = Folder::new(&["apple"; 2]);
+    folder.label("--voter model.csv --choices fruit.txt").unwrap();
+    folder.review("a.csv").unwrap();
+    assert_says(&folder.answer("a.csv", &["pears", "ok"]).unwrap(), "`pears` as `pear`");
+    assert_eq!(folder.decisions(), "pear apple");
+    folder.answer("a.csv", &["new: pears", "ok"]).unwrap();
+    assert_eq!(folder.decisions(), "pears apple");
+}

@@ -30,6 +30,14 @@ pub fn is_same_spelling(a: &str, b: &str) -> bool {
     fold(a) == fold(b)
 }
 
+/// The name in a line of a list, such as `* lime` or `/b/bakery/shop`. Stored reviews may have whole lines as answers.
+fn strip_decoration(text: &str) -> Option<String> {
+    if let Some((_, scene)) = text.strip_prefix('/').and_then(|path| path.split_once('/')) {
+        return Some(scene.replace('/', " "));
+    }
+    text.strip_prefix("* ").or_else(|| text.strip_prefix(['•', '◦', '▪', '●', '·'])).map(str::to_owned)
+}
+
 /// Answers by a text. `None` where several have it.
 type Names = HashMap<String, Option<String>>;
 
@@ -68,19 +76,17 @@ impl ListedNames {
     }
 
     pub(super) fn find_name(&self, text: &str) -> Option<&str> {
-        self.exact.get(text).or_else(|| self.folded.get(&fold(text)))?.as_deref()
+        let undecorated = || self.folded.get(&fold(&strip_decoration(text)?));
+        self.exact.get(text).or_else(|| self.folded.get(&fold(text))).or_else(undecorated)?.as_deref()
     }
 
     pub(super) fn find_id(&self, text: &str) -> Option<&str> {
         self.by_id.get(&fold(text))?.as_deref()
     }
 
-    /// A name after its id, as in `002.Banana`, after an article, or as the path `/b/bakery/shop`.
+    /// A name after its id, as in `002.Banana`, or after an article.
     fn find_in_phrase(&self, text: &str) -> Option<&str> {
         const GAPS: [char; 7] = [' ', '.', ':', ')', '-', '_', '='];
-        if let Some((_, scene)) = text.strip_prefix('/').and_then(|path| path.split_once('/')) {
-            return self.find_name(&scene.replace('/', " "));
-        }
         let (first, rest) = text.trim_start_matches('(').split_once(GAPS)?;
         let rest = rest.trim_start_matches(GAPS);
         let name = self.find_name(rest).filter(|_| rest.contains(char::is_alphabetic))?;

@@ -1,17 +1,20 @@
 //! Reads what a person wrote as a row's label.
 
+mod forms;
 mod listed;
 mod slips;
 #[cfg(test)]
 mod tests;
+mod unclear;
 
+pub use forms::Respellings;
 pub(crate) use listed::ListedNames;
 pub use listed::is_same_spelling;
-pub use slips::{AnswersInUse, may_be_spreadsheet_date};
+pub use slips::AnswersInUse;
+pub use unclear::UnclearLabel;
 
 use super::{KnownLabel, NONE_OF_THESE, Origin};
 use crate::inputs::RunInputs;
-use quorum_cluster::foreign::printable;
 use quorum_data::Record;
 
 /// What tables have in a cell that nobody has filled in.
@@ -27,14 +30,14 @@ pub fn strip_new_marker(text: &str) -> Option<&str> {
 }
 
 impl RunInputs {
-    /// Reads what a person wrote for a row. A name, a synonym or an id gives the listed name, and any other text is a
-    /// new answer. `None` for a blank.
+    /// Reads what a person wrote for a row. A name, its plural, a synonym or an id gives the listed name, and any
+    /// other text is a new answer. `None` for a blank.
     ///
     /// # Errors
     /// The text is no answer, names none of the row's own options, or may be a mark or a slip and is not written as
     /// `new: ANSWER`.
     pub fn known_label(&self, record: &Record, text: &str, origin: Origin) -> Result<Option<KnownLabel>, String> {
-        self.known_label_among(self.answers_in_use(), record, text, origin)
+        self.known_label_among(self.answers_in_use(), record, text, origin).map_err(|unclear| unclear.to_string())
     }
 
     /// As [`Self::known_label`], with other answers in use than the run's.
@@ -47,11 +50,10 @@ impl RunInputs {
         record: &Record,
         text: &str,
         origin: Origin,
-    ) -> Result<Option<KnownLabel>, String> {
+    ) -> Result<Option<KnownLabel>, UnclearLabel> {
         let label = |answer: Option<String>| Ok(Some(KnownLabel::new(record, answer, origin)));
         let meant = strip_new_marker(text).filter(|_| self.listed_names().find_name(text).is_none());
         let text = meant.unwrap_or(text).trim();
-        let shown = printable(text, 60);
         let grader = self.grader(Some(record));
         let has_options = !self.choices(record).is_empty() && !self.uses_list(record);
         let listed = match meant {
@@ -69,13 +71,21 @@ impl RunInputs {
             return label(None);
         }
         if has_options {
-            return Err(format!("`{shown}` is none of the question's options; give an option's letter or text"));
+            return Err(UnclearLabel::refuse(
+                text,
+                "is none of the question's options; give an option's letter or text",
+            ));
         }
-        if let Some(question) = meant.is_none().then(|| slips::query(self, in_use, record, text, origin)).flatten() {
-            return Err(format!("`{shown}` {question} If it is an answer of its own, write `{NEW} {shown}`"));
+        if meant.is_none() && !in_use.has_spelling(text) {
+            if let Some(name) = forms::find_listed_form(self, record, text) {
+                return label(Some(name));
+            }
+            if let Some(unclear) = slips::query(self, in_use, record, text, origin) {
+                return Err(unclear);
+            }
         }
         if grader.read(text).is_none() {
-            return Err(format!("`{shown}` is no answer; use letters or digits"));
+            return Err(UnclearLabel::refuse(text, "is no answer; use letters or digits"));
         }
         label(Some(text.to_owned()))
     }

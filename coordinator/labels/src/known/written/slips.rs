@@ -1,9 +1,10 @@
 //! Tells a clearly new answer from a word that may be a reviewer's mark, a slip or a spreadsheet's doing.
 
+use super::UnclearLabel;
+use super::forms::{SIGNS, is_distinct, is_other_code, is_plural_of};
 use super::listed::fold;
 use crate::inputs::RunInputs;
 use crate::known::{NONE_OF_THESE, Origin};
-use quorum_cluster::foreign::printable;
 use quorum_data::Record;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,15 +21,12 @@ const OPPOSITES: [&[&str]; 8] = [
     &["true", "false"],
     &["ok", "ng", "nok", "notok"],
     &["good", "bad"],
-    &["left", "right"],
+    &["left", "right", "up", "down"],
     &["correct", "incorrect", "wrong"],
     &["accept", "reject"],
 ];
-/// Nouns that look like plurals but name another thing.
-const NO_PLURALS: &str = "glasses spectacles shorts tights jeans pants trunks scales goods greens grounds woods arms \
-                          customs news darts checkers ruins remains works";
-/// A sign makes another grade, blood group or note.
-const SIGNS: [char; 6] = ['+', '-', '−', '–', '#', '*'];
+/// Among this many single letters, even `X` and `Y` are answers.
+const MANY_LETTERS: usize = 8;
 /// Without a list, a text is compared with this many of the commonest answers.
 const MOST_CLASSES: usize = 256;
 /// Two wrong keys take two letters from a name and add two others.
@@ -66,6 +64,10 @@ impl AnswersInUse {
         self.folded.insert(fold(answer));
     }
 
+    pub(super) fn has_spelling(&self, answer: &str) -> bool {
+        self.folded.contains(&fold(answer))
+    }
+
     /// Whether a row has this answer, or its opposite.
     pub fn has(&self, answer: &str) -> bool {
         let answer = fold(answer);
@@ -81,23 +83,22 @@ pub(super) fn query(
     record: &Record,
     text: &str,
     origin: Origin,
-) -> Option<String> {
+) -> Option<UnclearLabel> {
     let list = &inputs.config.data.choices;
-    let is_in_use = if list.is_empty() { in_use.has(text) } else { in_use.folded.contains(&fold(text)) };
-    if is_in_use {
+    if list.is_empty() && in_use.has(text) {
         return None;
     }
     let names = match list.is_empty() {
         true => Vec::from_iter(in_use.classes.as_ref()?),
         false => Vec::from_iter(list.iter().flatten()),
     };
-    if is_mark(text) {
-        return Some(format!(
-            "looks like a mark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?"
-        ));
+    if is_mark(text) && !is_further_letter(text, &names) {
+        let question =
+            format!("looks like a mark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?");
+        return Some(UnclearLabel::ask(text, &question));
     }
     if let Some(name) = inputs.listed_names().find_id(text) {
-        return Some(suggest("is an id, but other ids of the list are names", name));
+        return Some(UnclearLabel::suggest(text, "is an id, but other ids of the list are names", name));
     }
     let is_error = text.starts_with('#') && text.ends_with(['?', '!']);
     let is_like_a_date = |name: &&String| name.contains(['-', '/']) && !name.contains(char::is_alphabetic);
@@ -106,13 +107,12 @@ pub(super) fn query(
             && names.iter().any(is_like_a_date)
             && !names.iter().any(|name| may_be_spreadsheet_date(name))
     {
-        return Some(
-            "may have been rewritten by a spreadsheet; did you mean another answer? Type it after an apostrophe."
-                .into(),
-        );
+        let question =
+            "may have been rewritten by a spreadsheet; did you mean another answer? Type it after an apostrophe.";
+        return Some(UnclearLabel::ask(text, question));
     }
     if let Some(first) = first_of_several(inputs, text) {
-        return Some(suggest("names several answers, but a row has one", first));
+        return Some(UnclearLabel::suggest(text, "names several answers, but a row has one", first));
     }
     query_spelling(inputs, record, text, names, origin)
 }
@@ -124,7 +124,7 @@ fn query_spelling(
     text: &str,
     mut names: Vec<&String>,
     origin: Origin,
-) -> Option<String> {
+) -> Option<UnclearLabel> {
     let list = &inputs.config.data.choices;
     // Codes and amounts that differ in a digit are no slips, and they are the bulk of what is read from images.
     if list.is_empty() && text.contains(char::is_numeric) {
@@ -133,9 +133,7 @@ fn query_spelling(
     let letters = letter_set(text);
     names.retain(|name| (letters ^ letter_set(name)).count_ones() <= MOST_OTHER_LETTERS);
     let folded = fold(text);
-    let is_word = |name: &str| name.len() > 2 && name.ends_with(char::is_lowercase);
-    let is_signed = |name: &&String| !is_word(name) && folded.trim_matches(SIGNS) == fold(name).trim_matches(SIGNS);
-    if names.iter().any(is_signed) || NO_PLURALS.split(' ').any(|noun| noun == folded) {
+    if names.iter().any(|name| is_distinct(text, name)) {
         return None;
     }
     let is_plural = |name: &&String| is_plural_of(&folded, &fold(name)) || is_plural_of(&fold(name), &folded);
@@ -143,15 +141,18 @@ fn query_spelling(
         inputs.grader(Some(record)).choice(text).or_else(|| names.iter().copied().find(is_plural).cloned())
     {
         // The page shows the listed form beside a new answer. In a file, nothing tells which of them is meant.
-        let is_unclear = origin == Origin::Given && !list.is_empty();
-        return is_unclear.then(|| suggest("is not in --choices, even as a synonym", &name));
+        let is_unclear = origin == Origin::Given && !list.is_empty() && !is_other_code(text, &name);
+        return is_unclear.then(|| UnclearLabel::suggest(text, "is not in --choices, even as a synonym", &name));
     }
     let mut names = names.into_iter().map(String::as_str).chain([NONE_OF_THESE, "confirm"]);
-    names.find(|name| is_misspelling(text, name)).map(|name| suggest("may be misspelt", name))
+    names.find(|name| is_misspelling(text, name)).map(|name| UnclearLabel::suggest(text, "may be misspelt", name))
 }
 
-fn suggest(what: &str, name: &str) -> String {
-    format!("{what}; did you mean `{}`?", printable(name, 60))
+/// Whether the text is a letter among answers that are letters, such as the grade `F`.
+fn is_further_letter(text: &str, names: &[&String]) -> bool {
+    let is_letter = |text: &str| matches!(text.as_bytes(), [b'A'..=b'Z']);
+    let needed = if matches!(text, "X" | "Y" | "N" | "V") { MANY_LETTERS } else { 1 };
+    is_letter(text) && names.iter().filter(|name| is_letter(name)).count() >= needed
 }
 
 /// A bit for each ASCII letter that a text has, to rule out most names before the slower comparisons.
@@ -171,12 +172,8 @@ fn is_mark(text: &str) -> bool {
     !text.contains(char::is_alphanumeric) || MARKS.split(' ').any(|mark| mark == word)
 }
 
-fn is_plural_of(plural: &str, singular: &str) -> bool {
-    matches!(plural.strip_prefix(singular), Some("s" | "es"))
-}
-
 /// Whether it is a date as spreadsheets write what they make of `4-6` or `1/2`.
-pub fn may_be_spreadsheet_date(text: &str) -> bool {
+fn may_be_spreadsheet_date(text: &str) -> bool {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     let text = text.to_lowercase();
     let parts = Vec::from_iter(text.split(['-', '/', '.', ' ']).filter(|part| !part.is_empty()));

@@ -30,9 +30,27 @@ fn a_name_wins_over_an_id() {
 }
 
 #[test]
+fn another_form_of_a_listed_answer_is_that_answer() {
+    let inputs = with_list(&["Pear", "cherry", "grapes", "no", "B", "2000"]);
+    let read_all = ["Pears", "cherries", "grape", "No!", "(B)", "2,000"].map(|text| read(&inputs, text).unwrap());
+    assert_eq!(read_all, ["Pear", "cherry", "grapes", "no", "B", "2000"]);
+    assert_eq!(read(&inputs, "new: Pears").unwrap(), "Pears");
+}
+
+#[test]
+fn a_decorated_line_of_the_list_is_its_name() {
+    let inputs = with_list(&["red apple", "lime"]);
+    for text in ["* red apple", "• red apple", "/r/red/apple"] {
+        assert_eq!(inputs.listed_by_name(text), Some("red apple"));
+    }
+}
+
+#[test]
 fn a_clearly_new_answer_stays_as_it_was_typed() {
-    let inputs = with_list(&["B", "glass", "cat", "type A", "size 10", "damaged"]);
-    for text in ["B-", "B+", "glasses", "car", "type C", "size 11", "undamaged", "quince"] {
+    let inputs = with_list(&["B", "glass", "cat", "type A", "size 10", "damaged", "William", "shorts", "LT 204"]);
+    for text in
+        ["B-", "B+", "glasses", "car", "type C", "size 11", "undamaged", "quince", "Williams", "short", "LTS 204", "F"]
+    {
         assert_eq!(read(&inputs, text).unwrap(), text);
     }
 }
@@ -43,14 +61,12 @@ fn a_mark_or_a_slip_becomes_an_answer_only_on_request() {
     let open = with_list(&[]);
     open.set_answers_in_use(["apple", "lime", "4-6"].repeat(2));
     for inputs in [&listed, &open] {
-        for text in
-            ["yes", "X", "OK!", "not sure", "lmie", "aple", "apple?", "appl-", "6-Apr", "#NAME?", "none of thse"]
-        {
+        for text in ["yes", "X", "OK!", "not sure", "lmie", "aple", "appl-", "6-Apr", "#NAME?", "none of thse"] {
             assert!(read(inputs, text).unwrap_err().contains("did you mean"), "{text}");
             assert_eq!(read(inputs, &format!("new: {text}")).unwrap(), text);
         }
     }
-    for text in ["apples", "apple*", "apple, lime"] {
+    for text in ["apple*", "apple, lime"] {
         assert!(read(&listed, text).unwrap_err().contains("did you mean `apple`"), "{text}");
     }
 }

@@ -8,7 +8,8 @@ mod tables;
 mod wording;
 
 pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
-pub use order::{last_decisions, merge_decisions};
+pub use order::last_decisions;
+pub(super) use order::merge_decisions;
 pub(super) use reviews::adapt;
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 
@@ -28,7 +29,7 @@ use quorum_store::rundir::reviewed;
 use reviews::Reviewed;
 use std::collections::HashSet;
 use std::path::Path;
-use tables::{of_column, of_file, of_folder};
+use tables::{read_column, read_file, read_folder};
 
 /// The labels of one source, and the names of its entries that are about no row of the data.
 #[derive(Default)]
@@ -138,12 +139,12 @@ fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
     let is_the_data =
         path.canonicalize().is_ok_and(|path| Path::new(&data.train).canonicalize().is_ok_and(|data| data == path));
     let found = match column {
-        Some(column) if is_the_data => of_column(inputs, column)?,
-        None if is_the_data && path.is_file() => of_column(inputs, "answer|label")?,
-        _ if path.is_file() => of_file(inputs, path, column)?,
-        _ if path.is_dir() => of_folder(inputs, source)?,
+        Some(column) if is_the_data => read_column(inputs, column)?,
+        None if is_the_data && path.is_file() => read_column(inputs, "answer|label")?,
+        _ if path.is_file() => read_file(inputs, path, column)?,
+        _ if path.is_dir() => read_folder(inputs, source)?,
         _ if inputs.train().columns().iter().any(|column| column.name.eq_ignore_ascii_case(source)) => {
-            of_column(inputs, source)?
+            read_column(inputs, source)?
         }
         _ => {
             let columns = Vec::from_iter(inputs.train().columns().iter().map(|column| printable(&column.name, 40)));

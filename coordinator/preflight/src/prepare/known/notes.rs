@@ -62,32 +62,38 @@ pub fn answers_again(config: &RunConfig, why: &str) -> Option<String> {
 
 /// Notes on the labels that a new run is given, but does not learn from.
 pub fn unused(inputs: &RunInputs) -> Vec<String> {
-    let (c, data) = (&inputs.config, inputs.train());
-    if c.rollout.reward.rule().needs_labels || c.objective.kind.needs_responses() {
+    let config = &inputs.config;
+    let data = inputs.train();
+    if config.rollout.reward.rule().needs_labels || config.objective.kind.needs_responses() {
         return Vec::new();
     }
     let is_known =
-        |source: &str| c.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
-    let audit = (!c.data.train_labels.is_empty() && !is_known(&c.data.train_labels)).then(|| {
-        let file = shell::word(&c.data.train_labels);
+        |source: &str| config.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
+    let audit = (!config.data.train_labels.is_empty() && !is_known(&config.data.train_labels)).then(|| {
+        let file = shell::word(&config.data.train_labels);
         format!("data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give --known-labels {file}")
     });
     // A column that is filled in throughout is most likely a benchmark's.
     let filled = data.records().iter().filter(|record| record.answer.is_some()).count();
     let column = data.columns().iter().find(|column| column.role == Some("answer"));
     let column = column
-        .filter(|column| filled > 0 && filled < data.len() && !is_known(&column.name) && !is_known(&c.data.train));
+        .filter(|column| filled > 0 && filled < data.len() && !is_known(&column.name) && !is_known(&config.data.train));
     let column = column.map(|column| {
-        let (rows, name) = (count(filled as u64, "row"), shell::word(&column.name));
+        let rows = count(filled as u64, "row");
+        let name = shell::word(&column.name);
         format!("the column {name} has an answer in {rows}, which training does not see; to use them, give --known-labels {name}")
     });
-    let run = Some(&c.teacher.run).filter(|run| !run.is_empty() && !implies_teacher_run(c));
+    let run = Some(&config.teacher.run).filter(|run| !run.is_empty() && !implies_teacher_run(config));
     audit.into_iter().chain(column).chain(run.and_then(|run| unused_review(Path::new(run), "give"))).collect()
 }
 
 pub(super) fn unused_review(dir: &Path, how: &str) -> Option<String> {
     let labels = last_decisions(&reviewed::decisions(dir).ok()?).len() as u64;
-    let (dir, labels) = (shell::path(dir), count(Some(labels).filter(|labels| *labels > 0)?, "label"));
+    if labels == 0 {
+        return None;
+    }
+    let dir = shell::path(dir);
+    let labels = count(labels, "label");
     Some(format!(
         "warning: this run does not use the review of {dir} ({labels}); to use it, {how} --known-labels {dir}"
     ))

@@ -12,7 +12,7 @@ use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
 use quorum_data::{Dataset, Record};
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{KnownLabel, Origin, is_same_spelling, strip_new_marker};
+use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, strip_new_marker};
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
@@ -25,14 +25,15 @@ struct Written {
     is_folder: bool,
 }
 
-pub(super) fn of_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
+pub(super) fn read_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
     let section =
         DataSection { answer_column: column.into(), response_column: "none".into(), ..inputs.config.data.clone() };
     let data = open(&section.train, &section).map_err(|e| e.to_string())?;
     let mut cells = Vec::new();
     let mut several = 0;
     for row in data.records() {
-        let (Some(record), Some(label)) = (inputs.training_record(row.row), &row.answer) else { continue };
+        let Some(record) = inputs.training_record(row.row) else { continue };
+        let Some(label) = &row.answer else { continue };
         let references = Label::references(label, inputs.config.vote.notation);
         several += u64::from(references.len() > 1);
         let place = data.describe_row(row.row, "").trim_end_matches([':', ' ']).to_owned();
@@ -44,14 +45,16 @@ pub(super) fn of_column(inputs: &RunInputs, column: &str) -> Result<Found, Strin
     }
     let note = (several > 0)
         .then(|| format!("warning: several labels stand in {}; only the first is used", count(several, "cell")));
-    Ok(Found { labels: read_labels(inputs, &cells)?, notes: Vec::from_iter(note), ..Found::default() })
+    let mut found = read_labels(inputs, &cells)?;
+    found.notes.extend(note);
+    Ok(found)
 }
 
 fn name_in(inputs: &RunInputs, record: &Record, column: &str, text: &str) -> String {
     inputs.listed_name_in(column, text).filter(|_| inputs.uses_list(record)).unwrap_or(text).to_owned()
 }
 
-pub(super) fn of_file(inputs: &RunInputs, path: &Path, named: Option<&str>) -> Result<Found, String> {
+pub(super) fn read_file(inputs: &RunInputs, path: &Path, named: Option<&str>) -> Result<Found, String> {
     let answer = named.as_ref().map_or(&["answer", "label"][..], std::slice::from_ref);
     let table = read_fields(path, [answer]).map_err(|e| e.to_string())?;
     let [Some(column)] = &table.found else {
@@ -109,7 +112,7 @@ fn is_one_answer(inputs: &RunInputs, text: &str) -> bool {
 }
 
 /// Images in class sub-folders label the rows that have the same image.
-pub(super) fn of_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> {
+pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> {
     let folder = open_folder(inputs, dir)?;
     let has_list = !inputs.config.data.choices.is_empty();
     let classes = folder.sorted_by(has_list.then_some(|dir: &str| inputs.listed_name(dir).is_some()));
@@ -185,7 +188,7 @@ fn read_matches(
     for (record, lines) in &matches.rows {
         cells.extend(lines.iter().filter_map(|&at| Some((*record, cell(record, at)?))));
     }
-    let mut found = Found { labels: read_labels(inputs, &cells)?, ..Found::default() };
+    let mut found = read_labels(inputs, &cells)?;
     found.notes.push(matches.describe_keys());
     found.notes.extend(matches.warnings());
     found.strays.extend(matches.strays.into_iter().map(|stray| stray.name));
@@ -216,7 +219,7 @@ pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), Pre
 }
 
 /// One label for each record. A record's cells follow one another.
-fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Vec<KnownLabel>, String> {
+fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Found, String> {
     let mut in_use = inputs.answers_in_use().clone();
     for answer in
         cells.iter().filter_map(|(_, cell)| strip_new_marker(&cell.text).or(cell.is_folder.then_some(&cell.text)))
@@ -224,10 +227,12 @@ fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Vec<K
         in_use.allow(answer);
     }
     let mut labels = Vec::<KnownLabel>::new();
+    let mut respellings = Respellings::default();
     let mut seen = HashMap::new();
     for (record, cell) in cells {
         let read = inputs.known_label_among(&in_use, record, &cell.text, Origin::Given);
         let Some(label) = read.map_err(|why| format!("{}: {why}", cell.place))? else { continue };
+        respellings.observe(inputs, record, &cell.text, &label);
         let answer = label.answer.clone().unwrap_or_default();
         let (first, first_answer) = seen.entry(label.item.clone()).or_insert((cell, answer.clone()));
         if !is_same_spelling(first_answer, &answer) {
@@ -240,5 +245,5 @@ fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Vec<K
             labels.push(label);
         }
     }
-    Ok(labels)
+    Ok(Found { labels, notes: Vec::from_iter(respellings.describe()), ..Found::default() })
 }

@@ -11,7 +11,7 @@ use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, strip_new_marker};
+use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, strip_new_marker};
 use quorum_store::rundir::reviewed;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -27,6 +27,7 @@ pub struct Edits {
     /// The lines whose change is no correction, for the notes.
     rewritten: Vec<usize>,
     overruled: Vec<usize>,
+    respellings: Respellings,
 }
 
 /// The answers that a changed cell is held against.
@@ -65,7 +66,8 @@ impl LabelsFile {
             if self.revisions.all[line.descent.revision].taken.get(&line.descent.row) == Some(&text) {
                 continue;
             }
-            let Some(label) = read_label(&line, &text, inputs, rows, &vocabulary).map_err(at)? else {
+            let read = read_label(&line, &text, inputs, rows, &vocabulary, &mut edits.respellings);
+            let Some(label) = read.map_err(at)? else {
                 edits.cleared.insert(line.index);
                 continue;
             };
@@ -152,6 +154,7 @@ impl LabelsFile {
         let notes = [
             is_outdated.then(|| format!("{file} is an older copy, so only the cells that were changed in it count")),
             (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
+            edits.respellings.describe(),
             about(&edits.rewritten, "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`"),
             about(&edits.overruled, "that a later decision of the review replaces"),
             about(&strays, "for no usable row of its run"),
@@ -171,6 +174,7 @@ fn read_label(
     inputs: &RunInputs,
     rows: &RowIndex,
     vocabulary: &Vocabulary,
+    respellings: &mut Respellings,
 ) -> Result<Option<KnownLabel>, String> {
     let key = rows.find(line.key).unwrap_or(line.key);
     let record = Record {
@@ -183,8 +187,13 @@ fn read_label(
     let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
     let label = match vocabulary.answers.contains(text) && !has_options {
         true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),
-        false => inputs.known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)?,
+        false => inputs
+            .known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)
+            .map_err(|unclear| unclear.to_string())?,
     };
+    if let Some(label) = &label {
+        respellings.observe(inputs, &record, text, label);
+    }
     Ok(label.map(|label| KnownLabel {
         item: key.item.clone(),
         image_hash: key.image_hash.clone(),

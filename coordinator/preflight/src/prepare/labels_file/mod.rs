@@ -9,6 +9,7 @@ mod update;
 
 pub use edits::Edits;
 pub use revisions::{Cells, REVISIONS, Revisions};
+pub use rewritten::may_become;
 pub(super) use table::Table;
 
 use super::error::PrepareError;

@@ -22,7 +22,7 @@ const MONTHS: [&str; 12] = [
 const DAYS: std::ops::Range<u32> = 10_000..73_051;
 
 /// Whether opening and saving a file can turn the text `written` into `cell`.
-pub(super) fn may_become(written: &str, cell: &str) -> bool {
+pub fn may_become(written: &str, cell: &str) -> bool {
     let written = written.trim();
     let cell = cell.trim();
     if written == cell || written.lines().eq(cell.lines()) || written.strip_prefix('\'') == Some(cell) {
@@ -34,6 +34,7 @@ pub(super) fn may_become(written: &str, cell: &str) -> bool {
         "#NAME?" | "#VALUE!" | "#REF!" | "#ERROR!" => written.starts_with(['=', '+', '-', '@']),
         "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => lower == "true",
         "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => lower == "false",
+        _ if cell.strip_prefix('=') == Some(written) => written.starts_with(['+', '-', '@']),
         _ => is_same_number(written, cell) || is_same_date(&lower, &cell.to_lowercase()) || is_garbled(written, cell),
     }
 }
@@ -147,6 +148,7 @@ mod tests {
     fn a_spreadsheets_rewriting_is_told_from_a_correction() {
         let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
             1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
+            -ve>=-ve|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
             4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";

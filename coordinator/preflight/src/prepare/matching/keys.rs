@@ -87,7 +87,9 @@ pub fn read_keys(path: &Path) -> Result<Vec<RowKeys>, String> {
         let image_hash = image_hash.text.as_deref().map(str::to_lowercase);
         keys.image_hash = image_hash.filter(|hash| hash.strip_prefix("img-").is_some_and(is_digest));
         let is_unnamed = keys.id.is_none() && keys.row.is_none();
-        let names_image = |name: &String| is_unnamed || has_image_ending(name) && !name.contains("://");
+        let id_names_image = keys.id.as_deref().is_some_and(has_image_ending);
+        let names_image =
+            |name: &String| is_unnamed || !id_names_image && has_image_ending(name) && !name.contains("://");
         keys.image = keys.image.or_else(|| image_names(other).filter(names_image));
         lines.push(keys);
     }

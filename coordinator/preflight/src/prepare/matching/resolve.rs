@@ -177,7 +177,8 @@ impl<'a> Resolver<'a> {
                 .ok_or_else(namesake);
         }
         if let Some(file) = self.find_on_disk(line) {
-            let fix = format!("name it so that it does not lead to {}", printable(&file.to_string_lossy(), 200));
+            let other = printable(&file.to_string_lossy(), 200);
+            let fix = format!("move the table or change the path, so that it does not lead to {other}");
             return match self.index.find_copies(&file) {
                 [] => Err(line.by_path().first().and_then(|&row| self.describe_other(row, &fix))),
                 rows => Ok((Key::Content, rows)),
@@ -235,7 +236,8 @@ impl<'a> Resolver<'a> {
     fn asks_another_question(&self, line: &Line, row: usize) -> bool {
         let is_pinned = !self.index.is_folder && has(line.by_id, row)
             || has(self.index.by_item.get(line.keys.item.as_deref()), row);
-        let (Some(theirs), Some(record)) = (&line.keys.question, self.index.rows[row].record) else { return false };
+        let Some(theirs) = &line.keys.question else { return false };
+        let Some(record) = self.index.rows[row].record else { return false };
         // The data's question may have gained options or a hint.
         self.shares_questions && !is_pinned && !plain_question(&record.question).contains(&plain_question(theirs))
     }

@@ -6,7 +6,8 @@ use crate::commands::sheet::plain;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling, may_be_spreadsheet_date};
+use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling};
+use quorum_preflight::prepare::labels_file::may_become;
 
 /// A line of a filled-in sheet.
 pub(super) struct Line {
@@ -20,26 +21,6 @@ pub(super) struct Line {
 /// A cell without the apostrophe that keeps a spreadsheet from computing it.
 pub(super) fn unguard(cell: &str) -> String {
     cell.trim().trim_start_matches('\'').to_owned()
-}
-
-/// Whether opening and saving a sheet may have turned the cell `before` into `now`.
-pub(super) fn may_be_rewritten(before: &str, now: &str) -> bool {
-    let number = |text: &str| text.trim_end_matches('%').replace(',', ".").parse::<f64>().ok();
-    let is_numeric = before.contains(char::is_numeric) && !before.contains(char::is_alphabetic);
-    let is_same_number =
-        number(before).is_some() && number(before) == number(now) && (now.len() <= before.len() || now.contains('.'));
-    let is_date = may_be_spreadsheet_date(now) && !may_be_spreadsheet_date(before);
-    let ascii = |text: &str| text.replace(|c: char| !c.is_ascii() || c == '?', "");
-    let is_garbled =
-        !before.is_ascii() && now.contains(['?', 'Ã', char::REPLACEMENT_CHARACTER]) && ascii(before) == ascii(now);
-    let is_truth = matches!(now, "TRUE" | "FALSE") && before.eq_ignore_ascii_case(now);
-    let is_computed = before.starts_with(['=', '+', '-', '@']) && now.starts_with(['#', '=']);
-    before == now
-        || is_same_number
-        || is_numeric && (is_date || now.contains("E+"))
-        || is_garbled
-        || is_truth
-        || is_computed
 }
 
 /// A line together with its row.
@@ -65,7 +46,7 @@ impl Filled<'_> {
             .map_or_else(|| self.desk.answer(self.record), |written| written.label.answer.clone());
         let written = unguard(&label_cell(self.desk, self.record, label.as_deref()));
         let now = &self.line.pseudo_label;
-        !now.is_empty() && !is_same_spelling(&written, now) && !may_be_rewritten(&written, now)
+        !now.is_empty() && !is_same_spelling(&written, now) && !may_become(&written, now)
     }
 
     /// Whether it was changed to another answer of the run, which no spreadsheet does.

@@ -1,6 +1,6 @@
 //! Reads a filled-in sheet. Only cells that are new since it was last read count, so that no later decision is undone.
 
-use super::answers::{Filled, Line, may_be_rewritten, unguard};
+use super::answers::{Filled, Line, unguard};
 use super::history::{History, Reading, SavedFile};
 use super::{CONFIRMATIONS, Desk, images_dir};
 use crate::commands::sheet::{self, ITEM, plain};
@@ -8,7 +8,8 @@ use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_data::Record;
-use quorum_labels::known::{AnswersInUse, KnownLabel, strip_new_marker};
+use quorum_labels::known::{AnswersInUse, KnownLabel, Respellings, strip_new_marker};
+use quorum_preflight::prepare::labels_file::may_become;
 use quorum_preflight::prepare::matching::{RowKeys, match_lines};
 use quorum_store::rundir::reviewed::JOURNAL;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -59,6 +60,7 @@ struct Import {
     decisions: HashMap<String, usize>,
     in_use: AnswersInUse,
     new: Vec<KnownLabel>,
+    respellings: Respellings,
     remarks: BTreeMap<Remark, Vec<usize>>,
 }
 
@@ -79,6 +81,9 @@ pub(super) fn import(desk: &mut Desk, bytes: &[u8], path: &Path) -> anyhow::Resu
     }
     import.history.save()?;
     notify(&format!("read {number} from {}", path.display()));
+    if let Some(note) = import.respellings.describe() {
+        notify(&note);
+    }
     for (remark, lines) in &import.remarks {
         notify(&remark.describe(lines));
     }
@@ -116,7 +121,16 @@ impl Import {
         for answer in lines.iter().filter_map(|line| strip_new_marker(&line.answer)) {
             in_use.allow(answer);
         }
-        Ok(Self { history, file, is_older_than_journal, decisions, in_use, new: Vec::new(), remarks: BTreeMap::new() })
+        Ok(Self {
+            history,
+            file,
+            is_older_than_journal,
+            decisions,
+            in_use,
+            new: Vec::new(),
+            respellings: Respellings::default(),
+            remarks: BTreeMap::new(),
+        })
     }
 
     fn remark(&mut self, remark: Remark, line: &Line) {
@@ -190,6 +204,7 @@ impl Import {
                 } else if plain(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
                     self.remark(Remark::ChangedToOk, line);
                 }
+                self.respellings.observe(&filled.desk.inputs, filled.record, cell, &label);
                 decisions += 1;
                 self.new.push(label);
             }
@@ -226,7 +241,7 @@ impl Import {
         let answer = |cell: &str| filled.read(cell, &self.in_use).ok().flatten().map(|label| label.answer);
         let is_respelled =
             || strip_new_marker(cell).is_none() && answer(cell).is_some_and(|now| Some(now) == answer(&last.cell));
-        may_be_rewritten(&last.cell, cell) || is_respelled()
+        may_become(&last.cell, cell) || is_respelled()
     }
 
     /// Whether a new cell is known to be later than the last of the row's `decisions`. A sheet is written with

@@ -17,6 +17,7 @@ fn buttons_and_typed_answers_are_saved_as_they_are_and_a_slip_is_asked_about() {
     let mut slip = json!({"action": "label", "item": page.items()["4.png"], "answer": "lmie", "picked": true});
     assert!(page.refusal(slip.clone()).contains("did you mean `lime`"));
     assert_eq!(page.post(json!({"action": "check", "item": slip["item"], "answer": "lmie"}))["meant"], "lime");
+    assert_eq!(page.post(json!({"action": "check", "item": slip["item"], "answer": "limes"}))["meant"], "lime");
     slip["confirmed"] = true.into();
     page.post(slip);
     page.finish();
