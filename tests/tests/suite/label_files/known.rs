@@ -54,3 +54,16 @@ fn an_id_that_names_the_image_wins_over_a_column_of_thumbnails() {
     folder.label(KNOWN).unwrap();
     assert_eq!(folder.column("label"), "apple pear");
 }
+
+#[test]
+fn copies_of_an_image_share_a_folders_label_unless_folders_differ() {
+    let folder = Folder::new(&["apple"]);
+    let flags = "--voter model.csv --known-labels photos";
+    for name in ["pear/a.png", "pear/b.png"] {
+        folder.add_photo(name, [0, 0, 0, 255]);
+    }
+    folder.label(flags).unwrap();
+    assert_eq!(folder.column("label"), "pear pear pear");
+    folder.add_photo("lime/c.png", [0, 0, 0, 255]);
+    assert_says(&folder.label(flags).unwrap_err(), "ambiguous");
+}

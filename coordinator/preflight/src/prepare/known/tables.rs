@@ -116,8 +116,11 @@ pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String
     let folder = open_folder(inputs, dir)?;
     let has_list = !inputs.config.data.choices.is_empty();
     let classes = folder.sorted_by(has_list.then_some(|dir: &str| inputs.listed_name(dir).is_some()));
-    let sorted =
+    let mut sorted =
         Vec::from_iter(folder.records().iter().zip(&classes).filter_map(|(image, class)| Some((image, (*class)?))));
+    // An image labels all of its copies, so reading each copy would take quadratic time.
+    let mut seen = BTreeSet::new();
+    sorted.retain(|(image, class)| seen.insert((image.image_hash(), *class)));
     if sorted.is_empty() {
         return Err("it has no image in a sub-folder that is named after an answer".into());
     }
