@@ -7,6 +7,7 @@
 
   const question = (q) => h('div', null,
     h('p', null, capital(q.heading) + '. They differ on ' + q.differing + '.'),
+    ...q.notes.map((note) => h('p', { class: 'notice' }, note + '.')),
     q.warning ? h('p', { class: 'notice' }, capital(q.warning) + '.') : null,
     h('div', { class: 'scroll' }, h('table', null,
       h('thead', null, cells('th', q.table[0].map(capital))), h('tbody', null, ...q.table.slice(1).map((row) => cells('td', row))))));

@@ -3,7 +3,7 @@
 use super::scores::Scores;
 use quorum_core::pool::{MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
-use quorum_core::vote::VoteRecord;
+use quorum_core::vote::{Cluster, VoteRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -92,6 +92,11 @@ impl TeacherAnswer {
     /// The pseudo-label with its evidence, if the pool stage chose one.
     pub fn pseudo_label(&self) -> Option<&PseudoLabel<String>> {
         if let Some(Pooled::Label(label)) = &self.pool { Some(label) } else { None }
+    }
+
+    /// The teacher's response, if it is not truncated and belongs to `cluster`.
+    pub(crate) fn whole_response_in(&self, cluster: &Cluster) -> Option<&Response> {
+        self.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
     }
 
     /// Confidence in the pseudo-label, from 0 to 1.

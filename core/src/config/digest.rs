@@ -32,8 +32,9 @@ pub fn digest(config: &RunConfig) -> String {
     c.sentinel = SentinelSection::default();
     c.cache = CacheSection::default();
     c.learner.threads = 0;
-    if c.pool.prior == 0.0 {
-        // The rule versions differ only in the prior correction.
+    let has_other_steps = c.pool.neighbours > 0 || c.teacher.has_voters() || c.teacher.has_known_labels();
+    if c.pool.prior == 0.0 && !(has_other_steps && c.pool.guards_steps()) {
+        // The first two versions of the rules differ only in the prior correction.
         c.pool.rules = 1;
     }
     if c.rollout.max_lag == 0 {

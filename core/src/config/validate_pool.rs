@@ -16,7 +16,7 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     let pool = &c.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
-    need(matches!(pool.rules, 1 | 2), "pool.rules must be 1 or 2");
+    need(matches!(pool.rules, 1..=3), "pool.rules must be 1, 2 or 3");
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || c.teacher.votes(),
@@ -84,7 +84,8 @@ pub(super) fn choices(c: &RunConfig, need: &mut Need) {
             let (first, other) = *seen.entry((read.key, read.unit)).or_insert((at, name));
             wrong.extend((first != at).then(|| {
                 format!(
-                    "data.choices (--choices): `{}` of answer {} and `{}` of answer {} count as the same: remove one, or put both on one line",
+                    "data.choices (--choices): `{}` of answer {} and `{}` of answer {} count as the same: remove one, or put both on one line; \
+                     --set vote.notation=wide keeps plurals apart",
                     short(other),
                     first + 1,
                     short(name),

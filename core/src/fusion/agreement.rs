@@ -1,12 +1,18 @@
 //! Measures agreement between voters beyond chance, and derives their weights assuming independent errors.
 
 use super::{Doubt, Evidence, Row, mean};
-use crate::pool::{MIN_KAPPA, sameness, summed};
+use crate::pool::{MIN_KAPPA, MIN_ROWS, sameness, summed};
 
 /// Cap on a voter's estimated reliability, which keeps its weight finite.
 const MOST_RELIABLE: f64 = 0.98;
 /// Floor on chance agreement, which applies even if answers never recur.
 const LEAST_CHANCE: f64 = 0.01;
+/// Two voters look like copies if their kappa exceeds that with a third by this much.
+const COPY_LEAD: f64 = 0.1;
+/// The third must also agree with both alike, to within this share of that lead.
+const COPY_LIKENESS: f64 = 0.3;
+/// A third voter with this kappa is no independent witness.
+const NEARLY_IDENTICAL: f64 = 0.95;
 
 /// Agreement statistics of two voters, over the rows that both answered.
 #[derive(Debug, Clone, Copy)]
@@ -66,6 +72,42 @@ impl Pairs {
         let varies = |v: usize| sameness(rows.iter().filter_map(|row| row[v].answer())) < 1.0;
         let strengths = voters.map(|v| f64::from(if any { self.confirmed(v) } else { varies(v) })).collect();
         (strengths, Evidence::None, Some(Doubt::NoEvidence))
+    }
+
+    /// Gives a voter that shares too few rows with the others to be tested the strength of the weakest confirmed one.
+    pub fn lift_untested(&self, strengths: &mut [f64]) {
+        let weakest = strengths.iter().copied().filter(|&strength| strength > 0.0).reduce(f64::min).unwrap_or(0.0);
+        for (voter, pairs) in self.0.iter().enumerate() {
+            let tests = |other: usize| other != voter && pairs[other].is_some_and(|pair| pair.rows >= MIN_ROWS as f64);
+            if !(0..pairs.len()).any(tests) {
+                strengths[voter] = weakest;
+            }
+        }
+    }
+
+    /// The pairs of these voters that agree far more with each other than with the rest. Of several voters that are
+    /// all alike, each is paired with the first.
+    pub fn find_copies(&self, voters: &[usize]) -> Vec<[usize; 2]> {
+        let find_original = |(at, &second): (usize, &usize)| {
+            voters[..at].iter().map(|&first| [first, second]).find(|&pair| self.look_like_copies(pair, voters))
+        };
+        voters.iter().enumerate().filter_map(find_original).collect()
+    }
+
+    fn look_like_copies(&self, [first, second]: [usize; 2], voters: &[usize]) -> bool {
+        let Some(pair) = self.0[first][second].filter(|pair| pair.rows >= MIN_ROWS as f64) else { return false };
+        let least_lead = COPY_LEAD.max(1.0 / pair.rows.sqrt());
+        let is_outsider = |&other: &usize| {
+            let [a, b] = [first, second].map(|voter| self.kappa(voter, other));
+            let lead = pair.kappa() - a.max(b);
+            a.min(b) > 0.0 && lead > least_lead && (a - b).abs() <= COPY_LIKENESS * lead
+        };
+        // A voter that is almost as close to both confirms them, unless it is one more copy.
+        let confirms = |&other: &usize| {
+            let closeness = self.kappa(first, other).min(self.kappa(second, other));
+            closeness >= pair.kappa() - least_lead && closeness < NEARLY_IDENTICAL
+        };
+        voters.iter().any(is_outsider) && !voters.iter().any(confirms)
     }
 
     /// If a voter knows the answer on a share r of the rows and guesses otherwise, two voters' kappa is the product of their r. So any triple gives

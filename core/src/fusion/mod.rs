@@ -6,9 +6,14 @@
 
 mod agreement;
 mod consistency;
+mod fuser;
+mod suspects;
 #[cfg(test)]
 mod tests;
 pub mod voter;
+
+pub use fuser::Fuser;
+pub use suspects::Suspect;
 
 use crate::pool::{Features, MIN_KAPPA, MIN_ROWS, summed};
 use serde::{Deserialize, Serialize};
@@ -59,6 +64,10 @@ pub enum Doubt {
     Close,
     /// The leader leads only under its own image features, which favour it.
     OwnFeatures,
+    /// The agreement that the weights rest on may come from shared errors.
+    Copies,
+    /// The leader does not tell apart some answers that another voter does.
+    Coarse,
 }
 
 /// The voters' weights and statistics for one question.
@@ -92,31 +101,64 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
 
 /// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any. Images are compared only if `one_question` is true.
 pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
-    let voters = fixed.len();
-    let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
-    let pairs = agreement::Pairs::of(rows, voters);
-    let enough = rows.len() >= MIN_ROWS;
-    let consistency = (enough && one_question && voters > 1).then(|| consistency::of(rows, voters, threads)).flatten();
-    let (strengths, evidence, doubt) = match &consistency {
-        _ if !enough => (vec![1.0; voters], Evidence::None, Some(Doubt::FewRows)),
-        Some(found) if found.scores.iter().any(|&score| score >= MIN_KAPPA) => {
-            let unconfirmed = (!pairs.confirmed(leader(&found.scores))).then_some(Doubt::Unconfirmed);
-            (found.strengths(), Evidence::Consistency, unconfirmed.or(found.doubt))
-        }
-        _ => pairs.strengths(rows),
-    };
-    let differing = rows.iter().filter(|row| differ(row.iter().filter_map(Ballot::answer))).count();
-    let free = (0..voters).filter(|&v| fixed[v].is_none() && answered[v] > 0).count();
-    let matters = differing as f64 > NEGLIGIBLE * rows.len() as f64 && free > 1;
-    Weighing {
-        weights: shares(&strengths, fixed, &answered),
-        consistency: consistency.map(|found| found.scores.iter().map(|&score| score as f32).collect()),
-        agreement: pairs.observed(),
-        answered,
-        differing,
-        evidence: if free > 1 { evidence } else { Evidence::None },
-        doubt: doubt.filter(|_| matters),
+    Measured::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
+}
+
+/// The evidence on the voters of some rows.
+struct Measured<'a> {
+    rows: &'a [&'a Row],
+    pairs: agreement::Pairs,
+    consistency: Option<consistency::Consistency<'a>>,
+    /// Whether to allow for small pools, and for voters that answer only some rows.
+    guarded: bool,
+}
+
+impl<'a> Measured<'a> {
+    fn new(rows: &'a [&'a Row], voters: usize, one_question: bool, guarded: bool, threads: usize) -> Self {
+        // Where nearly every answer is unique, the few that recur would decide the weights alone.
+        let has_classes = !guarded || (0..voters).any(|voter| has_repeats(rows, voter));
+        let compares_images = rows.len() >= MIN_ROWS && one_question && voters > 1 && has_classes;
+        let consistency = compares_images.then(|| consistency::of(rows, voters, guarded, threads)).flatten();
+        Self { rows, pairs: agreement::Pairs::of(rows, voters), consistency, guarded }
     }
+
+    fn weigh(&self, fixed: &[Option<f32>]) -> Weighing {
+        let Self { rows, pairs, consistency, .. } = self;
+        let voters = fixed.len();
+        let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
+        let (mut strengths, evidence, doubt) = match consistency {
+            _ if rows.len() < MIN_ROWS => (vec![1.0; voters], Evidence::None, Some(Doubt::FewRows)),
+            Some(found) if found.scores.iter().any(|&score| score >= MIN_KAPPA) => {
+                let unconfirmed = (!pairs.confirmed(leader(&found.scores))).then_some(Doubt::Unconfirmed);
+                (found.strengths(), Evidence::Consistency, unconfirmed.or(found.doubt))
+            }
+            _ => pairs.strengths(rows),
+        };
+        if self.guarded {
+            match consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
+                Some(consistency) => consistency.favour_surer(&mut strengths),
+                None => pairs.lift_untested(&mut strengths),
+            }
+        }
+        let differing = rows.iter().filter(|row| differ(row.iter().filter_map(Ballot::answer))).count();
+        let free = (0..voters).filter(|&v| fixed[v].is_none() && answered[v] > 0).count();
+        let matters = differing as f64 > NEGLIGIBLE * rows.len() as f64 && free > 1;
+        Weighing {
+            weights: shares(&strengths, fixed, &answered),
+            consistency: consistency.as_ref().map(|found| found.scores.iter().map(|&score| score as f32).collect()),
+            agreement: pairs.observed(),
+            answered,
+            differing,
+            evidence: if free > 1 { evidence } else { Evidence::None },
+            doubt: doubt.filter(|_| matters),
+        }
+    }
+}
+
+/// Whether over a fifth of the voter's answers repeat an earlier one.
+fn has_repeats(rows: &[&Row], voter: usize) -> bool {
+    let counts = summed(rows.iter().filter_map(|row| Some((row[voter].answer()?, 1.0))));
+    (counts.len() as f64) < 0.8 * counts.values().sum::<f64>()
 }
 
 /// Index of the first maximum.

@@ -1,6 +1,7 @@
 //! Pseudo-labels from the whole pool: prior correction, averaging over similar images, and selection within each answer. A pure function of the
 //! teacher's answers, whose result does not depend on the machine or the number of threads.
 
+mod averaging;
 mod neighbours;
 mod prior;
 #[cfg(test)]
@@ -19,8 +20,6 @@ pub const MIN_ROWS: usize = 20;
 const MAX_UNIQUE: f64 = 0.2;
 /// Neighbours are used if rows agree with their nearest one by this much more than chance (Cohen's kappa).
 pub(crate) const MIN_KAPPA: f64 = 0.1;
-/// A row weighs as much as all its neighbours together, because in a small pool most neighbours of a rare answer's image show something else.
-const OWN_WEIGHT: f64 = 0.5;
 /// Maximum number of candidate answers that a pseudo-label lists as evidence.
 const CANDIDATES: usize = 4;
 
@@ -121,20 +120,34 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
     if rows.len() < MIN_ROWS {
         return Err(Unpooled::RareQuestion);
     }
-    let leads = summed(rows.iter().map(|row| (row.answers[0].0, 1.0)));
-    if leads.values().filter(|&&rows| rows == 1.0).count() as f64 > MAX_UNIQUE * rows.len() as f64 {
+    if !answers_recur(rows.iter().map(|row| row.answers[0].0)) {
         return Err(Unpooled::RareAnswers);
     }
+    let leads = summed(rows.iter().map(|row| (row.answers[0].0, 1.0)));
     let all = rows.iter().flat_map(|row| &row.answers);
-    let shares = summed(all.map(|&(answer, p)| (answer, f64::from(p) / rows.len() as f64)));
-    let (corrected, uncorrected) = prior::corrected(rows, &leads, &shares, rule, threads);
-    let (nearest, alone) = similar(rows, &leads, rule.neighbours as usize, threads);
-    let label = |(i, neighbours): (usize, Nearest)| {
-        let own = if neighbours.is_empty() { 1.0 } else { OWN_WEIGHT };
-        let others = neighbours.iter().map(|&(j, _)| (j, (1.0 - own) / neighbours.len() as f64));
-        let weighted = |(j, weight): (usize, f64)| corrected[j].iter().map(move |&(a, p)| (a, p * weight));
-        let mut averaged = Vec::from_iter(summed(std::iter::once((i, own)).chain(others).flat_map(weighted)));
-        averaged.sort_by(|a, b| b.1.total_cmp(&a.1));
+    let shares = summed(all.clone().map(|&(answer, p)| (answer, f64::from(p) / rows.len() as f64)));
+    let mut first_seen = BTreeMap::new();
+    for (place, &(answer, _)) in all.enumerate() {
+        first_seen.entry(answer).or_insert(place);
+    }
+
+    let mut nearest = find_similar(rows, rule, threads);
+    let (corrected, uncorrected) = prior::corrected(rows, &leads, &shares, &nearest, rule, threads);
+    let is_on = rule.neighbours > 0;
+    let unrelated = averaging::check_related(rows, &leads, &nearest).filter(|_| is_on);
+    let why_alone = |near: &Nearest| unrelated.or((is_on && near.is_empty()).then_some(Alone::NoFeatures));
+    let alone = Vec::from_iter(nearest.iter().map(why_alone));
+    let used = if unrelated.is_some() { 0 } else { rule.neighbours as usize };
+    nearest.iter_mut().for_each(|near| near.truncate(used));
+    let averaged = match rule.guards_steps() {
+        true => averaging::average_guarded(&corrected, &mut nearest),
+        false => averaging::average(&corrected, &nearest),
+    };
+
+    let label = |(i, mut averaged): (usize, Distribution)| {
+        let favoured = rule.guards_steps().then(|| leader(&corrected[i]));
+        let precedence = |answer: usize| (Some(answer) != favoured, first_seen[&answer]);
+        averaged.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| precedence(a.0).cmp(&precedence(b.0))));
         let candidate = |&(answer, confidence): &(usize, f64)| Candidate {
             answer,
             own: of(&rows[i].answers, answer),
@@ -144,15 +157,15 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
         };
         PseudoLabel {
             candidates: averaged.iter().take(CANDIDATES).map(candidate).collect(),
-            alone: alone.filter(|_| neighbours.is_empty()),
-            neighbours: neighbours.into_iter().map(|(j, cosine)| (j as u64, cosine)).collect(),
+            alone: alone[i],
+            neighbours: nearest[i].iter().map(|&(j, cosine)| (j as u64, cosine)).collect(),
             uncorrected,
             rank: 0,
             of: 0,
             kept: false,
         }
     };
-    let mut labels: Vec<PseudoLabel> = nearest.into_iter().enumerate().map(label).collect();
+    let mut labels: Vec<PseudoLabel> = averaged.into_iter().enumerate().map(label).collect();
     select(&mut labels, rows, rule.keep);
     Ok(labels)
 }
@@ -175,21 +188,24 @@ pub(crate) fn sameness(answers: impl Iterator<Item = usize>) -> f64 {
     if all < 2.0 { 1.0 } else { (squares - all) / (all * (all - 1.0)) }
 }
 
-/// Returns each row's neighbours, and the reason to report for rows without any.
-fn similar(rows: &[&Row], leads: &BTreeMap<usize, f64>, k: usize, threads: usize) -> (Vec<Nearest>, Option<Alone>) {
-    let none = vec![Vec::new(); rows.len()];
-    if k == 0 {
-        return (none, None);
+/// Whether these answers, one a row, are classes rather than something that is read from each image.
+pub fn answers_recur(answers: impl Iterator<Item = usize>) -> bool {
+    let counts = summed(answers.map(|answer| (answer, 1.0)));
+    counts.values().filter(|&&rows| rows == 1.0).count() as f64 <= MAX_UNIQUE * counts.values().sum::<f64>()
+}
+
+/// The likeliest answer. Ties go to the earlier one.
+fn leader(distribution: &[(usize, f64)]) -> usize {
+    distribution.iter().rev().max_by(|a, b| a.1.total_cmp(&b.1)).map_or(0, |&(answer, _)| answer)
+}
+
+/// As many of each row's most similar images as any step needs.
+fn find_similar(rows: &[&Row], rule: &PoolSection, threads: usize) -> Vec<Nearest> {
+    let for_prior = if rule.guards_steps() && rule.prior > 0.0 { prior::ALIKE } else { 0 };
+    match for_prior.max(rule.neighbours as usize) {
+        0 => vec![Vec::new(); rows.len()],
+        wanted => nearest(&Vec::from_iter(rows.iter().map(|row| row.features.as_ref())), wanted, threads),
     }
-    let nearest = neighbours::nearest(&Vec::from_iter(rows.iter().map(|row| row.features.as_ref())), k, threads);
-    let agrees = |(row, near): (&&Row, &Nearest)| Some(row.answers[0].0 == rows[near.first()?.0].answers[0].0);
-    let pairs: Vec<bool> = rows.iter().zip(&nearest).filter_map(agrees).collect();
-    let observed = pairs.iter().filter(|&&same| same).count() as f64 / pairs.len().max(1) as f64;
-    let chance: f64 = leads.values().map(|n| (n / rows.len() as f64).powi(2)).sum();
-    if !pairs.is_empty() && observed - chance < MIN_KAPPA * (1.0 - chance) {
-        return (none, Some(Alone::Unrelated));
-    }
-    (nearest, Some(Alone::NoFeatures))
 }
 
 /// The share `keep` of a number of rows, rounded up.

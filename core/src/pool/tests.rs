@@ -174,3 +174,54 @@ fn features_are_finite_and_survive_the_ledger() {
     assert_eq!(Features::from_bytes(&features.to_bytes()), Some(features));
     assert_eq!([&[][..], &[f32::NAN], &[1.0, f32::INFINITY], &[f32::MAX]].map(Features::new), [None, None, None, None]);
 }
+
+fn guarded(rows: &[Row], prior: f32, neighbours: u32) -> Vec<PseudoLabel> {
+    let rule = PoolSection { prior, neighbours, ..PoolSection::default() };
+    pseudo_labels(rows, &rule, 2).into_iter().map(Result::unwrap).collect()
+}
+
+/// Two clusters of 30 images, each with its own answer.
+fn large_clusters() -> Vec<Row> {
+    let of = |i: usize| row(&[(i / 30, 0.95)], &[if i < 30 { 8.0 } else { -8.0 }, (i % 30) as f32 / 8.0]);
+    (0..60).map(of).collect()
+}
+
+#[test]
+fn guarded_neighbours_mend_an_unsure_row_and_only_cast_doubt_on_a_sure_one() {
+    let mut rows = large_clusters();
+    rows[5].answers = vec![(1, 0.6), (0, 0.4)];
+    rows[20].answers = vec![(1, 0.8), (0, 0.2)];
+    let labels = guarded(&rows, 0.0, 5);
+    assert_eq!([5, 20].map(|i| answers(&labels)[i]), [0, 1]);
+    let lead = labels[20].candidates[0].confidence - labels[20].candidates[1].confidence;
+    assert!((lead - 0.3).abs() < 1e-6, "half of 0.6 is left, not {lead}");
+    assert_eq!(answers(&labelled(&rows, 0.0, 5, 1.0))[20], 0, "stored runs keep their rules");
+}
+
+#[test]
+fn guarded_neighbours_spare_rare_answers_and_those_that_the_features_do_not_show() {
+    for rare in [&[10][..], &[10, 11], &[3, 11, 19, 27, 35, 43, 51]] {
+        let mut rows = large_clusters();
+        for &i in rare {
+            rows[i].answers = vec![(2, 0.6), (i / 30, 0.4)];
+        }
+        let count_rare = |labels: Vec<PseudoLabel>| answers(&labels).into_iter().filter(|&a| a == 2).count();
+        assert_eq!(count_rare(guarded(&rows, 0.0, 5)), rare.len());
+        assert_eq!(count_rare(labelled(&rows, 0.0, 5, 1.0)), 0);
+    }
+}
+
+#[test]
+fn the_guarded_prior_applies_only_if_similar_images_bear_it_out() {
+    let with_features = |cluster: fn(usize, &Row) -> usize| {
+        let mut rows = scored(4, &[2.5, 0.0, 0.0, 0.0], 3.0);
+        for (i, mut features) in random(300, 4).into_iter().enumerate() {
+            features[cluster(i, &rows[i])] += 2000.0;
+            rows[i].features = Features::new(&features);
+        }
+        guarded(&rows, 1.0, 0)
+    };
+    let by_truth = answers(&with_features(|i, _| i % 4));
+    assert!((0..300).filter(|&i| by_truth[i] == i % 4).count() > 285);
+    assert!(with_features(|_, row| row.answers[0].0)[0].uncorrected, "the images side with the teacher");
+}

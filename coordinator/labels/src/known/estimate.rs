@@ -18,6 +18,9 @@ pub struct Estimate {
     pub errors: usize,
     /// The 95 % interval of `errors`.
     pub interval: [usize; 2],
+    /// Rows that belong to the draw but were never shown, such as those of images that were added later.
+    #[serde(default)]
+    pub unseen: usize,
 }
 
 /// Counts in a population that holds every unlabelled row, and that was chosen without regard to the draw.
@@ -31,6 +34,8 @@ pub(super) struct Counts {
     pub right: usize,
     pub wrong: usize,
     pub unknown: usize,
+    /// Those of the unknown ones that were never shown.
+    pub unseen: usize,
     /// Skipped rows outside the population. Any of them may be wrong.
     pub outside: usize,
 }
@@ -61,7 +66,13 @@ impl Estimate {
         // About the median of what the draw supports, which is above 0 even if it found no error.
         let rate = (c.wrong as f64 + 1.0 / 3.0) / (judged as f64 + 2.0 / 3.0);
         let errors = left((rate * c.rows as f64).round() as usize) + c.outside / 2;
-        Some(Self { unlabelled, drawn: judged, errors: errors.clamp(interval[0], interval[1]), interval })
+        Some(Self {
+            unlabelled,
+            drawn: judged,
+            errors: errors.clamp(interval[0], interval[1]),
+            interval,
+            unseen: c.unseen,
+        })
     }
 
     /// One sentence without a full stop.
@@ -73,8 +84,15 @@ impl Estimate {
     /// The same as a share, and its evidence.
     pub fn accuracy(&self) -> String {
         let right = |errors: usize| 100.0 * (1.0 - errors as f64 / self.unlabelled as f64);
+        let caveat = match self.unseen {
+            0 => String::new(),
+            unseen => format!(
+                "; this does not hold for images that were added after the draw, until {} been reviewed",
+                count(unseen as u64, "more random row") + if unseen == 1 { " has" } else { " have" }
+            ),
+        };
         format!(
-            "going by {} drawn at random, {:.0} % of the remaining {} are right ({:.0} to {:.0} %)",
+            "going by {} drawn at random, {:.0} % of the remaining {} are right ({:.0} to {:.0} %){caveat}",
             count(self.drawn as u64, "row"),
             right(self.errors).floor(),
             count(self.unlabelled as u64, "pseudo-label"),
@@ -89,7 +107,7 @@ mod tests {
     use super::*;
 
     fn interval(rows: usize, right: usize, wrong: usize, unknown: usize) -> [usize; 2] {
-        let counts = Counts { rows, labelled: right + wrong, found: wrong, right, wrong, unknown, outside: 0 };
+        let counts = Counts { rows, labelled: right + wrong, found: wrong, right, wrong, unknown, ..Counts::default() };
         Estimate::of(counts).unwrap().interval
     }
 

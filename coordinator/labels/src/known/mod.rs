@@ -1,22 +1,22 @@
 //! Known labels: the few rows that a person has labelled. They replace those rows' pseudo-labels, spread to similar images and weigh the
 //! voters. This stage follows the pool's, and is pure.
 
-mod apply;
 mod earlier;
 mod estimate;
 mod label;
 mod review;
+mod sources;
 mod spread;
 mod summary;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod written;
 
-pub(crate) use apply::applied;
 pub use earlier::EarlierRow;
 pub use estimate::Estimate;
 pub use label::*;
 pub use review::{Guess, Review};
-pub use summary::Summary;
+pub use summary::{EarlierLabels, Summary};
 pub(crate) use written::ListedNames;
 pub use written::{AnswersInUse, Respellings, UnclearLabel, is_same_spelling, strip_new_marker};

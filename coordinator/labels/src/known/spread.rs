@@ -1,36 +1,41 @@
 //! The labels of one pool of rows, given its known labels. A row's own label is never used for that row, so every result is a prediction.
 //!
-//! A row has several *sources*: its label-free pseudo-label, then each voter's ballot. They are mixed in the proportions that explain the known
-//! labels best. Each row then moves towards the labels of the most similar labelled images.
+//! A row's sources are mixed, and the row then moves towards the labels of the most similar labelled images.
 
+use super::sources::{Label, Sources, merge};
+use super::takeover::choose_shares;
 use quorum_cluster::member::cores;
 use quorum_core::parallel::parallel;
-use quorum_core::pool::Similarity;
-use std::collections::{BTreeMap, BTreeSet};
+use quorum_core::pool::{BLOCK, Similarity};
+use std::collections::BTreeSet;
 
 /// Number of labelled images that reach a row.
 const REACHING: usize = 8;
-/// Two images count as e^(SHARPNESS · (cosine − 1)) of the same image.
-const SHARPNESS: f64 = 4.0;
-/// A row's own answers weigh as much as this many labelled copies of its image.
-const OWN: f64 = 0.5;
-/// The label-free pseudo-labels start with the credit of this many known labels.
-const HEAD_START: f64 = 5.0;
-/// Added to a source's probability of a known label, so that a label that no source foresaw favours none.
-const FLOOR: f64 = 0.01;
-const ROUNDS: usize = 30;
+/// Corrections are the exceptions among their look-alikes, so they spread with this share less strength.
+const CAUTION: f64 = 0.5;
+/// That caution fades for near copies of a labelled image, with its weight to this power, unless another one
+/// confirms the row's own answer.
+const NEAR_COPY: f64 = 2.5;
 /// Rows in one job of a thread.
 const CHUNK: usize = 4096;
 
 /// (answer, probability) pairs.
 pub(super) type Distribution = Vec<(usize, f64)>;
 
-/// What a source says of one answer.
-pub(super) struct Entry {
-    pub answer: usize,
-    pub source: usize,
-    pub probability: f32,
+/// How far a label reaches, and what it does there.
+struct Kernel {
+    /// Two images count as e^(sharpness · (cosine − 1)) of the same image.
+    sharpness: f64,
+    /// A row's own answers weigh as much as this many labelled copies of its image.
+    own: f64,
+    /// The share of a neighbour's effect that is the error that the sources made on it, which they probably repeat.
+    /// The rest is its label.
+    error_share: f64,
 }
+
+/// For rules that expect corrections, and for older ones.
+const NARROW: Kernel = Kernel { sharpness: 8.0, own: 0.1, error_share: 1.0 };
+const WIDE: Kernel = Kernel { sharpness: 4.0, own: 0.5, error_share: 0.5 };
 
 /// A row's likeliest answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -42,18 +47,24 @@ pub(super) struct Best {
 }
 
 pub(super) struct Spread {
-    /// By row.
-    entries: Vec<Vec<Entry>>,
+    sources: Sources,
+    expects_corrections: bool,
+    kernel: Kernel,
     similarity: Similarity,
     /// The labelled rows that spread, and for each row the (weight, row) of the nearest of them.
     spreading: BTreeSet<usize>,
     nearest: Vec<Vec<(f64, usize)>>,
-    /// For a spreading row: what it adds to the rows that it reaches.
+    /// For a spreading row: what it adds to the rows that it reaches, beginning with its label.
     pulls: Vec<Distribution>,
+    /// For a spreading row: the answer that its label replaced. It reaches a row only as far as that row inclines to
+    /// the same mistake.
+    corrected: Vec<Option<usize>>,
     /// Each source's share.
     pub shares: Vec<f64>,
     /// From 0 to 1: how far spreading is borne out among the labelled rows.
     strength: f64,
+    /// The share of that strength that is given up because the labels are corrections.
+    caution: f64,
     pub best: Vec<Best>,
 }
 
@@ -82,18 +93,6 @@ impl Sums {
     }
 }
 
-/// One term for each answer.
-fn merged(terms: impl IntoIterator<Item = (usize, f64)>) -> Distribution {
-    let mut all = Distribution::new();
-    for (answer, term) in terms {
-        match all.iter_mut().find(|(there, _)| *there == answer) {
-            Some((_, sum)) => *sum += term,
-            None => all.push((answer, term)),
-        }
-    }
-    all
-}
-
 /// Runs `job` on consecutive ranges of `0..rows` on all cores, and joins the results in order.
 fn by_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<T> + Sync) -> Vec<T> {
     let threads = if rows > CHUNK { cores() } else { 1 };
@@ -104,38 +103,57 @@ fn by_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<T
 }
 
 impl Spread {
-    pub fn new(entries: Vec<Vec<Entry>>, sources: usize, similarity: Similarity) -> Self {
-        let (rows, shares) = (entries.len(), vec![0.0; sources]);
-        let (spreading, best) = Default::default();
-        let (nearest, pulls) = (vec![Vec::new(); rows], vec![Vec::new(); rows]);
-        let mut this = Self { entries, similarity, spreading, nearest, pulls, shares, strength: 1.0, best };
-        this.update(&BTreeMap::new(), BTreeSet::new());
-        this
+    /// It has no results until [`Self::update`] is called.
+    pub fn new(sources: Sources, similarity: Similarity, expects_corrections: bool) -> Self {
+        Self {
+            nearest: vec![Vec::new(); sources.rows()],
+            pulls: vec![Vec::new(); sources.rows()],
+            corrected: vec![None; sources.rows()],
+            sources,
+            similarity,
+            expects_corrections,
+            kernel: if expects_corrections { NARROW } else { WIDE },
+            spreading: BTreeSet::new(),
+            shares: Vec::new(),
+            strength: 1.0,
+            caution: 0.0,
+            best: Vec::new(),
+        }
     }
 
     pub fn sees(&self, row: usize) -> bool {
         self.similarity.sees(row)
     }
 
-    /// Takes the answer of each labelled row, and those of them that spread. The result does not depend on earlier calls, which only save time.
-    pub fn update(&mut self, known: &BTreeMap<usize, usize>, spreading: BTreeSet<usize>) {
-        self.find_nearest(spreading);
-        self.shares = self.fitted_shares(known);
-        // Half a neighbour's effect is its label, and half is the error that the sources made on it, which they probably repeat.
-        for &row in &self.spreading {
-            let own = self.mixed(row).map(|(answer, p)| (answer, -0.5 * p));
-            self.pulls[row] = merged(std::iter::once((known[&row], 1.0)).chain(own));
+    /// Takes all known labels, in random order. The result does not depend on earlier calls, which only save time.
+    pub fn update(&mut self, mut labels: Vec<Label>) {
+        // A random part of a great many labels spreads as well as all, and keeps the time linear.
+        let spreading = Vec::from_iter(labels.iter().copied().filter(|label| self.sees(label.row)).take(BLOCK));
+        self.find_nearest(spreading.iter().map(|label| label.row).collect());
+        labels.sort_by_key(|label| label.row);
+        if self.expects_corrections {
+            self.shares = choose_shares(&self.sources, &labels);
+            let caution: f64 = labels.iter().map(|label| self.caution_for(label)).sum();
+            self.caution = caution / labels.len().max(1) as f64;
+        } else {
+            self.shares = self.sources.fit_mixture(&labels);
         }
-        self.strength = self.fitted_strength(known);
-        self.best = by_chunks(self.entries.len(), |rows| {
+        for label in spreading {
+            let replaced = self.sources.label_free(label.row).filter(|&answer| answer != label.answer);
+            self.corrected[label.row] = replaced.filter(|_| self.expects_corrections);
+            let own = self.mixed(label.row).map(|(answer, p)| (answer, -self.kernel.error_share * p));
+            self.pulls[label.row] = merge(std::iter::once((label.answer, 1.0)).chain(own));
+        }
+        self.strength = self.fit_strength(&labels);
+        self.best = by_chunks(self.sources.rows(), |rows| {
             let mut sums = Sums::default();
-            Vec::from_iter(rows.map(|row| best(self.sum(row, 1.0, self.strength, &mut sums))))
+            Vec::from_iter(rows.map(|row| best(self.sum(row, 1.0, self.strength_at(row), &mut sums))))
         });
     }
 
     /// A row's answers, the likeliest first.
     pub fn ranked(&self, row: usize) -> Distribution {
-        let mut all = merged(self.sum(row, 1.0, self.strength, &mut Sums::default()).to_vec());
+        let mut all = merge(self.sum(row, 1.0, self.strength_at(row), &mut Sums::default()).to_vec());
         all.sort_by(|a, b| b.1.total_cmp(&a.1));
         all
     }
@@ -149,7 +167,7 @@ impl Spread {
             let (mut new, candidates) = if is_stale { (Some(Vec::new()), &all) } else { (None, &added) };
             for &other in candidates.iter().filter(|&&other| other != row) {
                 let Some(cosine) = self.similarity.cosine(row, other) else { continue };
-                let weight = (SHARPNESS * (f64::from(cosine) - 1.0)).exp();
+                let weight = (self.kernel.sharpness * (f64::from(cosine) - 1.0)).exp();
                 let is_nearer = |&(w, at): &(f64, usize)| w > weight || w == weight && at < other;
                 let at = new.as_ref().unwrap_or(&self.nearest[row]).partition_point(is_nearer);
                 if at < REACHING {
@@ -160,40 +178,33 @@ impl Spread {
             }
             Some((row, new?))
         };
-        for (row, list) in by_chunks(self.entries.len(), |rows| rows.filter_map(changed).collect()) {
+        for (row, list) in by_chunks(self.sources.rows(), |rows| rows.filter_map(changed).collect()) {
             self.nearest[row] = list;
         }
         self.spreading = spreading;
     }
 
-    /// The likeliest mixture of the sources, by expectation maximisation. It is not misled by labels on rows where one source was unsure,
-    /// because an unsure source loses little by being wrong.
-    fn fitted_shares(&self, known: &BTreeMap<usize, usize>) -> Vec<f64> {
-        let sources = self.shares.len();
-        let foreseen = |(&row, &answer): (&usize, &usize)| {
-            let mut of = vec![FLOOR; sources];
-            self.entries[row]
-                .iter()
-                .filter(|e| e.answer == answer)
-                .for_each(|e| of[e.source] += f64::from(e.probability));
-            of
-        };
-        let (foreseen, mut shares) = (Vec::from_iter(known.iter().map(foreseen)), vec![1.0; sources]);
-        for _ in 0..ROUNDS {
-            let mut credit = Vec::from_iter((0..sources).map(|source| if source == 0 { HEAD_START } else { 0.0 }));
-            for of in &foreseen {
-                let all: f64 = of.iter().zip(&shares).map(|(p, share)| p * share).sum();
-                (0..sources).for_each(|source| credit[source] += of[source] * shares[source] / all);
-            }
-            shares = credit.iter().map(|credit| credit / (HEAD_START + known.len() as f64)).collect();
+    fn caution_for(&self, label: &Label) -> f64 {
+        if self.sources.label_free(label.row) == Some(label.answer) {
+            return 0.0;
         }
-        shares
+        // An answer that no voter knows is less likely to be an exception: they miss it on every image.
+        if self.sources.offered.contains(&label.answer) { CAUTION } else { CAUTION / 2.0 }
+    }
+
+    fn strength_at(&self, row: usize) -> f64 {
+        let confirms = |&&(_, other): &&(f64, usize)| self.sources.label_free(row) == Some(self.pulls[other][0].0);
+        let likeness = |near: Option<&(f64, usize)>| near.map_or(0.0, |(weight, _)| weight.powf(NEAR_COPY));
+        let copy = likeness(self.nearest[row].first()) - likeness(self.nearest[row].iter().find(confirms));
+        self.strength * (1.0 - self.caution * (1.0 - copy))
     }
 
     /// The strength with the least squared error on the labelled rows, shrunk towards 1.
-    fn fitted_strength(&self, known: &BTreeMap<usize, usize>) -> f64 {
-        let (mut along, mut length, mut sums) = (1.0, 1.0, Sums::default());
-        for (&row, &label) in known {
+    fn fit_strength(&self, labels: &[Label]) -> f64 {
+        let mut along = 1.0;
+        let mut length = 1.0;
+        let mut sums = Sums::default();
+        for &Label { row, answer: label, .. } in labels {
             for &(answer, shift) in self.sum(row, 0.0, 1.0, &mut sums) {
                 let own: f64 = self.mixed(row).filter(|(other, _)| *other == answer).map(|(_, p)| p).sum();
                 along += shift * (f64::from(answer == label) - own);
@@ -204,16 +215,18 @@ impl Spread {
     }
 
     fn mixed(&self, row: usize) -> impl Iterator<Item = (usize, f64)> {
-        self.entries[row].iter().map(|e| (e.answer, self.shares[e.source] * f64::from(e.probability)))
+        self.sources.mix(row, &self.shares)
     }
 
     /// `own` times the row's mixture, plus `strength` times the shift towards its labelled neighbours.
     fn sum<'a>(&self, row: usize, own: f64, strength: f64, sums: &'a mut Sums) -> &'a [(usize, f64)] {
         sums.terms.clear();
         let reached: f64 = self.nearest[row].iter().map(|(weight, _)| weight).sum();
-        let scale = strength / (OWN + reached);
-        self.mixed(row).for_each(|(answer, p)| sums.add(answer, p * (own - 0.5 * scale * reached)));
+        let scale = strength / (self.kernel.own + reached);
+        self.mixed(row)
+            .for_each(|(answer, p)| sums.add(answer, p * (own - (1.0 - self.kernel.error_share) * scale * reached)));
         for &(weight, other) in &self.nearest[row] {
+            let weight = weight * self.corrected[other].map_or(1.0, |wrong| self.sources.closeness(row, wrong));
             self.pulls[other].iter().for_each(|&(answer, pull)| sums.add(answer, scale * weight * pull));
         }
         sums.finish()

@@ -1,6 +1,6 @@
 //! What a run reports about its known labels.
 
-use super::Estimate;
+use super::{Estimate, Guess};
 use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 
@@ -21,14 +21,39 @@ pub struct Summary {
     /// Whether images could be compared.
     pub spreads: bool,
     pub estimate: Option<Estimate>,
+    #[serde(default)]
+    pub earlier: EarlierLabels,
+}
+
+/// The known labels of images that an earlier run had, and this one lacks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierLabels {
+    pub labels: usize,
+    /// Those whose images can be compared with this run's.
+    pub spreading: usize,
 }
 
 impl Summary {
+    pub(crate) fn add(&mut self, guess: &Guess) {
+        self.rows += 1;
+        if guess.by_person {
+            self.by_person.push(guess.row);
+            self.corrected += usize::from(guess.changed);
+            self.dropped += usize::from(guess.answer.is_none());
+        } else if guess.changed {
+            self.changed += 1;
+        }
+    }
+
     /// One sentence without a full stop.
     pub fn line(&self) -> String {
         let dropped = if self.dropped > 0 { format!(", {} fitting no answer", self.dropped) } else { String::new() };
+        let earlier = match self.earlier.labels {
+            0 => String::new(),
+            labels => format!(" and {}", count(labels as u64, "earlier image")),
+        };
         format!(
-            "a person labelled {} of {} ({}{dropped}), which changed the label of {}",
+            "a person labelled {} of {} ({}{dropped}){earlier}, which changed the label of {}",
             self.by_person.len(),
             count(self.rows as u64, "row"),
             count(self.corrected as u64, "correction"),
@@ -38,14 +63,26 @@ impl Summary {
 
     /// Lines for a terminal.
     pub fn lines(&self) -> Vec<String> {
-        let alone = "known labels do not spread to similar images: that needs image features, pool.neighbours above 0, and a question \
-                     and answers that recur";
-        let unused = format!(
-            "warning: {} cannot be trained on: the run's steps do not reach the row, or no response of at most rollout.max_new_tokens \
-             gives the label",
-            count(self.unused as u64, "known label")
-        );
-        let notes = [(!self.spreads).then(|| alone.to_owned()), (self.unused > 0).then_some(unused)];
-        std::iter::once(self.line()).chain(self.estimate.map(|e| e.line())).chain(notes.into_iter().flatten()).collect()
+        let mut lines = vec![self.line()];
+        lines.extend(self.estimate.map(|estimate| estimate.line()));
+        if !self.spreads {
+            let needs = "image features, pool.neighbours above 0, and a question and answers that recur";
+            lines.push(format!("known labels do not spread to similar images: that needs {needs}"));
+        } else if self.earlier.spreading < self.earlier.labels {
+            lines.push(format!(
+                "warning: the labels of {} do not spread, as this run's most trusted model did not see them",
+                count((self.earlier.labels - self.earlier.spreading) as u64, "earlier image")
+            ));
+        } else if self.changed > 0 {
+            lines.push("to keep known labels from spreading to similar images: --set pool.neighbours=0".into());
+        }
+        if self.unused > 0 {
+            lines.push(format!(
+                "warning: {} cannot be trained on: the run's steps do not reach the row, or no response of at most \
+                 rollout.max_new_tokens gives the label",
+                count(self.unused as u64, "known label")
+            ));
+        }
+        lines
     }
 }

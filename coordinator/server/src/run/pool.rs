@@ -31,7 +31,7 @@ impl Actor {
             let labelled =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
             self.ledger.commit(pool_writes(version, &labelled)?).await?;
-            let Labelled { lessons: answers, fusion, known } = labelled;
+            let Labelled { lessons: answers, fusion, known, .. } = labelled;
             self.forgive_stall();
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));

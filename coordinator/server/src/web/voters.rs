@@ -27,6 +27,7 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
         let mut object = json!(weighed);
         (object["heading"], object["table"]) = (weighed.heading().into(), fusion.table(weighed).into());
         object["warning"] = fusion.doubt(weighed).into();
+        object["notes"] = fusion.describe_suspects(weighed).into();
         object
     };
     let inputs = &source.inputs;

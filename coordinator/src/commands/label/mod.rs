@@ -72,6 +72,7 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
 
 fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
     labelled.fusion.iter().flat_map(voters::lines).for_each(|line| print(&line));
+    labelled.notes.iter().for_each(|line| print(line));
     labelled.known.iter().flat_map(Summary::lines).for_each(|line| print(&line));
     print(&format!("wrote {} to {}, {}", count(lines.count(), "row"), to.display(), lines.credit));
     if lines.count_unlabelled() > 0 {

@@ -18,6 +18,9 @@ pub(super) fn section(out: &mut String, fusion: &Fusion) {
                 let _ = writeln!(out, "|{}", "---|".repeat(row.len()));
             }
         }
+        for suspect in fusion.describe_suspects(weighed) {
+            let _ = writeln!(out, "\n**Warning:** {}.", markdown(&suspect));
+        }
         let doubt = fusion.doubt(weighed).map(|doubt| format!("\n**Warning:** the run {}.\n", markdown(&doubt)));
         let _ = writeln!(out, "{}", doubt.unwrap_or_default());
     }

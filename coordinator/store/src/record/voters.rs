@@ -10,8 +10,9 @@ const SHOWN: usize = 5;
 const WIDEST: usize = 400;
 
 pub fn lines(fusion: &Fusion) -> Vec<String> {
+    let warn = |weighed| fusion.describe_suspects(weighed).into_iter().map(|suspect| format!("warning: {suspect}"));
     if fusion.voters.len() < 2 {
-        return Vec::new();
+        return fusion.questions.iter().flat_map(warn).take(SHOWN).map(|line| printable(&line, WIDEST)).collect();
     }
     let mut lines = Vec::new();
     let (shown, others) = fusion.questions.split_at(SHOWN.min(fusion.questions.len()));
@@ -22,6 +23,7 @@ pub fn lines(fusion: &Fusion) -> Vec<String> {
         lines.push(format!("{}:", weighed.heading()));
         lines.extend(table.iter().map(|row| String::from_iter(row.iter().enumerate().map(cell)).trim_end().to_owned()));
         lines.push(format!("  {}", weighed.differences()));
+        lines.extend(warn(weighed));
         lines.extend(fusion.doubt(weighed));
     }
     if !others.is_empty() {

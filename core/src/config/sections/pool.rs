@@ -14,14 +14,15 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
-    /// Version of the prior correction. 2 corrects scores only if alike rows then agree more; 1 always does, and so teaches listed
-    /// answers that do not occur. Stored runs keep theirs.
+    /// Version of the rules of fusion, these steps and known labels. 3 changes a label only on clear evidence. 2 is
+    /// bolder, and can harm small pools and rare answers. 1 also corrects the prior without any check. Stored runs keep
+    /// theirs.
     pub rules: u32,
 }
 
 impl Default for PoolSection {
     fn default() -> Self {
-        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: 2 }
+        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: 3 }
     }
 }
 
@@ -29,5 +30,30 @@ impl PoolSection {
     /// Whether any step is on.
     pub fn is_on(&self) -> bool {
         *self != Self { rules: self.rules, ..Self::default() }
+    }
+
+    /// Whether the prior correction of scores has a floor, and applies only if alike rows then agree more.
+    pub(crate) fn checks_prior(&self) -> bool {
+        self.rules >= 2
+    }
+
+    /// Whether the prior correction and similar images spare sure rows and rare answers.
+    pub(crate) fn guards_steps(&self) -> bool {
+        self.rules >= 3
+    }
+
+    /// Whether fusion looks for constant, partial, coarse and copied voters.
+    pub fn guards_fusion(&self) -> bool {
+        self.rules >= 3
+    }
+
+    /// Whether a label is spelled as it was given for its own row, rather than as most rows spell it.
+    pub fn keeps_spellings(&self) -> bool {
+        self.rules >= 3
+    }
+
+    /// Whether known labels may be corrections, rather than a fair sample of the rows.
+    pub fn expects_corrections(&self) -> bool {
+        self.rules >= 3
     }
 }

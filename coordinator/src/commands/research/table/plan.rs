@@ -114,8 +114,11 @@ fn reading(spec: &TableSpec, data: &Data, key: &str) -> Vec<String> {
 
 /// What [`Wanted::first_rules`] adds to the arguments.
 pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
-/// The argument that `first_prior` adds.
-pub(super) const FIRST_PRIOR: &str = "--set=pool.rules=1";
+
+/// The argument that keeps a table's older `pool.rules`.
+pub(super) fn keep_pool_rules(spec: &TableSpec) -> Option<String> {
+    spec.pool_rules.map(|version| format!("--set=pool.rules={version}"))
+}
 
 /// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
 fn shared(spec: &TableSpec, preset: &str) -> Vec<String> {
@@ -128,7 +131,7 @@ fn shared(spec: &TableSpec, preset: &str) -> Vec<String> {
         }
     }
     arguments.extend(FIRST_RULES.into_iter().filter(|_| spec.first_rules).map(str::to_owned));
-    arguments.extend(spec.first_prior.then(|| FIRST_PRIOR.to_owned()));
+    arguments.extend(keep_pool_rules(spec));
     arguments.extend(sets(&spec.set));
     // Another run may be using the default ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));

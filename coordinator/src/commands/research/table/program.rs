@@ -3,7 +3,7 @@
 
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
-use super::plan::{Cell, FIRST_PRIOR, FIRST_RULES, Part, evaluation, model_of, set, settings, suffixed};
+use super::plan::{Cell, FIRST_RULES, Part, evaluation, keep_pool_rules, model_of, set, settings, suffixed};
 use super::spec::{Data, TableSpec};
 use crate::commands::eval::results::{self, Answered};
 use crate::commands::output::Output;
@@ -112,21 +112,25 @@ impl Program<'_> {
 fn resolved(spec: &TableSpec, arguments: &[String]) -> anyhow::Result<Vec<String>> {
     let digest = config::digest(&settings(spec, arguments)?);
     let own = arguments.iter().filter(|argument| !(spec.first_rules && FIRST_RULES.contains(&argument.as_str())));
-    let own = own.filter(|argument| !(spec.first_prior && *argument == FIRST_PRIOR));
+    let own = own.filter(|argument| keep_pool_rules(spec).as_ref() != Some(argument));
     Ok(own.cloned().chain([format!("configuration {digest:.16}")]).collect())
 }
 
-/// Whether the run in `dir` uses version 1 of the prior correction without setting `pool.rules` explicitly.
-fn has_first_prior(dir: &Path) -> bool {
-    let pool = config::load_resolved(&dir.join(CONFIG), &[]).map(|config| config.pool);
-    pool.is_ok_and(|pool| pool.prior > 0.0 && pool.rules == 1)
-        && std::fs::read_to_string(suffixed(dir, ".args")).is_ok_and(|arguments| !arguments.contains("pool.rules"))
+/// The `pool.rules` of the run in `dir`, if they were the default then, and today's would give another result.
+fn find_older_pool_rules(dir: &Path) -> Option<u32> {
+    let stored = config::load_resolved(&dir.join(CONFIG), &[]).ok()?;
+    let arguments = std::fs::read_to_string(suffixed(dir, ".args")).ok()?;
+    let mut renewed = stored.clone();
+    renewed.pool.rules = config::PoolSection::default().rules;
+    let differs = config::digest(&renewed) != config::digest(&stored);
+    (differs && !arguments.contains("pool.rules")).then_some(stored.pool.rules)
 }
 
-/// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs' prior correction.
+/// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs'
+/// rules for the pool.
 pub(super) fn with_stored_rules(mut spec: TableSpec) -> TableSpec {
-    spec.first_prior =
-        std::fs::read_dir(&spec.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
+    let runs = std::fs::read_dir(&spec.out).into_iter().flatten().flatten();
+    spec.pool_rules = runs.filter_map(|run| find_older_pool_rules(&run.path())).max();
     let first = TableSpec { first_rules: true, ..spec.clone() };
     let begun = first.evaluated().any(|test| {
         let stored = std::fs::read_to_string(first.out.join(format!("start-{}.jsonl.args", test.name)));

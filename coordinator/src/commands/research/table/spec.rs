@@ -35,9 +35,9 @@ pub(super) struct TableSpec {
     /// Whether `out` was begun under version 1 of the data and answer rules, which it keeps.
     #[serde(skip)]
     pub first_rules: bool,
-    /// The same for `pool.rules`.
+    /// The older version of `pool.rules` that `out` was begun under, if any.
     #[serde(skip)]
-    pub first_prior: bool,
+    pub pool_rules: Option<u32>,
 }
 
 fn one() -> u64 {

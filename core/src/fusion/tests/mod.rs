@@ -1,3 +1,5 @@
+mod guards;
+
 use super::voter::{Voter, name};
 use super::*;
 use crate::config::load;

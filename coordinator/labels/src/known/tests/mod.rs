@@ -1,5 +1,7 @@
 //! Known labels on synthetic pools, in which row i shows class i % 4.
 
+mod safety;
+
 use super::*;
 use crate::inputs::{Model, RunInputs};
 use crate::pool::{Labelled, encoded, pooled_and_fused};

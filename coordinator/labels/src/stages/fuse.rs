@@ -1,0 +1,61 @@
+//! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
+
+use crate::fusion::{Fusion, Weighed};
+use crate::inputs::NoSuchTask;
+use crate::table::{Pool, Row, Table};
+use quorum_core::config::PoolSection;
+use quorum_core::fusion::voter::Voter;
+use quorum_core::fusion::{Ballot, Fuser, differ};
+use quorum_data::without_images;
+
+/// Number of disagreeing rows that a summary lists per question.
+const EXAMPLES: usize = 3;
+
+/// Fills in [`Row::own`].
+///
+/// # Errors
+/// A row's ballots are not those of the configured voters.
+pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, NoSuchTask> {
+    let voters = Voter::all(table.config).map_err(NoSuchTask::new)?;
+    if let Some(row) = table.pools.iter().flat_map(|pool| &pool.rows).find(|row| row.ballots.len() != voters.len()) {
+        let row = row.record.row;
+        return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
+    }
+    let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
+    let rules = &table.config.pool;
+    Ok(Fusion {
+        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, threads)).collect(),
+        by_hand: fixed.iter().map(Option::is_some).collect(),
+        voters: voters.into_iter().map(|voter| voter.name).collect(),
+        known_labels: 0,
+    })
+}
+
+fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, threads: usize) -> Weighed {
+    let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
+    let fuser = Fuser::fit(&ballots, fixed, pool.one_question, rules, threads);
+    let name = |answer: usize| pool.answers.name(answer);
+    for row in &mut pool.rows {
+        row.own = fuser.fuse(&row.ballots);
+        if rules.guards_fusion() {
+            // An answer's number depends on the order of the rows, so it must not decide a tie.
+            row.own.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| name(a.0).cmp(name(b.0))));
+        }
+    }
+    let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
+    pool.follow_trusted_voters(&fuser.weighing.weights, rules.keeps_spellings());
+
+    let disputed = pool.rows.iter().filter(|row| differ(row.ballots.iter().filter_map(Ballot::answer)));
+    let example = |row: &Row| {
+        let answers = row.stored.ballots.iter().map(|ballot| ballot.answer().map(str::to_owned));
+        (row.record.row, answers.collect())
+    };
+    Weighed {
+        question: pool.one_question.then(|| without_images(&pool.rows[0].record.question)),
+        rows: pool.rows.len(),
+        weighing: fuser.weighing,
+        examples: disputed.take(EXAMPLES).map(example).collect(),
+        known_weights: None,
+        suspects,
+    }
+}

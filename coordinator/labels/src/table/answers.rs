@@ -1,0 +1,68 @@
+//! Numbers the answers of one pool, so that all spellings of an answer share a number.
+
+use quorum_core::answer::Grader;
+use std::collections::HashMap;
+
+/// The number of "none of these", which spreads like any answer.
+pub(crate) const NO_ANSWER: usize = 0;
+
+#[derive(Clone)]
+pub(crate) struct Answers {
+    /// Decides which spellings are one answer. Without it, each is its own: listed names need no comparing, and a
+    /// person's `B-` must stay apart from a listed `B`.
+    grader: Option<Grader>,
+    by_key: HashMap<String, usize>,
+    by_spelling: HashMap<String, usize>,
+    /// The usual spelling of each answer.
+    names: Vec<String>,
+}
+
+impl Answers {
+    pub fn new(grader: Option<Grader>) -> Self {
+        Self { grader, by_key: HashMap::new(), by_spelling: HashMap::new(), names: vec![String::new()] }
+    }
+
+    pub fn is_exact(&self) -> bool {
+        self.grader.is_none()
+    }
+
+    /// The number of a spelling's answer. New answers are numbered in the order in which they come.
+    pub fn number(&mut self, spelling: &str) -> usize {
+        if let Some(&answer) = self.by_spelling.get(spelling) {
+            return answer;
+        }
+        let read = self.grader.as_ref().and_then(|grader| grader.read(spelling));
+        self.number_by_key(read.as_ref().map_or(spelling, |read| &read.key), spelling)
+    }
+
+    /// The same for a spelling whose key a vote has found already.
+    pub fn number_by_key(&mut self, key: &str, spelling: &str) -> usize {
+        let answer = *self.by_key.entry(key.to_owned()).or_insert(self.names.len());
+        if answer == self.names.len() {
+            self.names.push(spelling.to_owned());
+        }
+        self.by_spelling.entry(spelling.to_owned()).or_insert(answer);
+        answer
+    }
+
+    /// Numbers the answers of a distribution.
+    pub fn number_all(&mut self, spelled: &[(impl AsRef<str>, f32)]) -> Vec<(usize, f32)> {
+        spelled.iter().map(|(spelling, probability)| (self.number(spelling.as_ref()), *probability)).collect()
+    }
+
+    /// Names each answer by its spelling with the most support. Ties go to the earlier one.
+    pub fn name_by_support<'a>(&mut self, spellings: impl IntoIterator<Item = (&'a str, f64)>) {
+        let mut most = HashMap::new();
+        for (spelling, support) in spellings {
+            let answer = self.number(spelling);
+            if most.get(&answer).is_none_or(|most| support > *most) {
+                most.insert(answer, support);
+                self.names[answer] = spelling.to_owned();
+            }
+        }
+    }
+
+    pub fn name(&self, answer: usize) -> &str {
+        &self.names[answer]
+    }
+}

@@ -1,0 +1,122 @@
+//! Fusion under a run's rules: weighs the voters, looks for suspect ones, and fuses rows with both in mind.
+
+use super::suspects::{Coarse, Suspect, find_constant_answer, is_partial};
+use super::{Ballot, Doubt, Evidence, Measured, Row, Weighing, fuse};
+use crate::config::PoolSection;
+
+/// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a label.
+const LEAST_WEIGHT: f32 = 1e-12;
+const LEAST_TRUST: f32 = 0.01;
+
+/// Fuses the rows of one question.
+pub struct Fuser {
+    pub weighing: Weighing,
+    pub suspects: Vec<Suspect>,
+    /// `None` under rules that take the plain weighted mean.
+    guards: Option<Guards>,
+}
+
+struct Guards {
+    weights: Vec<f32>,
+    /// For each voter, the most confidence that a row can have if no better voter answers it.
+    trust: Vec<f32>,
+    overruled: Vec<Coarse>,
+}
+
+impl Fuser {
+    /// The arguments are those of [`super::weigh`].
+    pub fn fit(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, rules: &PoolSection, threads: usize) -> Self {
+        let measured = Measured::new(rows, fixed.len(), one_question, rules.guards_fusion(), threads);
+        let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), guards: None };
+        if !rules.guards_fusion() {
+            return fuser;
+        }
+        let mut varying = Vec::new();
+        for voter in (0..fixed.len()).filter(|&voter| fixed[voter] != Some(0.0)) {
+            match find_constant_answer(rows, voter) {
+                Some(answer) => fuser.suspects.push(Suspect::Constant { voter, answer }),
+                None => varying.push(voter),
+            }
+            if fixed.len() > 1 && is_partial(fuser.weighing.answered[voter], rows.len()) {
+                fuser.suspects.push(Suspect::Partial { voter });
+            }
+        }
+        fuser.note_copies(&measured, &varying, fixed);
+        let overruled = if one_question { fuser.note_coarse(&measured, &varying, fixed) } else { Vec::new() };
+        fuser.guards = Some(Guards::new(&fuser.weighing, fixed, overruled));
+        fuser
+    }
+
+    fn note_copies(&mut self, measured: &Measured, voters: &[usize], fixed: &[Option<f32>]) {
+        for [first, second] in measured.pairs.find_copies(voters) {
+            self.suspects.push(Suspect::Copies { first, second });
+            if self.weighing.evidence == Evidence::Agreement && fixed[first].is_none() && fixed[second].is_none() {
+                self.weighing.doubt = Some(Doubt::Copies);
+            }
+        }
+    }
+
+    /// Returns the coarse voters that a finer one overrules.
+    fn note_coarse(&mut self, measured: &Measured, voters: &[usize], fixed: &[Option<f32>]) -> Vec<Coarse> {
+        let mut trusted = voters.to_vec();
+        trusted.sort_by(|&a, &b| self.weighing.weights[b].total_cmp(&self.weighing.weights[a]));
+        let mut overruled = Vec::new();
+        for &voter in voters {
+            let found = trusted.iter().find_map(|&finer| Coarse::find(measured.rows, voter, finer));
+            let Some(mut coarse) = found else { continue };
+            let is_free = fixed[voter].is_none() && fixed[coarse.finer].is_none();
+            coarse.overruled = is_free && measured.consistency.as_ref().is_some_and(|all| coarse.is_borne_out(all));
+            self.suspects.push(coarse.to_suspect());
+            if is_free && voter == trusted[0] {
+                self.weighing.doubt = Some(Doubt::Coarse);
+            }
+            overruled.extend(coarse.overruled.then_some(coarse));
+        }
+        overruled
+    }
+
+    /// A row's answers with their shares of the vote, the likeliest first.
+    pub fn fuse(&self, row: &Row) -> Vec<(usize, f32)> {
+        self.guards.as_ref().map_or_else(|| fuse(row, &self.weighing.weights), |guards| guards.fuse(row))
+    }
+}
+
+impl Guards {
+    fn new(weighing: &Weighing, fixed: &[Option<f32>], overruled: Vec<Coarse>) -> Self {
+        let consistency = weighing.consistency.as_ref().filter(|_| weighing.evidence == Evidence::Consistency);
+        let merits = consistency.unwrap_or(&weighing.weights);
+        let voting = (0..fixed.len()).filter(|&voter| weighing.weights[voter] > 0.0);
+        let best = voting.map(|voter| merits[voter]).fold(f32::MIN_POSITIVE, f32::max);
+        let has_rest = fixed.iter().flatten().sum::<f32>() < 1.0;
+        let mut guards = Self { weights: weighing.weights.clone(), trust: vec![1.0; fixed.len()], overruled };
+        for voter in (0..fixed.len()).filter(|&voter| has_rest && fixed[voter].is_none()) {
+            guards.weights[voter] = guards.weights[voter].max(LEAST_WEIGHT);
+            guards.trust[voter] = (merits[voter] / best).clamp(LEAST_TRUST, 1.0);
+        }
+        guards
+    }
+
+    /// The weighted mean of the voters that answered.
+    fn fuse(&self, row: &Row) -> Vec<(usize, f32)> {
+        let mut ballots = Vec::from_iter(row.iter().map(|one| Ballot { answers: one.answers.clone(), features: None }));
+        for coarse in &self.overruled {
+            refine(&mut ballots[coarse.voter], &row[coarse.finer], coarse);
+        }
+        let voting = || (0..row.len()).filter(|&voter| row[voter].answer().is_some() && self.weights[voter] > 0.0);
+        let total = voting().map(|voter| self.weights[voter]).sum::<f32>().max(f32::MIN_POSITIVE);
+        let trust = voting().map(|voter| self.trust[voter]).fold(0.0, f32::max);
+        let weights = Vec::from_iter(self.weights.iter().map(|weight| trust * weight / total));
+        // Rounding must not lift a share above `vote.band_high`.
+        fuse(&ballots, &weights).into_iter().map(|(answer, share)| (answer, share.min(1.0))).collect()
+    }
+}
+
+/// Divides a coarse voter's vote between its own answer and those that it lacks, as the finer voter does.
+fn refine(ballot: &mut Ballot, finer: &Ballot, coarse: &Coarse) {
+    let Some(&(own, vote)) = ballot.answers.first() else { return };
+    let parts = || finer.answers.iter().filter(|(answer, _)| *answer == own || coarse.lacking.contains(answer));
+    let total: f32 = parts().map(|(_, p)| p).sum();
+    if total > 0.0 {
+        ballot.answers.splice(..1, parts().map(|&(answer, p)| (answer, vote * p / total)));
+    }
+}
