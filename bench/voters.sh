@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What voters and a review gain: fused labels, the prior, and students (docs/results.md). The rows `review` write OUT/SET/review.csv.
+# What voters and a review gain: fused labels, the prior, and students (docs/results.md). The rows `review` and `safe-labels` write OUT/SET/ROW.csv.
 # Repeat the command to resume. The rows start, voter and seed-N take the suffix -int8; such a student is still tested in f32.
 # Usage: bench/voters.sh [SET/ROW ...]    (default: all rows of the sets whose data is given)
 # GROCERY: a folder with images/, choices.txt, train.jsonl, train.labels.jsonl, validation.jsonl and test.jsonl.
@@ -116,6 +116,14 @@ measure() {
             "$BIN/quorum-bench" review "$set/pool-listed" --truth "$set/data/pool.truth.jsonl" --name "${set##*/}" > "$set/review/draft.csv"
             mv "$set/review/draft.csv" "$set/review.csv"
             ;;
+        safe-labels)
+            int8=-int8
+            ask all listed
+            once "$set/scores.jsonl" label "${asked[@]}" --to "$set/scores.jsonl"
+            [ ! -f "$set/$row.csv" ] || return 0
+            "$BIN/quorum-bench" safe-labels "$set/scores.jsonl.run" --truth "$set/data/all.truth.jsonl" --name "${set##*/}" > "$set/$row/draft.csv"
+            mv "$set/$row/draft.csv" "$set/$row.csv"
+            ;;
         reviewed)
             # The student of seed-1, after a review of 50 rows.
             ballots train listed
@@ -132,10 +140,10 @@ rows=("$@")
 if [ $# -eq 0 ]; then
     [ -z "${GROCERY:-}" ] || rows+=(grocery/{start-validation,validation-listed,train-listed,tune-run.epochs=3})
     [ -z "${GROCERY:-}" ] || rows+=("grocery/tune-run.epochs=1,optim.learning_rate=1e-3")
-    [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2,open,fused,random,constant,absent,shared,review,reviewed,speed,memory})
+    [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2,open,fused,random,constant,absent,shared,review,reviewed,safe-labels,speed,memory})
     [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2}-int8)
-    [ -z "${CIFAR:-}" ] || rows+=(cifar/{fused,random,constant,review})
-    [ -z "${WASTE:-}" ] || rows+=(waste/{fused,random,constant,review})
+    [ -z "${CIFAR:-}" ] || rows+=(cifar/{fused,random,constant,review,safe-labels})
+    [ -z "${WASTE:-}" ] || rows+=(waste/{fused,random,constant,review,safe-labels})
     [ -z "${COUNTING:-}" ] || rows+=(counting/{fused,random,constant,review})
     [ -z "${WORDS:-}" ] || rows+=(words/{start,open})
     [ ${#rows[@]} -gt 0 ] || { echo "$0: set GROCERY, CIFAR, WASTE, COUNTING or WORDS to the folder of the data" >&2; exit 2; }

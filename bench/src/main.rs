@@ -21,6 +21,7 @@ mod probe;
 mod programs;
 mod review;
 mod rewards;
+mod safe_labels;
 mod scale;
 mod speed;
 mod swarm;
@@ -50,6 +51,8 @@ enum Command {
     Review(review::Args),
     /// Write a large run of `label` on synthetic rows, for timing the review page.
     ReviewPool(review::PoolArgs),
+    /// What fusion, the pool's steps and known labels gain or lose on pools drawn from a run's stored scores. CSV.
+    SafeLabels(safe_labels::Args),
     /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that taught were right. One JSON line a run.
     Rewards(rewards::Args),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
@@ -105,6 +108,7 @@ fn main() -> anyhow::Result<()> {
         Command::Adapt(args) => adapt::run(&args),
         Command::Pool(args) => pool::run(&args),
         Command::Review(args) => review::run(&args),
+        Command::SafeLabels(args) => safe_labels::run(&args),
         Command::ReviewPool(args) => review::pool(&args),
         Command::Rewards(args) => rewards::run(&args),
         Command::Collapse(args) => collapse::run(&args),

@@ -88,11 +88,8 @@ impl Reviewer {
     }
 }
 
-/// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is that of one such pool.
-pub fn run(args: &Args) -> anyhow::Result<()> {
-    let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
-    config.data.train_labels = args.truth.display().to_string();
-    let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
+/// The true answer of each row but the repeats, as the list names it.
+pub fn find_true_answers(inputs: &RunInputs, review: &Review) -> anyhow::Result<HashMap<u64, String>> {
     let true_answer = |row: u64| {
         let record = inputs.training_record(row)?;
         let names = inputs.choices(record).synonyms().into_iter().map(|mut names| names.swap_remove(0));
@@ -100,7 +97,15 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         Some((row, names.into_iter().find(|name| grader.read(name).is_some_and(|read| label.accepts_answer(&read)))?))
     };
     let truth = review.guesses().map(|guess| true_answer(guess.row)).collect::<Option<HashMap<_, _>>>();
-    let truth = truth.context("--truth must give every row a listed answer")?;
+    truth.context("--truth must give every row a listed answer")
+}
+
+/// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is that of one such pool.
+pub fn run(args: &Args) -> anyhow::Result<()> {
+    let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
+    config.data.train_labels = args.truth.display().to_string();
+    let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
+    let truth = find_true_answers(&inputs, &review)?;
     let (rows, mut reviewer) = (truth.len(), Reviewer { inputs, review, truth });
     if let Some(file) = &args.labels_to {
         write_lines(file, &reviewer.session(0, CHOICES[0].1)?.1[..50])?;

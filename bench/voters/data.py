@@ -58,9 +58,10 @@ def grocery(source: Path, to: Path) -> None:
 def by_folder(source: Path, to: Path, question: str, choices: list[str]) -> None:
     """As many files of each class, evenly spaced in its folder; the classes take turns."""
     folders = [sorted((source / line.split(", ")[0]).iterdir()) for line in choices]
-    each = ROWS // len(choices)
-    files = [(files[i * len(files) // each], line) for i in range(each) for files, line in zip(folders, choices)]
-    write(to, "pool", [copied(file, to, question, line.split(", ")) for file, line in files])
+    for part, rows in (("pool", ROWS), ("all", 3 * ROWS)):
+        each = rows // len(choices)
+        files = [(files[i * len(files) // each], line) for i in range(each) for files, line in zip(folders, choices)]
+        write(to, part, [copied(file, to, question, line.split(", ")) for file, line in files])
     (to / "choices.txt").write_text("\n".join(choices) + "\n")
 
 
