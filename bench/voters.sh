@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What voters and a review gain: fused labels, the prior, and students (docs/results.md). The rows `review` and `safe-labels` write OUT/SET/ROW.csv.
+# What voters and a review gain: fused labels, the prior, and students (docs/results.md). The rows `review`, `safe-labels` and `two-models` write OUT/SET/ROW.csv.
 # Repeat the command to resume. The rows start, voter and seed-N take the suffix -int8; such a student is still tested in f32.
 # Usage: bench/voters.sh [SET/ROW ...]    (default: all rows of the sets whose data is given)
 # GROCERY: a folder with images/, choices.txt, train.jsonl, train.labels.jsonl, validation.jsonl and test.jsonl.
@@ -27,7 +27,7 @@ ask() {
     local part=$1 mode=$2 voter=google/siglip2-base-patch16-224 list=choices
     [[ $set != */words ]] || voter=HuggingFaceTB/SmolVLM-500M-Instruct
     [ "$part" != shared ] || list=shared
-    asked=(--voter "$voter" --data "$set/data/$part.jsonl" ${int8:+--int8})
+    asked=(--voter "$voter" --data "$set/data/$part.jsonl" ${int8:+--int8} ${rules:+--set "pool.rules=$rules"})
     [ "$mode" = open ] || asked+=(--choices "$set/data/$list.txt")
     [[ $set != */counting ]] || asked+=(--set "teacher.caption=a picture of {} shapes.")
 }
@@ -66,7 +66,9 @@ student() {
 }
 
 measure() {
-    local set=$OUT/${1%/*} row=${1#*/} source asked part flags int8=
+    local set=$OUT/${1%/*} row=${1#*/} source asked part flags rules=2 int8=
+    # The table of voters and students is measured under pool.rules=2, and these rows under the default.
+    case $row in review | safe-labels | two-models) rules= ;; esac
     [[ $row != *-int8 ]] || int8=-int8
     source=${set##*/} source=${source^^}
     if [ ! -d "$set/data" ]; then
@@ -111,9 +113,11 @@ measure() {
             label train-open train open
             ;;
         review)
-            ballots pool listed
+            int8=-int8
+            ask pool listed
+            once "$set/$row.jsonl" label "${asked[@]}" --to "$set/$row.jsonl"
             [ ! -f "$set/review.csv" ] || return 0
-            "$BIN/quorum-bench" review "$set/pool-listed" --truth "$set/data/pool.truth.jsonl" --name "${set##*/}" > "$set/review/draft.csv"
+            "$BIN/quorum-bench" review "$set/$row.jsonl.run" --truth "$set/data/pool.truth.jsonl" --name "${set##*/}" > "$set/review/draft.csv"
             mv "$set/review/draft.csv" "$set/review.csv"
             ;;
         safe-labels)
@@ -123,6 +127,14 @@ measure() {
             [ ! -f "$set/$row.csv" ] || return 0
             "$BIN/quorum-bench" safe-labels "$set/scores.jsonl.run" --truth "$set/data/all.truth.jsonl" --name "${set##*/}" > "$set/$row/draft.csv"
             mv "$set/$row/draft.csv" "$set/$row.csv"
+            ;;
+        two-models)
+            # As safe-labels, with the student as a second voter. It is slow, so it gets only the first 200 images.
+            int8=-int8
+            for part in jsonl truth.jsonl; do head -n 200 "$set/data/all.$part" > "$set/data/first.$part"; done
+            ask first listed
+            once "$set/$row.jsonl" label "${asked[@]}" --voter $STUDENT --to "$set/$row.jsonl"
+            "$BIN/quorum-bench" safe-labels "$set/$row.jsonl.run" --truth "$set/data/first.truth.jsonl" --name "${set##*/}-$row" --only stored > "$set/$row.csv"
             ;;
         reviewed)
             # The student of seed-1, after a review of 50 rows.
@@ -140,11 +152,11 @@ rows=("$@")
 if [ $# -eq 0 ]; then
     [ -z "${GROCERY:-}" ] || rows+=(grocery/{start-validation,validation-listed,train-listed,tune-run.epochs=3})
     [ -z "${GROCERY:-}" ] || rows+=("grocery/tune-run.epochs=1,optim.learning_rate=1e-3")
-    [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2,open,fused,random,constant,absent,shared,review,reviewed,safe-labels,speed,memory})
+    [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2,open,fused,random,constant,absent,shared,review,reviewed,safe-labels,two-models,speed,memory})
     [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2}-int8)
-    [ -z "${CIFAR:-}" ] || rows+=(cifar/{fused,random,constant,review,safe-labels})
-    [ -z "${WASTE:-}" ] || rows+=(waste/{fused,random,constant,review,safe-labels})
-    [ -z "${COUNTING:-}" ] || rows+=(counting/{fused,random,constant,review})
+    [ -z "${CIFAR:-}" ] || rows+=(cifar/{fused,random,constant,review,safe-labels,two-models})
+    [ -z "${WASTE:-}" ] || rows+=(waste/{fused,random,constant,review,safe-labels,two-models})
+    [ -z "${COUNTING:-}" ] || rows+=(counting/{fused,random,constant})
     [ -z "${WORDS:-}" ] || rows+=(words/{start,open})
     [ ${#rows[@]} -gt 0 ] || { echo "$0: set GROCERY, CIFAR, WASTE, COUNTING or WORDS to the folder of the data" >&2; exit 2; }
 fi

@@ -100,7 +100,8 @@ pub fn find_true_answers(inputs: &RunInputs, review: &Review) -> anyhow::Result<
     truth.context("--truth must give every row a listed answer")
 }
 
-/// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is that of one such pool.
+/// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is
+/// that of one such pool.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
     config.data.train_labels = args.truth.display().to_string();
@@ -154,7 +155,8 @@ const CLASSES: usize = 34;
 /// SigLIP 2's.
 const WIDTH: usize = 768;
 
-/// Writes DIR/run, with images of 32 pixels and two voters. Both spread their vote over eight answers, and the second has features.
+/// Writes DIR/run, with images of 32 pixels and two voters. Both spread their vote over eight answers, and the second
+/// has features.
 pub fn pool(args: &PoolArgs) -> anyhow::Result<()> {
     let (data, run) = (args.dir.join("rows.parquet"), args.dir.join("run"));
     let noise = |name, i: usize, n: usize| {

@@ -1,7 +1,6 @@
 //! Draws pools from a run's stored ballots, and simulates a second voter for them.
 
 use crate::review::find_true_answers;
-use anyhow::ensure;
 use quorum_core::config::load_resolved;
 use quorum_core::seed::Stream;
 use quorum_core::{RunConfig, TaskKind};
@@ -77,8 +76,7 @@ impl Stored {
     }
 
     /// Draws without replacement, so a class that runs out makes the tail shorter.
-    pub fn draw(&self, shape: Shape, images: usize, second: Option<Second>, seed: [u64; 2]) -> anyhow::Result<Draw> {
-        ensure!(images <= self.answered.len(), "the run needs at least {images} different images");
+    pub fn draw(&self, shape: Shape, images: usize, second: Option<Second>, seed: [u64; 2]) -> Draw {
         let stream = |name: &str| Stream::named(name, &[seed[0], seed[1], images as u64, shape as u64]);
         let listed = &self.inputs.config.data.choices;
         let classes = Vec::from_iter(stream("classes").permutation(listed.len()).iter().map(|&at| &listed[at][0]));
@@ -108,7 +106,7 @@ impl Stored {
             }
         }
         let shuffled = stream("order").permutation(images).into_iter().map(|at| answered[at].0).collect();
-        Ok(Draw { config, answered, shuffled, seed: stream("review").bits(0) })
+        Draw { config, answered, shuffled, seed: stream("review").bits(0) }
     }
 }
 

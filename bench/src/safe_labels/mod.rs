@@ -13,7 +13,7 @@ const FEWER: u64 = 5;
 /// Arguments of `safe-labels`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// A run of `label` with one voter and a list, on at least 900 images.
+    /// A run of `label` with a list. Trials that need more images than it has are left out.
     run: PathBuf,
     /// The true answers, as for data.train_labels.
     #[arg(long)]
@@ -70,8 +70,14 @@ struct Trial {
 
 fn list_trials(draws: u64) -> Vec<Trial> {
     let few = draws.div_ceil(FEWER);
-    let usual =
-        Trial { name: "alone", shape: Shape::Natural, images: 300, draws, second: None, measure: trials::label };
+    let usual = Trial {
+        name: "stored voters",
+        shape: Shape::Natural,
+        images: 300,
+        draws,
+        second: None,
+        measure: trials::label,
+    };
     let mut all = Vec::new();
     for shape in [Shape::Natural, Shape::LongTailed] {
         all.extend(SIZES.map(|images| Trial { shape, images, ..usual }));
@@ -98,9 +104,12 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let mut stored = Stored::open(&args.run, &args.truth, args.rules)?;
     println!("set,rules,trial,shape,images,measure,n,mean,low,high");
     for trial in list_trials(args.draws).iter().filter(|trial| trial.name.contains(&args.only)) {
+        if trial.images >= stored.truth.len() {
+            continue;
+        }
         let mut measures = Measures::default();
         for number in 0..trial.draws {
-            let draw = stored.draw(trial.shape, trial.images, trial.second, [args.seed, number])?;
+            let draw = stored.draw(trial.shape, trial.images, trial.second, [args.seed, number]);
             (trial.measure)(&mut stored, &draw, &mut measures)?;
         }
         measures.print(&format!("{},{},{},{},{}", args.name, args.rules, trial.name, trial.shape.name(), trial.images));

@@ -4,7 +4,8 @@ use super::suspects::{Coarse, Suspect, find_constant_answer, is_partial};
 use super::{Ballot, Doubt, Evidence, Measured, Row, Weighing, fuse};
 use crate::config::PoolSection;
 
-/// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a label.
+/// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a
+/// label.
 const LEAST_WEIGHT: f32 = 1e-12;
 const LEAST_TRUST: f32 = 0.01;
 

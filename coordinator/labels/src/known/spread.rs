@@ -1,4 +1,5 @@
-//! The labels of one pool of rows, given its known labels. A row's own label is never used for that row, so every result is a prediction.
+//! The labels of one pool of rows, given its known labels. A row's own label is never used for that row, so every
+//! result is a prediction.
 //!
 //! A row's sources are mixed, and the row then moves towards the labels of the most similar labelled images.
 
@@ -14,7 +15,7 @@ const REACHING: usize = 8;
 /// Corrections are the exceptions among their look-alikes, so they spread with this share less strength.
 const CAUTION: f64 = 0.5;
 /// That caution fades for near copies of a labelled image, with its weight to this power, unless another one
-/// confirms the row's own answer.
+/// without the same mistake is as near.
 const NEAR_COPY: f64 = 2.5;
 /// Rows in one job of a thread.
 const CHUNK: usize = 4096;
@@ -54,7 +55,7 @@ pub(super) struct Spread {
     /// The labelled rows that spread, and for each row the (weight, row) of the nearest of them.
     spreading: BTreeSet<usize>,
     nearest: Vec<Vec<(f64, usize)>>,
-    /// For a spreading row: what it adds to the rows that it reaches, beginning with its label.
+    /// For a spreading row: what it adds to the rows that it reaches.
     pulls: Vec<Distribution>,
     /// For a spreading row: the answer that its label replaced. It reaches a row only as far as that row inclines to
     /// the same mistake.
@@ -68,7 +69,8 @@ pub(super) struct Spread {
     pub best: Vec<Best>,
 }
 
-/// Sums terms by answer, in time that does not depend on the number of answers. It never branches on whether an answer is new, which is slow.
+/// Sums terms by answer, in time that does not depend on the number of answers. It never branches on whether an answer
+/// is new, which is slow.
 #[derive(Default)]
 struct Sums {
     /// The answers in the order of their terms.
@@ -193,9 +195,9 @@ impl Spread {
     }
 
     fn strength_at(&self, row: usize) -> f64 {
-        let confirms = |&&(_, other): &&(f64, usize)| self.sources.label_free(row) == Some(self.pulls[other][0].0);
-        let likeness = |near: Option<&(f64, usize)>| near.map_or(0.0, |(weight, _)| weight.powf(NEAR_COPY));
-        let copy = likeness(self.nearest[row].first()) - likeness(self.nearest[row].iter().find(confirms));
+        let Some(&(weight, nearest)) = self.nearest[row].first() else { return self.strength };
+        let dissenting = self.nearest[row].iter().find(|&&(_, other)| self.corrected[other] != self.corrected[nearest]);
+        let copy = weight.powf(NEAR_COPY) - dissenting.map_or(0.0, |(weight, _)| weight.powf(NEAR_COPY));
         self.strength * (1.0 - self.caution * (1.0 - copy))
     }
 

@@ -16,7 +16,8 @@ pub struct Summary {
     pub dropped: usize,
     /// Other rows whose label changed.
     pub changed: usize,
-    /// Known labels that cannot be trained on: the teacher was not asked about their row, or no whole response gives them.
+    /// Known labels that cannot be trained on: the teacher was not asked about their row, or no whole response
+    /// gives them.
     pub unused: usize,
     /// Whether images could be compared.
     pub spreads: bool,

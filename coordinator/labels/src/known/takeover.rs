@@ -8,7 +8,8 @@ use super::sources::{LABEL_FREE, Label, Sources, merge};
 use crate::interval::{SCORE, interval};
 use std::collections::HashMap;
 
-/// The shares that a voter may get. A small one overturns only close votes, which is all that doubtful rows can justify.
+/// The shares that a voter may get. A small one overturns only close votes, which is all that doubtful rows can
+/// justify.
 const SHARES: [f64; 8] = [0.02, 0.1, 0.2, 0.3, 0.4, 0.55, 0.7, 0.9];
 /// Evidence is clear at this many standard errors.
 const CLEAR: f64 = 2.0;

@@ -1,4 +1,5 @@
-//! A generation's pseudo-labels under review: each row's label given the decisions so far, the row to show next, and the errors left.
+//! A generation's pseudo-labels under review: each row's label given the decisions so far, the row to show next, and
+//! the errors left.
 
 mod build;
 
@@ -70,7 +71,8 @@ pub struct Review {
     keeps_spellings: bool,
     /// The newest decision on each item.
     decided: Vec<Option<Box<Decision>>>,
-    /// The undecided item whose likeliest answer has the smallest lead. Ties follow the draw backwards, so that they leave its start alone.
+    /// The undecided item whose likeliest answer has the smallest lead. Ties follow the draw backwards, so that they
+    /// leave its start alone.
     most_doubtful: Option<usize>,
     /// Numbers of decisions on rows that were drawn at random, and on doubtful ones.
     shown_at_random: usize,
@@ -98,7 +100,8 @@ impl Review {
         Ok(review)
     }
 
-    /// Sets the order of the random draw, which more rows leave alone. Call it before [`Self::decide`]; a real review keeps seed 0.
+    /// Sets the order of the random draw, which more rows leave alone. Call it before [`Self::decide`]; a real review
+    /// keeps seed 0.
     pub fn shuffle(&mut self, seed: u64) {
         self.draw = Vec::from_iter(0..self.items.len());
         self.draw.sort_by_cached_key(|&i| Stream::named(&self.items[i].content, &[seed]).bits(0));
@@ -171,8 +174,9 @@ impl Review {
 
     /// The errors left, once enough rows have been drawn.
     ///
-    /// The population is every row that is no more doubtful than the next one to be shown, whether or not it has a label. As a row's own label
-    /// plays no part in that, the drawn rows among them are a random sample, however the others came to be labelled.
+    /// The population is every row that is no more doubtful than the next one to be shown, whether or not it has a
+    /// label. As a row's own label plays no part in that, the drawn rows among them are a random sample, however the
+    /// others came to be labelled.
     pub fn estimate(&self) -> Option<Estimate> {
         let least = self.most_doubtful.map_or(f32::INFINITY, |item| self.predicted(item).margin);
         let mut c = Counts::default();
