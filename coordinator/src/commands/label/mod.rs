@@ -17,7 +17,7 @@ use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging::notify;
-use quorum_core::config::{ClusterSection, to_toml};
+use quorum_core::config::{ClusterSection, PoolSection, to_toml};
 use quorum_core::text::count;
 use quorum_core::{RunConfig, shell};
 use quorum_labels::inputs::{Model, RunInputs};
@@ -81,6 +81,19 @@ fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
     print(&format!("to check and correct them: coordinator review {}", shell::path(&run_beside(to))));
 }
 
+/// A stored run keeps its rules, and so does a command that is given its configuration.
+fn warn_of_older_rules(config: &RunConfig, labelled: &Labelled) {
+    let changed = labelled.known.as_ref().map_or(0, |known| known.changed);
+    if changed > 0 && !config.pool.expects_corrections() {
+        notify(&format!(
+            "warning: your labels changed {}, and under this run's older pool.rules that can do harm; for today's \
+             rules, repeat `label` with --set pool.rules={}, --known-labels and another output",
+            count(changed as u64, "other row"),
+            PoolSection::default().rules
+        ));
+    }
+}
+
 impl Job {
     fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
         let run = RunOptions { workers: options.workers, ..run.clone() };
@@ -114,6 +127,7 @@ impl Job {
             notify(&note);
         }
         let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
+        warn_of_older_rules(&inputs.config, &labelled);
         let lines = Lines::new(inputs, &labelled)?;
         let dir = Path::new(&inputs.config.run.dir);
         work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;

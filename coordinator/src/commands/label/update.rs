@@ -1,6 +1,7 @@
 //! Keeps a labels' file and its run's review in step. A person's edits reach the journal before the file is replaced.
 
 use super::rows::Lines;
+use super::warn_of_older_rules;
 use crate::commands::output::Inputs;
 use crate::commands::output::table::TableFile;
 use quorum_cluster::logging::notify;
@@ -31,6 +32,7 @@ pub(in crate::commands) fn update_file(opened: &mut Reopened, when: Update) -> a
     }
     let labels = standing(opened)?.labels;
     let labelled = opened.relabel(&labels)?;
+    warn_of_older_rules(&opened.run.config, &labelled);
     Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
 }
 
