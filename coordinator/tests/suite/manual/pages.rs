@@ -142,10 +142,12 @@ fn the_manual_stays_short() {
     let root = repository();
     let size = |page: PathBuf| page.metadata().unwrap().len();
     let counted = |page: &PathBuf| ["tests", "assets"].iter().all(|dir| !page.starts_with(root.join(dir)));
+    let generated = ["cli.md", "configuration.md", "metrics.md"].map(|name| root.join("docs").join(name));
+    let written = pages(root).into_iter().filter(counted).filter(|page| !generated.contains(page));
     for (what, bytes, limit) in [
         ("README.md", size(root.join("README.md")), 7_000),
         ("docs/configuration.md", size(root.join("docs/configuration.md")), 42_000),
-        ("all Markdown", pages(root).into_iter().filter(counted).map(size).sum(), 260_000),
+        ("the manual without its generated references", written.map(size).sum(), 220_000),
     ] {
         assert!(bytes <= limit, "{what} has {bytes} bytes; the limit is {limit}");
     }
