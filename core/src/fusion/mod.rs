@@ -8,8 +8,6 @@ mod agreement;
 mod consistency;
 mod fuser;
 mod suspects;
-#[cfg(test)]
-mod tests;
 pub mod voter;
 
 pub use fuser::Fuser;
@@ -193,4 +191,14 @@ pub fn fuse(row: &Row, weights: &[f32]) -> Vec<(usize, f32)> {
     fused.retain(|&(_, p)| p > 0.0);
     fused.sort_by(|a, b| b.1.total_cmp(&a.1));
     fused
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shares;
+
+    #[test]
+    fn voters_without_evidence_share_the_rest_equally() {
+        assert_eq!(shares(&[0.0; 3], &[Some(0.5), None, None], &[1; 3]), [0.5, 0.25, 0.25]);
+    }
 }

@@ -10,6 +10,7 @@ mod corrections;
 mod digests;
 mod edges;
 mod frozen;
+mod fusion;
 mod golden;
 mod objective;
 mod preference;

@@ -45,7 +45,7 @@ fn belongings(home: &Path, page: &str) {
     ["tests", "deploy"].iter().for_each(|name| link(name, name));
     link("other-model", "tests/fixtures/internvl");
     link("google/siglip2-base-patch16-224", "tests/fixtures/siglip");
-    for (folder, images) in [("photos", 24), ("held-out", 6)] {
+    for (folder, images) in [("photos", 24), ("held-out", 6), ("week2", 5)] {
         fs::create_dir(home.join(folder)).unwrap();
         for i in 0..images {
             let colour = std::array::from_fn(|channel| if channel == i % 3 { 250 } else { (4 * i + images) as u8 });
@@ -74,8 +74,20 @@ fn belongings(home: &Path, page: &str) {
     }
 }
 
+/// Corrects the first label of an output of `label`, as the reader would have.
+fn correct_a_label(file: &Path) {
+    let text = fs::read_to_string(file).unwrap();
+    let (before, label_and_rest) = text.split_once(&format!("{QUESTION},")).unwrap();
+    let (label, rest) = label_and_rest.split_once(',').unwrap();
+    let other = if label == "red" { "blue" } else { "red" };
+    fs::write(file, format!("{before}{QUESTION},{other},{rest}")).unwrap();
+}
+
 /// Runs a line of a page, shortened. Returns its output if it fails.
 fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
+    if line.contains("--known-labels labels.csv") {
+        correct_a_label(&home.join("labels.csv"));
+    }
     let name = line.split("coordinator ").nth(1).unwrap().split(' ').next().unwrap();
     let serves = ["view", "review"].contains(&name) || (name == "compare" && !line.contains("--by-labels"));
     let starts = ["train", "--preset", "plan", "probe", "chaos", "peers", "synthesize"].contains(&name);

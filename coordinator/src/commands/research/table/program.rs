@@ -148,3 +148,26 @@ fn remove(path: &Path) -> anyhow::Result<()> {
     let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
     removed.with_context(|| format!("cannot remove {}", path.display()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_keeps_older_pool_rules_only_where_they_matter_and_were_not_asked_for() {
+        let out = tempfile::tempdir().unwrap();
+        let run = out.path().join("run");
+        std::fs::create_dir(&run).unwrap();
+        let find = |recipe: &str, rules: &str, arguments: &str| {
+            let stored =
+                config::load(None, &["model.path=m", "data.train=d", recipe, rules].map(String::from)).unwrap();
+            std::fs::write(run.join(CONFIG), config::to_toml(&stored).unwrap()).unwrap();
+            std::fs::write(suffixed(&run, ".args"), arguments).unwrap();
+            find_older_pool_rules(&run)
+        };
+        assert_eq!(find("recipe=adapt", "pool.rules=1", ""), Some(1));
+        assert_eq!(find("recipe=adapt", "pool.rules=2", ""), Some(2));
+        assert_eq!(find("recipe=adapt", "pool.rules=2", "--set=pool.rules=2"), None);
+        assert_eq!(find("recipe=mm_upt_lora", "pool.rules=2", ""), None);
+    }
+}

@@ -1,9 +1,12 @@
+//! Weighing and fusing simulated voters.
+
 mod guards;
 
-use super::voter::{Voter, name};
-use super::*;
-use crate::config::load;
-use crate::seed::Stream;
+use quorum_core::config::load;
+use quorum_core::fusion::voter::{Voter, name};
+use quorum_core::fusion::*;
+use quorum_core::pool::Features;
+use quorum_core::seed::Stream;
 
 const ROWS: usize = 400;
 const CLASSES: usize = 8;
@@ -109,7 +112,6 @@ fn a_weight_set_by_hand_stands_and_the_others_share_the_rest() {
     let (weighing, right) = fused(&[&weak, &strong], &[Some(0.75), None]);
     assert_eq!((&weighing.weights[..], weighing.doubt, right), (&[0.75, 0.25][..], None, alone(&weak)));
     assert_eq!(fused(&[&weak, &strong], &[Some(0.1), Some(0.3)]).0.weights, [0.25, 0.75]);
-    assert_eq!(shares(&[0.0; 3], &[Some(0.5), None, None], &[1; 3]), [0.5, 0.25, 0.25], "equally without evidence");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Fusion under today's rules, with voters that mislead a plain weighted mean.
 
 use super::*;
-use crate::config::PoolSection;
+use quorum_core::config::PoolSection;
 
 struct Outcome {
     fuser: Fuser,
