@@ -5,7 +5,7 @@
 #   --small   the same steps on the CPU, with a tiny model and a few questions, from a local hub and with a stand-in for vLLM
 #   --out     where everything goes (default: runs/paper, or runs/paper-small); the same command resumes
 #   --set     overrides a setting of the training and of the evaluations
-# QUORUM_BIN names built executables, PYTHON a Python of 3.11 or newer, and CUDA_VISIBLE_DEVICES the GPUs.
+# QUORUM_BIN names built executables, PYTHON a Python of 3.11 to 3.14, and CUDA_VISIBLE_DEVICES the GPUs.
 set -euo pipefail
 fail() { echo "error: $*" >&2; exit 1; }
 say() { printf '\n== %s (at %d min)\n' "$1" $((SECONDS / 60)); }
@@ -31,7 +31,16 @@ if [ -z "$small" ]; then
     visible=${CUDA_VISIBLE_DEVICES:-$(nvidia-smi --query-gpu=index --format=csv,noheader 2>/dev/null | paste -sd,)} || true
     [[ $visible =~ ^[[:alnum:],-]+$ ]] || fail "nvidia-smi lists no GPU; install NVIDIA's driver, or try the script with --small"
     IFS=, read -ra gpus <<< "$visible"
+    # The wheels of PyTorch and vLLM are built for CUDA 13. NVIDIA's compatibility package brings it to older drivers.
+    driver=$(nvidia-smi --query-gpu=driver_version --format=csv,noheader 2>/dev/null | sed -n '1s/^\([0-9]\+\).*/\1/p') || true
+    cuda=$(nvidia-smi 2>/dev/null | sed -n 's/.*CUDA Version: \([0-9]\+\).*/\1/p') || true
+    if [ -n "$driver" ] && [ "$driver" -lt 580 ] && [ "${cuda:-0}" -lt 13 ]; then
+        fail "NVIDIA's driver $driver is too old for the CUDA 13 of PyTorch and vLLM; install driver 580 or newer"
+    fi
 fi
+# vLLM would put its sockets into TMPDIR. A socket's path has at most 107 bytes, of which vLLM adds 37.
+export VLLM_RPC_BASE_PATH=${VLLM_RPC_BASE_PATH:-/tmp}
+[ "$(printf %s "$VLLM_RPC_BASE_PATH" | wc -c)" -le 70 ] || fail "VLLM_RPC_BASE_PATH is too long for a socket; unset it"
 # Stored evaluations belong to these options.
 options="${small:+--small }${settings[*]}"
 if [ -e "$out/options" ]; then
@@ -58,13 +67,35 @@ once() {
 
 say "install"
 python=${PYTHON:-python3}
-if ! { command -v cc && command -v curl && "$python" -c 'import ensurepip'; } > /dev/null 2>&1; then
-    command -v apt-get > /dev/null || fail "install a C compiler, curl, and Python with its venv module"
+check_python_version() {
+    "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' ||
+        fail "$("$python" -V) is too old; set PYTHON to a Python of 3.11 to 3.14"
+    [ -n "$small" ] || "$python" -c 'import sys; sys.exit(sys.version_info >= (3, 15))' ||
+        fail "$("$python" -V) is too new for vLLM; set PYTHON to a Python of 3.11 to 3.14"
+}
+# Prints the first tool that is missing.
+find_missing_tool() {
+    if ! command -v cc > /dev/null; then
+        echo "a C compiler"
+    elif ! command -v curl > /dev/null; then
+        echo curl
+    elif ! "$python" -c 'import ensurepip' 2> /dev/null; then
+        echo "$python with its venv module"
+    # On a GPU, Triton compiles a module against Python's headers.
+    elif [ -z "$small" ] && [ ! -e "$("$python" -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h" ]; then
+        echo "Python.h for $python (its -dev or -devel package)"
+    fi
+}
+if command -v "$python" > /dev/null; then check_python_version; fi
+if [ -n "$(find_missing_tool)" ] && command -v apt-get > /dev/null; then
     as_root=()
     [ "$(id -u)" = 0 ] || as_root=(sudo)
     "${as_root[@]}" sh -c 'apt-get update -q && apt-get install -qy build-essential ca-certificates curl python3-dev python3-venv'
 fi
-"$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "$("$python" -V) is too old; set PYTHON to a Python of 3.11 or newer"
+# Those packages serve only the system's own Python.
+missing=$(find_missing_tool)
+[ -z "$missing" ] || fail "install $missing, and run this again"
+check_python_version
 if [ -z "${QUORUM_BIN:-}" ]; then
     if ! command -v cargo > /dev/null; then
         export RUSTUP_HOME=$out/rustup CARGO_HOME=$out/cargo PATH=$out/cargo/bin:$PATH
