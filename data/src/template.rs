@@ -16,6 +16,8 @@ pub enum Shown {
 enum Part {
     Literal(String),
     Column(String),
+    /// The `?` of `{?name}`: the line is left out if the question contains it.
+    UnlessInQuestion,
 }
 
 /// A template, split into lines.
@@ -56,7 +58,7 @@ impl Template {
     }
 
     /// Parses a template. `{name}` is a column if `is_column` accepts it, or if it is a valid column name and not a LaTeX argument (`\boxed{x}`);
-    /// `{{` and `}}` are braces; any other brace stands for itself.
+    /// so is `{?name}`. `{{` and `}}` are braces; any other brace stands for itself.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Self {
         Self(text.split('\n').map(|line| parse_line(line, &is_column)).collect())
     }
@@ -95,7 +97,8 @@ impl Template {
         self.0.iter().flatten().any(|p| matches!(p, Part::Column(column) if column == name))
     }
 
-    /// The text; `cell` gives the value of a column, `None` if it is empty. A line whose columns are all empty is left out.
+    /// The text; `cell` gives the value of a column, `None` if it is empty. A line whose columns are all empty is left out,
+    /// and so is a line with `{?name}` that the question already contains.
     pub fn render(&self, cell: impl Fn(&str) -> Option<Shown>) -> String {
         let mut lines = Vec::new();
         for line in &self.0 {
@@ -103,6 +106,7 @@ impl Template {
             for part in line {
                 match part {
                     Part::Literal(literal) => text.push_str(literal),
+                    Part::UnlessInQuestion => {}
                     Part::Column(name) => {
                         columns += 1;
                         if let Some(shown) = cell(name) {
@@ -112,7 +116,9 @@ impl Template {
                     }
                 }
             }
-            if columns == 0 || filled > 0 {
+            let is_repeated = line.contains(&Part::UnlessInQuestion)
+                && cell(QUESTION).is_some_and(|question| contains_but_for_spaces(&question.to_text(), &text));
+            if (columns == 0 || filled > 0) && !is_repeated {
                 lines.push(text);
             }
         }
@@ -153,6 +159,11 @@ impl Shown {
     }
 }
 
+fn contains_but_for_spaces(text: &str, part: &str) -> bool {
+    let squeeze = |text: &str| String::from_iter(text.split_whitespace());
+    squeeze(text).contains(&squeeze(part))
+}
+
 fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut literal = String::new();
@@ -162,6 +173,7 @@ fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {
         literal.push_str(before);
         let inside = from.strip_prefix('{').and_then(|f| f.split_once('}')).map(|(name, _)| name);
         let name = inside.filter(|n| is_column(n) || is_name(n) && !ends_with_command(before));
+        let marked = inside.and_then(|inside| inside.strip_prefix('?')).filter(|n| is_column(n) || is_name(n));
         if from.starts_with("{{") || from.starts_with("}}") {
             literal.push_str(&from[..1]);
             rest = &from[2..];
@@ -169,6 +181,10 @@ fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {
             parts.push(Part::Literal(std::mem::take(&mut literal)));
             parts.push(Part::Column(name.to_string()));
             rest = &from[name.len() + 2..];
+        } else if let Some(name) = marked {
+            parts.push(Part::Literal(std::mem::take(&mut literal)));
+            parts.extend([Part::UnlessInQuestion, Part::Column(name.to_string())]);
+            rest = &from[name.len() + 3..];
         } else {
             literal.push_str(&from[..1]);
             rest = &from[1..];
@@ -224,6 +240,16 @@ mod tests {
         );
         assert_eq!(columns("\\boxed{a} \\frac{b}{ c}"), ["b"], "a column wins over LaTeX");
         assert_eq!(Template::fixed_text("Why {hint}?\nHow many?"), "How many?");
+    }
+
+    #[test]
+    fn a_marked_line_is_left_out_if_the_question_has_it() {
+        let ask = |template, question: &str| {
+            render(template, &[("question", Shown::Text(question.into())), ("choices", list(&["1", "2 "]))])
+        };
+        assert_eq!(ask("{question}\n{?choices}", "Q (A) 1 (B) 2"), "Q (A) 1 (B) 2");
+        assert_eq!(ask("{question}\n{?choices} {?}", "1 or 2?"), "1 or 2?\n(A) 1\n(B) 2  {?}");
+        assert_eq!(ask("{question}\n{choices}", "Q (A) 1 (B) 2"), "Q (A) 1 (B) 2\n(A) 1\n(B) 2 ");
     }
 
     #[test]

@@ -33,16 +33,17 @@ const PRESETS: [(&str, &str); 9] = [
         response_column = "none"
         suffix = "method""#,
     ),
+    // `query` is the benchmark's own prompt. The template completes the bare `question` of a file that lacks it.
     (
         "mathvista",
         r#"
-        question_column = "question|query"
+        question_column = "query|question"
         image_column = "decoded_image|image"
         answer_column = "answer|none"
         answer_form = "letter"
         response_column = "none"
         id_column = "pid|none"
-        template = "{question}\n{choices}"
+        template = "{question}\n(Unit: {?unit|none})\nDecimal places in the answer: {precision|none}\n{?choices|none}"
         suffix = "method""#,
     ),
     // `question` is empty if the question is in the image, but `query_cot` always has the instruction.
@@ -140,7 +141,7 @@ mod tests {
     fn explicit_keys_win_over_the_preset_even_at_their_default() {
         let set = |items: &[&str]| load(None, &items.iter().map(|s| s.to_string()).collect::<Vec<_>>());
         let plain = set(&["data.preset=mathvista"]).unwrap().data;
-        assert_eq!((plain.template.as_str(), plain.id_column.as_str()), ("{question}\n{choices}", "pid|none"));
+        assert_eq!((plain.question_column.as_str(), plain.id_column.as_str()), ("query|question", "pid|none"));
         let own = set(&["data.answer_column=label", "data.preset=mathvista", "data.answer_form=as_written"]).unwrap();
         assert_eq!((own.data.answer_column.as_str(), own.data.suffix.as_str()), ("label", "method"));
         assert_eq!(own.data.answer_form, super::super::AnswerForm::AsWritten);

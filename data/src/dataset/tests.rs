@@ -4,6 +4,7 @@ mod broken;
 mod cases;
 mod containers;
 mod layouts;
+mod mathvista;
 mod told;
 mod tools;
 

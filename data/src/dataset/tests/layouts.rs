@@ -99,8 +99,9 @@ fn every_preset_loads_its_published_layout() {
     assert_eq!(questions(&open("mmr1", "train"))[1], ("<image>What is x?", 1, Some("\\frac{1}{2}")));
     let vista = open("mathvista", "testmini");
     let expected = [
-        ("<image>How far is it? (Unit: m)", 1, Some("1.2")),
-        ("<image>Which angle is right?\n(A) 45°\n(B) 90°\n(C) 135°", 1, Some("B")),
+        ("<image>Hint: … Question: How far is it? (Unit: m)\nDecimal places in the answer: 1", 1, Some("1.2")),
+        // The fixture's query is cut short, so the options are added.
+        ("<image>Hint: … Choices: (A) 45° …\n(A) 45°\n(B) 90°\n(C) 135°", 1, Some("B")),
     ];
     assert_eq!(questions(&vista), expected);
     assert_eq!(vista.records()[1].id.as_deref(), Some("2"));
@@ -111,7 +112,7 @@ fn every_preset_loads_its_published_layout() {
 fn a_preset_that_does_not_fit_says_what_the_file_has() {
     let path = fixtures().with_file_name("data_presets").join("geoqa");
     let message = Dataset::open(&path, &OpenOptions::from(&preset("mathvista", &[]).data)).unwrap_err().to_string();
-    for part in ["`question` or `query`", "image, problem, solution", "preset `mathvista`"] {
+    for part in ["`query` or `question`", "image, problem, solution", "preset `mathvista`"] {
         assert!(message.contains(part), "{message}");
     }
     let own =
