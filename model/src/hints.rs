@@ -7,6 +7,14 @@ use quorum_core::shell;
 /// Names listed of a directory at most; a model has some dozens of files.
 const MOST: usize = 10_000;
 
+const OPEN_CLIP: &str = "it is an open_clip checkpoint, and those are not read; give a CLIP or SigLIP in the layout of \
+                         transformers, such as google/siglip-base-patch16-224";
+
+/// open_clip saves `open_clip_config.json` with `open_clip_model.safetensors` or `open_clip_pytorch_model.bin`.
+fn is_of_open_clip(name: &str) -> bool {
+    name.starts_with("open_clip_")
+}
+
 /// Names in a directory, sorted; none where it cannot be read.
 pub(crate) fn names(dir: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().take(MOST);
@@ -114,6 +122,9 @@ pub(crate) fn without_config(dir: &Path) -> String {
             shell::path(&file)
         );
     }
+    if names.iter().any(|name| is_of_open_clip(name)) {
+        return OPEN_CLIP.to_owned();
+    }
     if has("params.json") || ends(".pth").is_some() {
         return "it holds weights in their maker's own format; take the model in Hugging Face's layout".to_owned();
     }
@@ -139,10 +150,15 @@ pub(crate) fn without_weights(dir: &Path) -> String {
         return format!("it holds {shard}, but no model.safetensors.index.json; copy the index and all shards");
     }
     let pickled = [".bin", ".pt", ".pth", ".h5", ".msgpack", ".ckpt"];
-    if let Some(file) = any(&|n| pickled.iter().any(|end| n.ends_with(end)) && n != "training_args.bin") {
+    let may_be_converted = |name: &str| name != "training_args.bin" && !is_of_open_clip(name);
+    if let Some(file) = any(&|n| pickled.iter().any(|end| n.ends_with(end)) && may_be_converted(n)) {
         return format!(
-            "only safetensors are read, so convert {file} first: in Python, from_pretrained(DIR).save_pretrained(NEW_DIR) writes them"
+            "only safetensors are read, so convert {file} first: in Python, from_pretrained(DIR).save_pretrained(NEW_DIR) writes them; \
+             then copy the tokenizer and processor files there, and give NEW_DIR"
         );
+    }
+    if names.iter().any(|name| is_of_open_clip(name)) {
+        return OPEN_CLIP.to_owned();
     }
     if let Some(other) = any(&|n| n.ends_with(".safetensors") && !n.starts_with("adapter")) {
         return format!("it holds {other}; if that is the whole model, name it model.safetensors");

@@ -48,7 +48,7 @@ fn assert_mentions(error: &str, expected: &[&str]) {
 #[test]
 fn what_is_no_model_directory_is_known_by_its_files() {
     type Case<'a> = (&'a [(&'a str, &'a str)], &'a [&'a str]);
-    let cases: [Case<'_>; 10] = [
+    let cases: [Case<'_>; 12] = [
         (
             &[("adapter_config.json", r#"{"base_model_name_or_path": "Qwen/Qwen2.5-VL-7B-Instruct"}"#)],
             &["adapter of Qwen/Qwen2.5-VL-7B-Instruct", "merge_and_unload"],
@@ -70,6 +70,8 @@ fn what_is_no_model_directory_is_known_by_its_files() {
         ),
         (&[("consolidated.00.pth", ""), ("params.json", "{}")], &["maker's own format"]),
         (&[("model_world_size_8_rank_0.pt", "")], &["merge it into Hugging Face's layout"]),
+        (&[("open_clip_config.json", "{}"), ("open_clip_model.safetensors", "")], &["open_clip checkpoint", "siglip"]),
+        (&[("open_clip_pytorch_model.bin", "")], &["open_clip checkpoint"]),
         (&[("README.md", "")], &["no config.json", "Hugging Face"]),
     ];
     for (files, expected) in cases {
@@ -89,8 +91,10 @@ fn what_is_no_model_directory_is_known_by_its_files() {
 
 #[test]
 fn directories_without_readable_weights_say_which_and_what_to_do() {
-    let cases: [(&str, &str, &[&str]); 6] = [
-        ("pytorch_model.bin", "x", &["convert pytorch_model.bin first", "save_pretrained"]),
+    let cases: [(&str, &str, &[&str]); 8] = [
+        ("pytorch_model.bin", "x", &["convert pytorch_model.bin first", "save_pretrained", "copy the tokenizer"]),
+        ("open_clip_pytorch_model.bin", "x", &["open_clip checkpoint"]),
+        ("open_clip_model.safetensors", "x", &["open_clip checkpoint"]),
         ("consolidated.00.pt", "x", &["convert consolidated.00.pt first"]),
         ("model-00001-of-00002.safetensors", "x", &["no model.safetensors.index.json", "all shards"]),
         ("model.fp16.safetensors", "x", &["name it model.safetensors"]),
