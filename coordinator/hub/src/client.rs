@@ -1,12 +1,16 @@
-//! The three calls of the hub's HTTP API that a download needs: a revision's commit, its list of files, and a file.
+//! The calls of the hub's HTTP API that a download needs: a revision's commit, its list of files, and a file.
 
+use super::environment::{Hub, Token};
 use super::name::Name;
 use super::progress::Progress;
+use quorum_cluster::logging;
 use quorum_core::text::one_line;
 use reqwest::header::{HeaderMap, LINK, LOCATION, RANGE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Response, StatusCode, Url};
 use serde::Deserialize;
+use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Retries after a transient failure, with pauses that double from `FIRST_PAUSE`.
@@ -24,6 +28,11 @@ pub(super) enum Failure {
     /// `code` is the hub's `X-Error-Code`, such as `GatedRepo`.
     #[error("status {status} for {path}")]
     Status { status: StatusCode, code: String, path: String },
+    /// The hub refused the token, and does not give the repository without one.
+    #[error("the hub refuses the token in {} (it has expired or is invalid)", .0.source)]
+    TokenRefused(Token),
+    #[error("nothing came from the hub for {:.0} s", .0.as_secs_f64())]
+    Silent(Duration),
     /// With the time until the limit resets, if the hub names it.
     #[error("the hub's rate limit is reached")]
     RateLimited(Option<Duration>),
@@ -41,7 +50,8 @@ impl Failure {
             Self::Status { status, .. } => matches!(status.as_u16(), 408 | 500..),
             Self::RateLimited(reset) => reset.is_none_or(|reset| reset <= MAX_RESET),
             Self::Unreachable(error) => !error.is_builder(),
-            Self::NotCached(_) | Self::Io(_) | Self::Other(_) => false,
+            Self::Silent(_) => true,
+            Self::NotCached(_) | Self::TokenRefused(_) | Self::Io(_) | Self::Other(_) => false,
         }
     }
 }
@@ -70,53 +80,71 @@ pub(super) struct Lfs {
 pub(super) struct Repository<'a> {
     client: reqwest::Client,
     endpoint: Url,
-    token: Option<String>,
+    token: Option<Token>,
+    /// The hub has refused the token, so it is no longer sent.
+    token_refused: AtomicBool,
+    read_timeout: Duration,
     is_dataset: bool,
     id: String,
     progress: &'a Progress,
 }
 
 impl<'a> Repository<'a> {
-    pub fn new(endpoint: &str, token: Option<String>, name: &Name, progress: &'a Progress) -> Result<Self, Failure> {
-        let invalid = || Failure::Other(format!("HF_ENDPOINT={endpoint} is not a URL; give https://HOST"));
-        let endpoint = Url::parse(endpoint).ok().filter(Url::has_host).ok_or_else(invalid)?;
-        let client = quorum_cluster::http::client().redirect(Policy::none()).build()?;
-        Ok(Self { client, endpoint, token, is_dataset: name.data, id: name.id(), progress })
+    pub fn new(hub: &Hub, name: &Name, progress: &'a Progress) -> Result<Self, Failure> {
+        let invalid = || Failure::Other(format!("HF_ENDPOINT={} is not a URL; give https://HOST", hub.endpoint));
+        Ok(Self {
+            endpoint: Url::parse(&hub.endpoint).ok().filter(Url::has_host).ok_or_else(invalid)?,
+            client: quorum_cluster::http::client().redirect(Policy::none()).build()?,
+            token: hub.token.clone(),
+            token_refused: AtomicBool::new(false),
+            read_timeout: hub.read_timeout,
+            is_dataset: name.data,
+            id: name.id(),
+            progress,
+        })
     }
 
-    /// Repeats `call` after transient failures, and after a rate limit has reset.
-    pub async fn with_retries<T, F>(&self, call: impl Fn() -> F) -> Result<T, Failure>
+    /// Repeats `call` after transient failures, and after a rate limit has reset. `call` gets the longest silence that
+    /// it may wait out. That doubles after each timeout, because a mirror may fetch a file before it answers.
+    pub async fn with_retries<T, F>(&self, call: impl Fn(Duration) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
+        let mut timeout = self.read_timeout;
         for retry in 0..RETRIES {
             let backoff = FIRST_PAUSE * (1 << retry);
-            match call().await {
+            match call(timeout).await {
                 Err(failure) if !failure.is_transient() => return Err(failure),
                 Err(Failure::RateLimited(Some(reset))) => self.progress.pause(reset + backoff).await,
+                Err(Failure::Silent(_)) => timeout = timeout.saturating_mul(2),
                 Err(_) => tokio::time::sleep(backoff).await,
                 result => return result,
             }
         }
-        call().await
+        call(timeout).await
+    }
+
+    /// The reply to a call of the repository's API, or `null` if it is not JSON.
+    pub async fn json(&self, call: &[&str], query: &str) -> Result<serde_json::Value, Failure> {
+        let url = &self.api(call, query);
+        let read = |timeout| async move { read_body(self.get(url, 0, timeout).await?, timeout).await };
+        Ok(serde_json::from_slice(&self.with_retries(read).await?).unwrap_or_default())
     }
 
     /// The commit that `revision` names now.
     pub async fn commit(&self, revision: &str) -> Result<String, Failure> {
-        let url = self.api("revision", revision, "expand=sha");
-        let body = self.with_retries(|| async { Ok(self.get(url.clone(), 0).await?.bytes().await?) }).await?;
-        let info: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let info = self.json(&["revision", revision], "expand=sha").await?;
         let commit = info["sha"].as_str().filter(|sha| is_hex(sha)).map(str::to_owned);
         commit.ok_or_else(|| Failure::Other(format!("the hub names no commit for {revision}; check HF_ENDPOINT")))
     }
 
     /// Passes the entries of a commit to `each`, page by page.
     pub async fn list(&self, commit: &str, mut each: impl FnMut(Entry)) -> Result<(), Failure> {
-        let mut next = Some(self.api("tree", commit, "recursive=true"));
-        while let Some(url) = next {
-            let page = || async {
-                let response = self.get(url.clone(), 0).await?;
-                Ok((next_page(&response, &url), response.bytes().await?))
+        let mut next = Some(self.api(&["tree", commit], "recursive=true"));
+        while let Some(url) = &next {
+            let page = |timeout| async move {
+                let response = self.get(url, 0, timeout).await?;
+                Ok((next_page(&response, url), read_body(response, timeout).await?))
             };
             let (following, body) = self.with_retries(page).await?;
             let unreadable =
@@ -128,16 +156,16 @@ impl<'a> Repository<'a> {
     }
 
     /// Requests a file from byte `offset` on. Unless the status is 206, the response holds the whole file.
-    pub async fn file(&self, commit: &str, path: &str, offset: u64) -> Result<Response, Failure> {
+    pub async fn file(&self, commit: &str, path: &str, offset: u64, timeout: Duration) -> Result<Response, Failure> {
         let kind = self.is_dataset.then_some("datasets");
         let segments = kind.into_iter().chain(self.id.split('/')).chain(["resolve", commit]).chain(path.split('/'));
-        self.get(self.url(segments), offset).await
+        self.get(&self.url(segments), offset, timeout).await
     }
 
-    fn api(&self, call: &str, revision: &str, query: &str) -> Url {
+    fn api(&self, call: &[&str], query: &str) -> Url {
         let kind = if self.is_dataset { "datasets" } else { "models" };
-        let mut url = self.url(["api", kind].into_iter().chain(self.id.split('/')).chain([call, revision]));
-        url.set_query(Some(query));
+        let mut url = self.url(["api", kind].into_iter().chain(self.id.split('/')).chain(call.iter().copied()));
+        url.set_query(Some(query).filter(|query| !query.is_empty()));
         url
     }
 
@@ -149,32 +177,81 @@ impl<'a> Repository<'a> {
         url
     }
 
-    /// Follows redirects itself, because the client would pass the token on from the second one on.
-    async fn get(&self, mut url: Url, offset: u64) -> Result<Response, Failure> {
-        let (path, mut redirects) = (url.path().to_owned(), 0..MAX_REDIRECTS);
-        let response = loop {
-            let mut request = self.client.get(url.clone());
-            if let Some(token) = self.token.as_ref().filter(|_| url.origin() == self.endpoint.origin()) {
-                request = request.bearer_auth(token);
-            }
-            if offset > 0 {
-                request = request.header(RANGE, format!("bytes={offset}-"));
-            }
-            let response = request.send().await?;
-            match response.headers().get(LOCATION).and_then(|to| url.join(to.to_str().ok()?).ok()) {
-                Some(next) if response.status().is_redirection() && redirects.next().is_some() => url = next,
-                _ => break response,
-            }
+    /// The hub refuses an expired token even for a public repository, so the request is then repeated without it.
+    async fn get(&self, url: &Url, offset: u64, timeout: Duration) -> Result<Response, Failure> {
+        let is_unauthorized = |response: &Response| {
+            response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == self.endpoint.origin()
         };
+        let token = self.token.as_ref().filter(|_| !self.token_refused.load(Ordering::Relaxed));
+        let mut response = self.send(url.clone(), token, offset, timeout).await?;
+        if let Some(token) = token
+            && is_unauthorized(&response)
+        {
+            self.token_refused.store(true, Ordering::Relaxed);
+            response = self.send(url.clone(), None, offset, timeout).await?;
+            if response.status().is_success() {
+                announce_refusal(token);
+            }
+        }
         if response.status().is_success() {
             return Ok(response);
         }
         if response.status() == StatusCode::TOO_MANY_REQUESTS {
             return Err(Failure::RateLimited(reset(response.headers())));
         }
+        if let Some(token) = &self.token
+            && is_unauthorized(&response)
+        {
+            return Err(Failure::TokenRefused(token.clone()));
+        }
         let code = response.headers().get("x-error-code").and_then(|code| code.to_str().ok()).unwrap_or_default();
-        Err(Failure::Status { status: response.status(), code: code.to_owned(), path })
+        Err(Failure::Status { status: response.status(), code: code.to_owned(), path: url.path().to_owned() })
     }
+
+    /// Follows redirects itself, because the client would pass the token on from the second one on.
+    async fn send(
+        &self,
+        mut url: Url,
+        token: Option<&Token>,
+        offset: u64,
+        timeout: Duration,
+    ) -> Result<Response, Failure> {
+        let mut redirects = 0..MAX_REDIRECTS;
+        loop {
+            let mut request = self.client.get(url.clone());
+            if let Some(token) = token.filter(|_| url.origin() == self.endpoint.origin()) {
+                request = request.bearer_auth(&token.secret);
+            }
+            if offset > 0 {
+                request = request.header(RANGE, format!("bytes={offset}-"));
+            }
+            let response = within(timeout, request.send()).await?;
+            match response.headers().get(LOCATION).and_then(|to| url.join(to.to_str().ok()?).ok()) {
+                Some(next) if response.status().is_redirection() && redirects.next().is_some() => url = next,
+                _ => return Ok(response),
+            }
+        }
+    }
+}
+
+/// Waits for the next thing that a connection delivers.
+pub(super) async fn within<T>(timeout: Duration, next: impl Future<Output = reqwest::Result<T>>) -> Result<T, Failure> {
+    Ok(tokio::time::timeout(timeout, next).await.map_err(|_| Failure::Silent(timeout))??)
+}
+
+async fn read_body(mut response: Response, timeout: Duration) -> Result<Vec<u8>, Failure> {
+    let mut body = Vec::new();
+    while let Some(chunk) = within(timeout, response.chunk()).await? {
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+/// Says that the token is left out, once for all the repositories of a command.
+fn announce_refusal(token: &Token) {
+    static ANNOUNCED: Once = Once::new();
+    let refusal = Failure::TokenRefused(token.clone());
+    ANNOUNCED.call_once(|| logging::notify(&format!("{refusal}, so it is left out; {}", token.remedy)));
 }
 
 /// The time until a rate limit resets, from `RateLimit: "resolvers";r=0;t=55` or `Retry-After: 55`.

@@ -1,10 +1,12 @@
 //! Chooses the files of a repository and downloads them into the hub's cache, with progress and a timeout.
 
 use super::client::{Failure, Repository};
+use super::environment::Hub;
 use super::name::Name;
 use super::progress::{Bar, Progress, Seen};
 use super::snapshot::Snapshot;
 use super::support::Part;
+use super::unreadable::{OPEN_CLIP, explain_weights, has_open_clip_files};
 use quorum_cluster::logging;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,42 +21,8 @@ const INDEX: &str = "model.safetensors.index.json";
 
 /// How often the progress is checked.
 const TICK: Duration = Duration::from_millis(200);
-/// How long the hub may take to list the files of a repository that is cached.
-const CACHED_SILENCE: Duration = Duration::from_secs(10);
-/// How long a download may stall.
-const SILENCE: Duration = Duration::from_secs(300);
-
-/// The hub and the cache on this machine.
-#[derive(Debug, Clone)]
-pub(super) struct Hub {
-    pub endpoint: String,
-    pub token: Option<String>,
-    pub cache: PathBuf,
-    /// Use only the cache.
-    pub offline: bool,
-    pub silence: Duration,
-}
 
 impl Hub {
-    /// Reads the variables of `huggingface_hub`, and the token that `hf auth login` stored.
-    pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let get = |name| variable(name).filter(|value| !value.is_empty());
-        let path = |name| get(name).map(PathBuf::from);
-        let is_on = |name| get(name).is_some_and(|value| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase()));
-        let caches = path("XDG_CACHE_HOME").or_else(|| Some(path("HOME")?.join(".cache")));
-        let home = path("HF_HOME").unwrap_or_else(|| caches.unwrap_or_else(std::env::temp_dir).join("huggingface"));
-        let files = path("HF_TOKEN_PATH").into_iter().chain([home.join("token")]);
-        let tokens = get("HF_TOKEN").into_iter().chain(files.filter_map(|file| std::fs::read_to_string(file).ok()));
-        let token = tokens.map(|token| token.trim().to_owned()).find(|token| !token.is_empty());
-        Self {
-            endpoint: get("HF_ENDPOINT").unwrap_or_else(|| "https://huggingface.co".into()),
-            token: token.filter(|_| get("HF_HUB_DISABLE_IMPLICIT_TOKEN").is_none()),
-            cache: path("HF_HUB_CACHE").or_else(|| path("HUGGINGFACE_HUB_CACHE")).unwrap_or_else(|| home.join("hub")),
-            offline: is_on("HF_HUB_OFFLINE") || is_on("TRANSFORMERS_OFFLINE"),
-            silence: SILENCE,
-        }
-    }
-
     /// The directory with the repository's files.
     pub(super) fn snapshot(&self, name: &Name, part: Part) -> Result<PathBuf, String> {
         // The caller may be a task of another runtime.
@@ -74,7 +42,7 @@ impl Hub {
         match cached {
             _ if self.offline => cached,
             Err(_) => self.watched(name, part, self.silence).await,
-            Ok(dir) => self.watched(name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
+            Ok(dir) => self.watched(name, part, self.silence.min(self.cached_silence)).await.or_else(|reason| {
                 logging::notify(&format!("using the cached copy of {}: {reason}", name.id()));
                 Ok(dir)
             }),
@@ -82,13 +50,12 @@ impl Hub {
     }
 
     async fn download(&self, name: &Name, part: Part, progress: &Progress) -> Result<PathBuf, Failure> {
-        let repository =
-            (!self.offline).then(|| Repository::new(&self.endpoint, self.token.clone(), name, progress)).transpose()?;
+        let repository = (!self.offline).then(|| Repository::new(self, name, progress)).transpose()?;
         let kind = if name.data { "datasets" } else { "models" };
         let root = self.cache.join(format!("{kind}--{}", name.id().replace('/', "--")));
         let revision = name.revision.as_deref().unwrap_or("main");
         let snapshot = Snapshot::open(repository.as_ref(), root, revision, progress).await?;
-        if name.data { data(snapshot, name).await } else { model(snapshot, part).await }
+        if name.data { data(snapshot, name).await } else { model(snapshot, repository.as_ref(), name, part).await }
     }
 
     /// Downloads with a progress bar. `wait` is the timeout until the hub has listed the files.
@@ -111,11 +78,7 @@ impl Hub {
                 bar.show(&name.id(), &now);
                 (last, since) = (now, Instant::now());
             } else if paused.map_or(since, |until| until.max(since)).elapsed() >= limit {
-                return Err(format!(
-                    "nothing came from the hub for {:.0} s, after {}; complete files are kept for the next try",
-                    limit.as_secs_f64(),
-                    now.amount()
-                ));
+                return Err(describe_stall(&now, limit));
             }
         }
     }
@@ -144,6 +107,13 @@ impl Hub {
                     _ => format!("the hub answered with {failure}; try again"),
                 }
             }
+            Failure::TokenRefused(token) => {
+                format!("{failure}, and does not give this {kind} without one; {}. Also check the name, and accept the terms \
+                 on the {kind}'s page if it has any", token.remedy)
+            }
+            Failure::Silent(_) => {
+                format!("{failure}; try again, or raise HF_HUB_DOWNLOAD_TIMEOUT. What has arrived is kept")
+            }
             Failure::RateLimited(_) => {
                 format!("{failure}; set HF_TOKEN to raise it, or try again in five minutes. Complete files are kept")
             }
@@ -158,14 +128,41 @@ impl Hub {
     }
 }
 
+/// The message for a download in which nothing has happened for `time`.
+fn describe_stall(seen: &Seen, time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    match seen.awaited.keys().next() {
+        Some(file) => format!(
+            "another process is downloading {file} into the same cache, and has written nothing for {seconds:.0} s; \
+             let it finish or end it, and try again"
+        ),
+        None => format!(
+            "nothing came from the hub for {seconds:.0} s, after {}; complete files are kept for the next try",
+            seen.amount()
+        ),
+    }
+}
+
 /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
-async fn model(snapshot: Snapshot<'_>, part: Part) -> Result<PathBuf, Failure> {
+async fn model(
+    snapshot: Snapshot<'_>,
+    repository: Option<&Repository<'_>>,
+    name: &Name,
+    part: Part,
+) -> Result<PathBuf, Failure> {
     let dir = snapshot.dir();
     // Sub-folders hold the same weights in other formats, or an adapter, which opening the model must see.
     let is_side = |file: &str| {
         !file.contains('/') && !file.ends_with(".index.json") && SIDE_FILES.iter().any(|end| file.ends_with(end))
             || file.ends_with("/adapter_config.json")
     };
+    if has_open_clip_files(&snapshot) {
+        snapshot.fetch(|file| file == CONFIG).await?;
+        // timm's repositories have a config.json of their own kind.
+        if !std::fs::read(dir.join(CONFIG)).is_ok_and(|json| quorum_model::ModelConfig::from_json(json).is_ok()) {
+            return Err(Failure::Other(OPEN_CLIP.into()));
+        }
+    }
     let mut whole = part != Part::Shapes;
     if let Part::For(backends) = part {
         snapshot.fetch(|file| file == CONFIG).await?;
@@ -183,9 +180,7 @@ async fn model(snapshot: Snapshot<'_>, part: Part) -> Result<PathBuf, Failure> {
     match whole && !holds_weights(&dir) {
         false => snapshot.finish(),
         true if snapshot.files().is_empty() => Err(Failure::NotCached(WEIGHTS.into())),
-        true => Err(Failure::Other(format!(
-            "the repository has neither {WEIGHTS} nor a usable {INDEX}; only whole models in safetensors format are read"
-        ))),
+        true => Err(Failure::Other(explain_weights(&snapshot, repository, name).await)),
     }
 }
 

@@ -8,7 +8,11 @@ pub mod bundled;
 #[cfg(feature = "hub")]
 mod client;
 #[cfg(feature = "hub")]
+mod environment;
+#[cfg(feature = "hub")]
 mod fetch;
+#[cfg(feature = "hub")]
+mod lock;
 mod name;
 #[cfg(feature = "hub")]
 mod progress;
@@ -17,6 +21,8 @@ mod snapshot;
 mod support;
 #[cfg(all(test, feature = "hub"))]
 mod tests;
+#[cfg(feature = "hub")]
+mod unreadable;
 
 pub use support::{Backends, ONLY_VOTES, Part};
 
@@ -113,7 +119,7 @@ pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
 
 #[cfg(feature = "hub")]
 fn directory(name: &Name, part: Part) -> Result<PathBuf, String> {
-    fetch::Hub::of_environment(|name| std::env::var(name).ok()).snapshot(name, part)
+    environment::Hub::of_environment(|name| std::env::var(name).ok()).snapshot(name, part)
 }
 
 #[cfg(not(feature = "hub"))]

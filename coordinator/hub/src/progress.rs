@@ -4,7 +4,7 @@ use quorum_cluster::logging;
 use quorum_core::text::duration;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Time between two lines where there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -24,6 +24,9 @@ pub(super) struct Seen {
     pub files: u64,
     /// The end of the latest wait for the rate limit.
     pub paused_until: Option<Instant>,
+    /// The files that another process is downloading, each with the time of its last write. Xet may fill a file whose
+    /// size no longer changes.
+    pub awaited: BTreeMap<String, Option<SystemTime>>,
     /// Bytes of finished files.
     finished: u64,
     /// Bytes of each file that is under way.
@@ -57,7 +60,8 @@ impl Seen {
         let (rate, left) = (self.bytes() as f64 / seconds, self.total?.saturating_sub(self.bytes()) as f64);
         let pace =
             (seconds >= 1.0 && rate > 0.0).then(|| format!(", {:.1} MB/s, {} left", rate / 1e6, duration(left / rate)));
-        Some(format!("downloading [{bar}] {}{}: {name}", self.amount(), pace.unwrap_or_default()))
+        let action = if self.awaited.is_empty() { "downloading" } else { "waiting for another process's download" };
+        Some(format!("{action} [{bar}] {}{}: {name}", self.amount(), pace.unwrap_or_default()))
     }
 }
 
@@ -124,5 +128,7 @@ mod tests {
             "downloading [#####---------------] 125 of 500 MB, 12.5 MB/s, 30 s left: a/b"
         );
         assert_eq!((line(None), line(Some(0))), (None, None));
+        let waiting = Seen { total: Some(1), awaited: [("file".into(), None)].into(), ..Seen::default() };
+        assert!(waiting.line("a/b", 0.0).unwrap().starts_with("waiting for another process's download [-"));
     }
 }

@@ -1,6 +1,7 @@
 //! One commit of a repository in the hub's cache, in the layout of `huggingface_hub`: `snapshots/COMMIT/FILE` links to `blobs/ID`.
 
-use super::client::{Entry, Failure, Repository, is_hex};
+use super::client::{Entry, Failure, Repository, is_hex, within};
+use super::lock::lock_blob;
 use super::progress::Progress;
 use futures::{StreamExt, TryStreamExt, stream};
 use quorum_core::digest::sha256_of;
@@ -8,7 +9,7 @@ use quorum_core::durable;
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
@@ -16,7 +17,6 @@ use std::time::Duration;
 
 /// Files that are downloaded at once.
 const AT_ONCE: usize = 8;
-const LOCK_POLL: Duration = Duration::from_millis(100);
 /// Hex digits of a SHA-256, which names a large file, and of Git's id, which names a small one.
 const SHA256_DIGITS: usize = 64;
 const GIT_ID_DIGITS: usize = 40;
@@ -81,6 +81,10 @@ impl<'a> Snapshot<'a> {
         self.root.join("snapshots").join(&self.commit)
     }
 
+    pub fn commit(&self) -> &str {
+        &self.commit
+    }
+
     pub fn files(&self) -> Vec<String> {
         self.listing.keys().cloned().collect()
     }
@@ -98,15 +102,16 @@ impl<'a> Snapshot<'a> {
         let repository = self.repository.ok_or_else(|| Failure::NotCached(name.into()))?;
         let Some(id) = &file.blob else {
             // The hub's refusal explains why it hid the id.
-            repository.file(&self.commit, name, 0).await?;
+            repository.with_retries(|timeout| repository.file(&self.commit, name, 0, timeout)).await?;
             return Err(Failure::Other(format!("the hub names no checksum for {name}; check HF_ENDPOINT")));
         };
         let blob = self.root.join("blobs").join(id);
         let partial = blob.with_extension("incomplete");
-        let _lock = self.lock(id, name, &partial).await?;
+        let _lock = lock_blob(&self.root, id, name, self.progress).await?;
         if !blob.is_file() {
             create_parent(&blob)?;
-            while !repository.with_retries(|| self.download(repository, name, file.size, &partial)).await? {}
+            let download = |timeout| self.download(repository, name, file.size, &partial, timeout);
+            while !repository.with_retries(download).await? {}
             let (path, size, id) = (partial.clone(), file.size, id.clone());
             let checked = tokio::task::spawn_blocking(move || fault(&path, size, &id));
             if let Some(fault) = checked.await.map_err(io::Error::other)?? {
@@ -129,36 +134,25 @@ impl<'a> Snapshot<'a> {
         Ok(())
     }
 
-    /// Takes the blob's lock, which `huggingface_hub` respects too. The holder's progress counts as ours, so the wait times out only if that stalls.
-    async fn lock(&self, id: &str, name: &str, partial: &Path) -> io::Result<File> {
-        let locks = self.root.with_file_name(".locks").join(self.root.file_name().unwrap_or_default());
-        fs::create_dir_all(&locks)?;
-        let lock = File::options().create(true).append(true).open(locks.join(format!("{id}.lock")))?;
-        // Any other error means a file system without locks.
-        while matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
-            self.progress.seen().advance(name, partial.metadata().map_or(0, |file| file.len()));
-            tokio::time::sleep(LOCK_POLL).await;
-        }
-        Ok(lock)
-    }
-
-    /// Continues the file `partial`. Returns `false` if the connection broke after making progress, which does not count as a failed attempt.
+    /// Continues the file `partial`. Returns `false` if the connection broke or fell silent after making progress, which
+    /// does not count as a failed attempt.
     async fn download(
         &self,
         repository: &Repository<'_>,
         name: &str,
         size: u64,
         partial: &Path,
+        timeout: Duration,
     ) -> Result<bool, Failure> {
         let out = File::options().create(true).write(true).truncate(false).open(partial)?;
         let before = out.metadata()?.len();
         if before >= size {
             return Ok(true);
         }
-        let mut response = repository.file(&self.commit, name, before).await?;
+        let mut response = repository.file(&self.commit, name, before, timeout).await?;
         let mut offset = if response.status() == StatusCode::PARTIAL_CONTENT { before } else { 0 };
         while offset <= size {
-            let chunk = match response.chunk().await {
+            let chunk = match within(timeout, response.chunk()).await {
                 Err(_) if offset > before => return Ok(false),
                 chunk => chunk?,
             };

@@ -1,137 +1,27 @@
 //! Downloads from a mock hub.
 #![allow(clippy::unwrap_used)]
 
-use super::fetch::Hub;
+mod beside_python;
+mod environment;
+mod formats;
+mod mock;
+mod stalls;
+mod tokens;
+
+use super::environment::Hub;
 use super::{Backends, Name, Part, parse};
-use quorum_cluster::process::poll_for;
+use mock::{COMMIT, DATA, FILES, START, hub};
 use quorum_core::digest::sha256_hex;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
-const FILES: [(&str, &str); 11] = [
-    ("config.json", r#"{"model_type": "gemma3"}"#),
-    ("tokenizer.json", "{\"version\": 1}"),
-    ("model.safetensors", "weights"),
-    ("model.fp16.safetensors", "a variant"),
-    ("model.safetensors.index.json", r#"{"weight_map": {"a": "part-1.safetensors", "b": "part-2.safetensors"}}"#),
-    ("part-1.safetensors", "wei"),
-    ("part-2.safetensors", "ghts"),
-    ("pytorch_model.bin", "the same weights"),
-    ("consolidated.safetensors", "and again"),
-    ("onnx/model.safetensors", "and again"),
-    (".gitattributes", ""),
-];
-const DATA: [(&str, &str); 6] = [
-    ("Art/dev-00000-of-00001.parquet", "art"),
-    ("Math/dev-00000-of-00002.parquet", "twice"),
-    ("Math/dev-00001-of-00002.parquet", "twice"),
-    ("Math/validation-00000-of-00001.parquet", "more"),
-    ("Math/test-00000-of-00002.parquet", "arrives"),
-    ("Math/test-00001-of-00002.parquet", "refused"),
-];
-
-/// When the rate limit of `a/limited` began.
-static START: OnceLock<Instant> = OnceLock::new();
-
-/// Where it listens, and the requests that came.
-fn hub(silent: bool) -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = format!("http://{}", listener.local_addr().unwrap());
-    let requests = Arc::new(Mutex::new(Vec::new()));
-    let seen = requests.clone();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let seen = seen.clone();
-            std::thread::spawn(move || answer(stream, &seen, silent));
-        }
-    });
-    (address, requests)
-}
-
-fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Option<()> {
-    let mut lines = BufReader::new(stream.try_clone().ok()?).lines().map_while(Result::ok);
-    let request = lines.next()?;
-    let headers: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let header = |name: &str| headers.iter().find_map(|line| line.strip_prefix(name));
-    seen.lock().unwrap().push(request.clone());
-    let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
-    let downloads = || seen.lock().unwrap().iter().filter(|request| request.contains("/resolve/")).count();
-    if path.contains("/resolve/") {
-        let refusal = match path.split('/').nth(2)? {
-            "gated" => Some("401 Unauthorized\r\nX-Error-Code: GatedRepo"),
-            "limited" if downloads() <= 3 => Some("429 Too Many Requests\r\nRateLimit: \"resolvers\";r=0;t=4"),
-            "limited" if START.get()?.elapsed() < Duration::from_secs(4) => Some("400 Too Early"),
-            "blocked" => Some("429 Too Many Requests\r\nRetry-After: 86400"),
-            // Answers only while a second file is asked for.
-            "pairs" => {
-                poll_for(Duration::from_secs(5), || (downloads() > 1).then_some(None)).unwrap_or(Some("400 Alone"))
-            }
-            _ => None,
-        };
-        if let Some(refusal) = refusal {
-            return write!(stream, "HTTP/1.1 {refusal}\r\nConnection: close\r\n\r\n").ok();
-        }
-    }
-    // Two hops to another origin, where a token is refused.
-    if path.contains("/moved/resolve/") && !path.starts_with("/cdn/2") {
-        let next = if path.starts_with("/cdn/1") { path.replace("/cdn/1", "/cdn/2") } else { format!("/cdn/1{path}") };
-        let port = stream.local_addr().ok()?.port();
-        let head =
-            format!("HTTP/1.1 302 Found\r\nLocation: http://localhost:{port}{next}\r\nConnection: close\r\n\r\n");
-        return stream.write_all(head.as_bytes()).ok();
-    }
-    let files = if path.contains("/datasets/") { &DATA[..] } else { &FILES };
-    let tree: Vec<_> = files
-        .iter()
-        .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
-        .map(|(path, text)| {
-            let lfs = path.ends_with(".safetensors").then(|| serde_json::json!({"oid": sha256_hex(text.as_bytes())}));
-            let oid = crate::snapshot::git_id(text.as_bytes(), text.len() as u64).unwrap();
-            serde_json::json!({"type": "file", "oid": oid, "size": text.len(), "path": path, "lfs": lfs})
-        })
-        .collect();
-    let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| files.iter().find(|f| f.0 == name));
-    let (status, body) = match file {
-        _ if silent => {
-            std::thread::sleep(Duration::from_secs(30));
-            return None;
-        }
-        _ if path.contains("/private") && header("authorization: ") != Some("Bearer secret") => {
-            ("401 Unauthorized", "{}".to_owned())
-        }
-        _ if path.starts_with("/cdn/") && header("authorization: ").is_some() => ("400 Bad Request", String::new()),
-        Some((_, "refused")) if method == "GET" => {
-            std::thread::sleep(Duration::from_secs(1));
-            ("403 Forbidden", "the link has expired".to_owned())
-        }
-        Some((_, text)) => match header("range: bytes=") {
-            Some(from) => ("206 Partial Content", text[from.trim_end_matches('-').parse().ok()?..].to_owned()),
-            None => ("200 OK", (*text).to_owned()),
-        },
-        None if path.contains("cursor=2") => ("200 OK", serde_json::json!(tree[2..]).to_string()),
-        None if path.contains("/tree/") => ("200 OK", serde_json::json!(tree[..2]).to_string()),
-        None => ("200 OK", serde_json::json!({"id": "a/model", "sha": COMMIT}).to_string()),
-    };
-    // As a mirror sends it: the link names another host.
-    let link =
-        if path.ends_with("?recursive=true") { "Link: <http://127.0.0.1:9/t?cursor=2>; rel=\"next\"\r\n" } else { "" };
-    let head = format!(
-        "HTTP/1.1 {status}\r\n{link}Content-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
-        body.len(),
-        blake3::hash(body.as_bytes()).to_hex()
-    );
-    stream.write_all(head.as_bytes()).ok()?;
-    let sent = if path.contains("/flaky/resolve/") { 1 } else { body.len() };
-    stream.write_all(&body.as_bytes()[..sent]).ok()
+fn with_variables(set: &[(&str, &str)]) -> Hub {
+    Hub::of_environment(|name| set.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()))
 }
 
 fn at(endpoint: &str, cache: &Path) -> Hub {
     let silence = Duration::from_secs(20);
-    Hub { endpoint: endpoint.to_owned(), token: None, cache: cache.to_owned(), offline: false, silence }
+    Hub { endpoint: endpoint.to_owned(), token: None, cache: cache.to_owned(), silence, ..with_variables(&[]) }
 }
 
 fn name(path: &str, data: bool) -> Name {
@@ -271,24 +161,9 @@ fn a_partial_file_is_resumed_and_its_checksum_is_verified() {
 }
 
 #[test]
-fn the_environment_names_the_cache_and_the_token() {
-    let tmp = tempfile::tempdir().unwrap();
-    let (home, endpoint) = (tmp.path().to_str().unwrap(), hub(false).0);
-    std::fs::write(tmp.path().join("token"), "secret\n").unwrap();
-    let with = |set: &[(&str, &str)]| Hub::of_environment(|name| Some(set.iter().find(|v| v.0 == name)?.1.to_owned()));
-    assert_eq!(with(&[("HOME", "/h")]).cache, Path::new("/h/.cache/huggingface/hub"));
-    assert_eq!(with(&[("HF_HOME", home), ("HF_HUB_CACHE", "/c")]).cache, Path::new("/c"));
-    assert_eq!(with(&[("HF_HOME", home), ("HF_TOKEN", "own")]).token.unwrap(), "own");
-    assert_eq!(with(&[("HF_HOME", home), ("HF_HUB_DISABLE_IMPLICIT_TOKEN", "1")]).token, None);
-    assert!(with(&[("TRANSFORMERS_OFFLINE", "1")]).offline && !with(&[("HF_HUB_OFFLINE", "0")]).offline);
-    let logged_in = with(&[("HF_HOME", home), ("HF_ENDPOINT", &endpoint)]);
-    assert!(logged_in.snapshot(&name("a/private", false), Part::Whole).unwrap().starts_with(tmp.path().join("hub")));
-}
-
-#[test]
 fn downloads_follow_redirects_without_the_token_and_outlast_broken_connections() {
     let tmp = tempfile::tempdir().unwrap();
-    let hub = Hub { token: Some("secret".into()), ..at(&hub(false).0, tmp.path()) };
+    let hub = Hub { token: with_variables(&[("HF_TOKEN", "secret")]).token, ..at(&hub(false).0, tmp.path()) };
     for model in ["a/moved", "a/flaky"] {
         let dir = hub.snapshot(&name(model, false), Part::Whole).unwrap();
         assert_eq!(std::fs::read_to_string(dir.join("config.json")).unwrap(), FILES[0].1);
@@ -316,30 +191,4 @@ fn a_gated_model_asks_to_accept_its_terms() {
 fn files_are_downloaded_side_by_side() {
     let tmp = tempfile::tempdir().unwrap();
     assert_eq!(names(&at(&hub(false).0, tmp.path()).snapshot(&name("a/pairs", false), Part::Whole).unwrap()).len(), 3);
-}
-
-#[test]
-fn a_file_that_another_process_downloads_is_waited_for_while_it_grows() {
-    let tmp = tempfile::tempdir().unwrap();
-    let ((endpoint, requests), id) = (hub(false), sha256_hex(b"weights"));
-    let hub = Hub { silence: Duration::from_secs(5), ..at(&endpoint, tmp.path()) };
-    let [locks, blobs] = [".locks/models--a--model", "models--a--model/blobs"].map(|dir| tmp.path().join(dir));
-    [&locks, &blobs].iter().for_each(|dir| std::fs::create_dir_all(dir).unwrap());
-    let lock = std::fs::File::create(locks.join(format!("{id}.lock"))).unwrap();
-    lock.lock().unwrap();
-    std::thread::scope(|scope| {
-        scope.spawn(move || {
-            let partial = blobs.join(format!("{id}.incomplete"));
-            // Longer than the timeout for silence, and than the 10 s that hf-hub waits.
-            for bytes in 1..=7 {
-                std::fs::write(&partial, &"weights"[..bytes]).unwrap();
-                std::thread::sleep(Duration::from_millis(1500));
-            }
-            std::fs::rename(partial, blobs.join(id)).unwrap();
-            drop(lock);
-        });
-        let dir = hub.snapshot(&name("a/model", false), Part::Whole).unwrap();
-        assert_eq!(std::fs::read(dir.join("model.safetensors")).unwrap(), b"weights");
-    });
-    assert!(!requests.lock().unwrap().iter().any(|request| request.contains("/model.safetensors")));
 }
