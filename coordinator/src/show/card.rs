@@ -50,8 +50,13 @@ pub struct Facts {
     pub known_labels: Option<Summary>,
     /// Whether the prior correction, the neighbours and the selection each applied to any row, if that is known.
     pub pool_steps: Option<[bool; 3]>,
-    /// For GGUF files: the commands that serve them with llama.cpp and Ollama.
+    /// For GGUF files: the commands that serve them with llama.cpp and Ollama. One that would not answer as the run did
+    /// is empty.
     pub served: Option<[String; 2]>,
+    /// Sentences that go with those commands.
+    pub serving_notes: Vec<String>,
+    /// Reasons why the served model's answers may differ from the run's.
+    pub serving_warnings: Vec<String>,
     /// Whether the model takes images.
     pub images: bool,
     /// The directory holds low-rank adapters instead of a whole model.
@@ -66,6 +71,11 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// The commands of [`Self::served`] that are recommended.
+    pub(crate) fn serving_commands(&self) -> Vec<&str> {
+        self.served.iter().flatten().map(String::as_str).filter(|command| !command.is_empty()).collect()
+    }
+
     fn evaluated(&self) -> Outcome {
         Outcome::of(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
     }

@@ -1,5 +1,6 @@
 //! Import of GGUF files: a quantised text model becomes a Hugging Face checkpoint. Only reading; nothing writes GGUF.
 
+mod contents;
 mod cursor;
 mod header;
 mod kquant;
@@ -12,6 +13,7 @@ mod tensors;
 mod tokenizer;
 mod value;
 
+pub use contents::Contents;
 pub use quant::Quant;
 
 use crate::checkpoint::Checkpoint;

@@ -75,6 +75,13 @@ impl<'a> Metadata<'a> {
         })
     }
 
+    pub fn booleans(&self, key: &str) -> Result<Option<Vec<bool>>, GgufError> {
+        self.list(key, "a list of true and false", |v| match v {
+            Value::Bool(b) => Some(b),
+            _ => None,
+        })
+    }
+
     pub fn integers(&self, key: &str) -> Result<Option<Vec<i64>>, GgufError> {
         self.list(key, "a list of whole numbers", |v| match v {
             Value::Integer(n) => i64::try_from(n).ok(),

@@ -128,6 +128,8 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
 pub(super) enum Audience {
     /// The files have the run's image, prompt and generation settings.
     User,
+    /// Like `User`, but the tensors have the names that llama.cpp's converter looks for.
+    Converter,
     /// The files have the base model's settings, so that `--set` can still change them.
     Server,
     /// Like `Server`, but the vision tower is left unchanged, so that its feature cache stays valid.
@@ -154,7 +156,8 @@ struct Written {
 }
 
 fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Written> {
-    let (run, as_trained) = (&options.run_dir, audience == Audience::User);
+    let run = &options.run_dir;
+    let as_trained = matches!(audience, Audience::User | Audience::Converter);
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
     let to = super::output::directory(&options.to).context("--to")?;
@@ -183,11 +186,14 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
         let base = base.as_ref().unwrap_or(&config.model.path);
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, base, &extra)?;
     } else {
-        let (checkpoint, whole) = match audience {
+        let (mut checkpoint, whole) = match audience {
             Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
             _ => quorum_model::merged(&checkpoint, &parts, &weights).map(|whole| (checkpoint, whole))?,
         };
         facts.update_kept = (dtype == SaveDtype::Bf16).then(|| retained_in_bf16(&checkpoint, &whole)).transpose()?;
+        if audience == Audience::Converter {
+            checkpoint.layout = gguf::source::rename_tensors(&checkpoint).into();
+        }
         let extra = vec![("README.md", card(&config, &facts))];
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
     }
@@ -324,6 +330,8 @@ fn facts(
         pool_steps: None,
         adapter: false,
         served: None,
+        serving_notes: Vec::new(),
+        serving_warnings: Vec::new(),
         update_kept: None,
         row_system: meta("row_system"),
         images: checkpoint.config.sees(),

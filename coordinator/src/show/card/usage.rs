@@ -6,13 +6,8 @@ use quorum_data::template::Template;
 use quorum_store::record::escape::fenced;
 
 pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
-    if let Some(commands) = &facts.served {
-        let (commands, question) = (fenced("sh", &commands.join("\n")), fenced("text", &question(config)));
-        *out += &format!(
-            "## Use\n\nIn this directory, run one of:\n\n{commands}\nPut any image first, and ask as in training:\n\n{question}\nThe chat \
-             template adds the run's system prompt and suffix. The results below were measured before the conversion.\n\n"
-        );
-        return;
+    if facts.served.is_some() {
+        return gguf_usage(out, config, facts);
     }
     *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));
     *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its system prompt as the \
@@ -30,6 +25,23 @@ pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
         let command = fenced("sh", &format!("vllm serve THIS_DIRECTORY{media}{dtype}"));
         *out += &format!("Served with an OpenAI-compatible API (ask with `temperature` 0):\n\n{command}\n");
     }
+}
+
+fn gguf_usage(out: &mut String, config: &RunConfig, facts: &Facts) {
+    let commands = facts.serving_commands();
+    let choice = if commands.len() > 1 { " one of" } else { "" };
+    *out += &format!("## Use\n\nIn this directory, run{choice}:\n\n{}\n", fenced("sh", &commands.join("\n")));
+    for note in &facts.serving_notes {
+        *out += &format!("{note}\n\n");
+    }
+    for warning in &facts.serving_warnings {
+        *out += &format!("**Warning:** {warning}.\n\n");
+    }
+    *out += &format!(
+        "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the run's system prompt and suffix. \
+         The results below were measured before the conversion.\n\n",
+        fenced("text", &question(config))
+    );
 }
 
 fn question(config: &RunConfig) -> String {

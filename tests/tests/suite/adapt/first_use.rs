@@ -1,9 +1,8 @@
-//! What a new user is told before and after a run, and the export for llama.cpp.
+//! What a new user is told before and after a run.
 
 use super::{ADAPT, Desk};
 use serde_json::Value;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 #[test]
 fn a_run_without_a_recipe_is_told_which_one_suits() {
@@ -54,50 +53,4 @@ fn self_training_shows_only_what_it_did() {
     let card = desk.read("trained/README.md");
     assert!(!card.contains("most similar images") && !card.contains("each answer's share"), "too few rows: {card}");
     assert!(desk.output_of("ledger run find --question 10").contains("10.png"));
-}
-
-/// Stands in for Python with llama.cpp's converter: the file that it writes has its arguments and the settings that it would read.
-const CONVERTER: &str = "#!/bin/sh\n[ ! -e broken ] || { echo 'ModuleNotFoundError: torch' >&2; exit 1; }\n\
-                         { echo \"$@\"; cat \"$2\"/*processor_config.json \"$2/chat_template.jinja\"; } > \"$6\"\n";
-
-#[test]
-fn the_converter_gets_the_runs_tiling_and_prompt() {
-    let desk = Desk::new();
-    desk.train("run", &format!("{ADAPT} --set data.suffix=Briefly. --set template.system=Hello."));
-    fs::create_dir(desk.at("bin")).unwrap();
-    fs::write(desk.at("bin/python3"), CONVERTER).unwrap();
-    fs::set_permissions(desk.at("bin/python3"), fs::Permissions::from_mode(0o755)).unwrap();
-    let export = |flags: &str| {
-        let mut command = desk.command(&format!("export run --format gguf {flags}"));
-        command.env("PATH", format!("{}:/usr/bin:/bin", desk.at("bin").display())).env("HOME", desk.at(""));
-        let out = command.output().unwrap();
-        (out.status.success(), String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned())
-    };
-    let refuses = |flags: &str, expected: &str| {
-        let (is_done, output) = export(&format!("--to refused {flags}"));
-        assert!(!is_done && output.contains(expected), "{flags}: {output}");
-        let mut names = fs::read_dir(desk.at("")).unwrap().map(|entry| entry.unwrap().file_name());
-        assert!(names.all(|name| name != "refused" && !name.to_string_lossy().starts_with(".export")));
-    };
-    refuses("", "git clone");
-    refuses("--converter bin", "there is no bin/convert_hf_to_gguf.py");
-    refuses("--adapter", "remove --adapter");
-    desk.refuses("export run --to refused --dtype q8_0", "--format gguf");
-
-    fs::create_dir(desk.at("llama.cpp")).unwrap();
-    fs::write(desk.at("llama.cpp/convert_hf_to_gguf.py"), "").unwrap();
-    for (flags, to, dtype) in [("", "half", "f16"), ("--dtype q8_0 --converter llama.cpp", "small", "q8_0")] {
-        let (is_done, output) = export(&format!("--to {to} {flags}"));
-        assert!(is_done && output.contains("llama-server --model model.gguf --mmproj mmproj.gguf"), "{output}");
-        let [model, vision, modelfile, card] =
-            ["model.gguf", "mmproj.gguf", "Modelfile", "README.md"].map(|name| desk.read(&format!("{to}/{name}")));
-        assert!(model.contains(&format!("--outtype {dtype} ")) && !model.contains("--mmproj"), "{model}");
-        assert!(vision.contains("--mmproj") && vision.contains(r#""size":{"longest_edge":0}"#), "{vision}");
-        for template in [&model, &modelfile] {
-            assert!(["Briefly.", "Hello."].iter().all(|part| template.contains(part)), "{template}");
-        }
-        assert!(modelfile.starts_with("FROM ./model.gguf\nFROM ./mmproj.gguf\n") && card.contains("ollama create"));
-    }
-    fs::write(desk.at("broken"), "").unwrap();
-    refuses("", "pip install torch");
 }

@@ -2,6 +2,7 @@
 
 mod endpoint;
 mod first_use;
+mod gguf;
 mod int8;
 mod lists;
 mod review;

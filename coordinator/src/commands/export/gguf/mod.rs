@@ -1,0 +1,110 @@
+//! `export --format gguf`: has llama.cpp's own converter convert an export, checks its files and says how to serve them.
+
+mod check;
+mod converter;
+mod needs;
+mod serving;
+pub(super) mod source;
+
+use super::prompt::Pieces;
+use super::{Audience, Dtype, ExportOptions, Written, written};
+use crate::commands::output;
+use crate::commands::scratch::unless_stopped;
+use crate::show::card::{Facts, card};
+use crate::show::print;
+use anyhow::{Context, ensure};
+use clap::ValueEnum;
+use converter::Converter;
+use quorum_cluster::logging::notify;
+use quorum_core::text::count;
+use quorum_core::{durable, shell};
+use quorum_model::Checkpoint;
+use serving::Serving;
+use std::fs;
+use std::path::Path;
+
+/// One of the GGUF files of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Decoder,
+    Vision,
+}
+
+impl Part {
+    fn all_of(model: &Checkpoint) -> &'static [Self] {
+        if model.config.sees() { &[Self::Decoder, Self::Vision] } else { &[Self::Decoder] }
+    }
+
+    fn file_name(self) -> &'static str {
+        match self {
+            Self::Decoder => "model.gguf",
+            Self::Vision => "mmproj.gguf",
+        }
+    }
+}
+
+pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
+    ensure!(!options.adapter, "--format gguf writes the merged model; remove --adapter");
+    let converter = Converter::find(options.converter.as_deref())?;
+    let to = output::directory(&options.to).context("--to")?;
+    // Beside the output, because the f32 model may not fit in the temporary directory.
+    let parent = durable::parent(&to);
+    let work = fs::create_dir_all(parent).and_then(|()| tempfile::Builder::new().prefix(".export-").tempdir_in(parent));
+    let work = work.with_context(|| format!("cannot write to {}", parent.display()))?;
+    let own_options = options.clone();
+    let work_dir = work.path().to_owned();
+    let facts = unless_stopped(move || convert(&own_options, &converter, &work_dir))?;
+    durable::rename(&work.path().join("gguf"), &to).with_context(|| format!("cannot write {}", to.display()))?;
+    report(&facts, &options.to);
+    Ok(())
+}
+
+/// Writes the export to `work/hf`, and its conversion to `work/gguf`.
+fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyhow::Result<Facts> {
+    let source = work.join("hf");
+    let out = work.join("gguf");
+    let exact = ExportOptions { to: source.clone(), dtype: Dtype::F32, ..options.clone() };
+    let Written { facts, config, .. } = written(&exact, Audience::Converter)?;
+    let model = Checkpoint::open(&source)?;
+    let serving = Serving::plan(&model);
+    for warning in &serving.warnings {
+        notify(&format!("warning: {warning}"));
+    }
+    let pieces = Pieces::of(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
+    source::prepare(&source, &model, &pieces.jinja())?;
+    fs::create_dir(&out)?;
+    let dtype = options.dtype.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+    for &part in Part::all_of(&model) {
+        let file = out.join(part.file_name());
+        converter.convert(&source, &model, part, &dtype, &file)?;
+        check::check_file(&file, part, &model)?;
+    }
+    let modelfile = serving.modelfile(&pieces, &model, &config)?;
+    let facts = Facts {
+        dtype,
+        served: Some(serving.commands()),
+        serving_notes: serving.notes(),
+        serving_warnings: serving.warnings,
+        ..facts
+    };
+    durable::write(&out.join("Modelfile"), modelfile.as_bytes())?;
+    durable::write(&out.join("README.md"), card(&config, &facts).as_bytes())?;
+    Ok(facts)
+}
+
+fn report(facts: &Facts, to: &Path) {
+    let steps = count(facts.steps, "step");
+    let to = shell::path(to);
+    let commands = facts.serving_commands();
+    let choice = if commands.len() > 1 { " one of" } else { "" };
+    print(&format!(
+        "exported {steps} to {to} as GGUF ({}); README.md there is its model card. Serve it with{choice}:",
+        facts.dtype
+    ));
+    for command in commands {
+        print(&format!("  cd {to} && {command}"));
+    }
+    for note in &facts.serving_notes {
+        print(note);
+    }
+}
