@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A trained SmolVLM-256M, exported as GGUF, answers in the real llama-server as it does in transformers, and is served by Ollama. Their
-# responses are compared with Quorum's. The server also votes: it needs its key, and is not asked twice.
+# responses are compared with Quorum's.
 # Needs llama-server and ollama on the PATH, jq, and a python3 with torch, transformers, sentencepiece and scikit-image.
 # Optional: RUN and TEST (a trained run, and JSONL with image, question and a list of answers), ROWS (at most 50), CONVERTER (downloaded),
 # OUT (keeps the results, so that a second call resumes), QUORUM_BIN (target/release).
@@ -47,20 +47,7 @@ for dtype in f16 q8_0; do
     server=$!
     ask llama-server-$dtype
 done
-
-# While the server loads, it answers 503, which is retried.
-head -3 test.jsonl > three.jsonl
-label() {
-    QUORUM_CACHE_DIR=cache "$coordinator" label --data three.jsonl --voter "http://127.0.0.1:$port/v1#mine" --set teacher.requests=1 --to "$1"
-}
-rm -rf cache {refused,first,second}.jsonl*
-if QUORUM_VOTER_KEY=wrong label refused.jsonl 2> refused.log; then fail "a wrong key was accepted"; fi
-grep -q "401.*QUORUM_VOTER_KEY" refused.log || fail "$(cat refused.log)"
-QUORUM_VOTER_KEY=test-key label first.jsonl || fail "it did not vote"
-[ "$(jq -r '.label | ascii_downcase | rtrimstr(".")' first.jsonl)" = "$(head -3 expected.jsonl | jq -r '.response | ltrimstr(" ") | ascii_downcase | rtrimstr(".")')" ] || fail "$(cat first.jsonl)"
 stop
-label second.jsonl
-cmp first.jsonl second.jsonl
 
 export OLLAMA_HOST=127.0.0.1:$port OLLAMA_MODELS=$PWD/ollama OLLAMA_NO_CLOUD=1
 HOME=$PWD ollama serve > server.log 2>&1 &

@@ -1,4 +1,4 @@
-"""Helpers of llama-server.sh.
+"""Helpers of llama-server.sh and llama-voter.sh.
 
 served.py photographs DIR            writes DIR/train/, DIR/test.jsonl and DIR/choices.txt
 served.py expect CHECKPOINT TEST     prints transformers' responses to llama.cpp's prompt

@@ -25,12 +25,13 @@ pub fn serve(mut answer: impl FnMut(usize, &Value) -> (u16, Value) + Send + 'sta
             let known = head.contains(&"authorization: bearer secret".to_owned());
             let (status, body) = if known { answer(n, &request) } else { (401, Value::Null) };
             let body = body.to_string();
-            write!(
+            let pause = if status == 429 { 2 } else { 0 };
+            // A client that has timed out is gone.
+            _ = write!(
                 stream.get_mut(),
-                "HTTP/1.1 {status} X\r\nretry-after: 2\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+                "HTTP/1.1 {status} X\r\nretry-after: {pause}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
                 body.len()
-            )
-            .unwrap();
+            );
         }
     });
     url

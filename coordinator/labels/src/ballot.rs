@@ -78,7 +78,7 @@ impl Ballot {
         Self { features: greedy.features, ..ballot }.with_response(inputs, response)
     }
 
-    fn with_response(self, inputs: &RunInputs, text: Option<String>) -> Self {
+    pub(super) fn with_response(self, inputs: &RunInputs, text: Option<String>) -> Self {
         let reasons = inputs.config.imitates() && !inputs.config.vote.extract.whole;
         Self { response: text.filter(|_| reasons), ..self }
     }

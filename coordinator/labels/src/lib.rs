@@ -20,6 +20,7 @@ pub mod outcome;
 pub mod pool;
 pub mod program;
 pub mod reader;
+pub mod reply;
 pub mod reward;
 pub mod reward_program;
 #[cfg(test)]

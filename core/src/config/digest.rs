@@ -25,6 +25,9 @@ pub fn digest(config: &RunConfig) -> String {
     // So are the known labels.
     c.teacher.known_labels = Vec::from_iter(c.teacher.has_known_labels().then(String::new));
     c.teacher.requests = TeacherSection::default().requests;
+    c.teacher.timeout_seconds = TeacherSection::default().timeout_seconds;
+    // A run that an endpoint stopped must resume with other fields. Its ballots enter the ledger all at once.
+    c.teacher.extra_body = String::new();
     // These timeouts are pinned so that existing digests stay valid.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
     c.checkpoint = CheckpointSection::default();

@@ -2,7 +2,7 @@
 
 use super::RunConfig;
 use super::validate::Need;
-use crate::fusion::voter::Voter;
+use crate::fusion::voter::{Voter, extra_body};
 use crate::reward::RewardSource;
 use std::collections::HashMap;
 
@@ -47,6 +47,10 @@ fn voters(c: &RunConfig, need: &mut Need) {
     let t = &c.teacher;
     need(t.caption.contains("{}"), "teacher.caption needs {} where the answer goes, as in \"a photo of a {}.\"");
     need((1..=256).contains(&t.requests), "teacher.requests must be from 1 to 256");
+    need((0.001..=86_400.0).contains(&t.timeout_seconds), "teacher.timeout_seconds must be above 0 and at most 86400");
+    if let Err(mistake) = extra_body(c) {
+        need(false, &mistake);
+    }
     need(t.has_voters() || t.weights.is_empty(), "teacher.weights (--voter-weight) needs voters: give --voter");
     if !t.has_voters() {
         return;

@@ -99,6 +99,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.choice_ids", "[]")],
     &[("teacher.known_labels", "[]")],
     &[("model.int8", "false")],
+    &[("teacher.timeout_seconds", "600.0"), ("teacher.extra_body", "''")],
 ];
 
 /// Parses a legacy value.

@@ -1,6 +1,7 @@
 //! The voters of a run: the start model and those in `teacher.voters`, with their names and configured weights.
 
 use crate::RunConfig;
+use serde_json::{Map, Value};
 
 /// Stands for the start model in `teacher.weights`.
 const START: &str = "start";
@@ -29,6 +30,27 @@ pub fn endpoint(source: &str) -> Option<(&str, &str)> {
 /// The host and port of a URL.
 pub fn host(url: &str) -> &str {
     url.split('/').nth(2).unwrap_or_default()
+}
+
+/// The fields of `teacher.extra_body`.
+///
+/// # Errors
+/// It is no JSON object, or sets a field that Quorum must set itself.
+pub fn extra_body(config: &RunConfig) -> Result<Map<String, Value>, String> {
+    let text = Some(config.teacher.extra_body.trim()).filter(|text| !text.is_empty()).unwrap_or("{}");
+    let fields: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
+        format!(r#"teacher.extra_body must be a JSON object such as {{"reasoning_effort": "low"}} ({error})"#)
+    })?;
+    for (name, value) in &fields {
+        if ["model", "messages", "stream"].contains(&name.as_str()) {
+            return Err(format!("teacher.extra_body cannot set `{name}`; remove it"));
+        }
+        let is_limit = ["max_tokens", "max_completion_tokens"].contains(&name.as_str());
+        if is_limit && !value.is_null() && value.as_u64().is_none_or(|limit| limit == 0) {
+            return Err(format!("teacher.extra_body: `{name}` must be a whole number above 0, or null for no limit"));
+        }
+    }
+    Ok(fields)
 }
 
 /// Derives a voter's display name from its source.
@@ -85,7 +107,10 @@ impl Voter {
 fn check(source: &str) -> Result<(), String> {
     match endpoint(source) {
         _ if source.trim().is_empty() => Err("--voter is empty; give a model, a URL or a file".into()),
-        // The message omits the URL, which may contain an API key.
+        // These messages omit the URL, which may contain an API key.
+        Some((url, _)) if url.contains("api-version=") => Err(
+            "--voter: for Azure, give https://RESOURCE.openai.azure.com/openai/v1#DEPLOYMENT, which needs no api-version".into(),
+        ),
         Some((url, _)) if url.contains(['@', '?']) => Err(
             "--voter: the URL has a user name or a query, which would be stored with the run; remove it, and put the key in QUORUM_VOTER_KEY".into(),
         ),

@@ -36,7 +36,10 @@ fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String
         .arg(dir.join("test.jsonl"))
         .args(more)
         .env("QUORUM_JUDGE_KEY", key)
-        .env("NO_PROXY", "127.0.0.1");
+        // The judge is on loopback, so this proxy, which refuses connections, must not be used.
+        .env("http_proxy", "http://127.0.0.1:1")
+        .env_remove("NO_PROXY")
+        .env_remove("no_proxy");
     let out = command.output().unwrap();
     (
         out.status.success(),

@@ -2,19 +2,23 @@
 //! that "B" and "12 cm" are the same answer.
 
 use super::results::Answered;
-use crate::commands::chat::{Chat, RETRIES, Unanswered};
+use crate::commands::chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::foreign::printable;
 use quorum_core::parallel::parallel;
 use quorum_data::record::Record;
-use serde_json::{Value, json};
+use quorum_labels::reply::strip_markup;
+use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// Environment variable for the optional bearer token. Not `OPENAI_API_KEY`, which would leak to whatever URL is given.
 const KEY: &str = "QUORUM_JUDGE_KEY";
+/// For one verdict, thinking included.
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// At most one in this many responses may be left without a verdict.
 pub(in crate::commands) const UNDECIDED: usize = 10;
 
@@ -54,7 +58,7 @@ Reply with one word: Yes or No."
 
 /// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
 fn parse_judgement(reply: &str) -> Option<bool> {
-    let text = reply.rsplit("</think>").next()?.trim().to_lowercase();
+    let text = strip_markup(reply).to_lowercase();
     let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
         "yes" => Some(true),
         "no" => Some(false),
@@ -85,7 +89,14 @@ impl Judge {
             url.starts_with("http://") || url.starts_with("https://"),
             "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
         );
-        let judge = Self { chat: Chat::new(url, &model, std::env::var(KEY).ok()), model, calls: calls.into() };
+        let settings = ChatSettings {
+            key_variable: KEY.to_owned(),
+            timeout: TIMEOUT,
+            fields: Fields::new(None, Map::new()),
+            rate_remedy: "repeat the command with lower --judge-calls",
+            timeout_remedy: "lower --judge-calls, or take a faster --judge-model",
+        };
+        let judge = Self { chat: Chat::new(url, &model, settings), model, calls: calls.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
             let accepted =
                 judge.ask(&prompt("What is 2 + 3?", "5", tail).into(), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
@@ -137,21 +148,21 @@ impl Judge {
 
     /// Asks for a yes or no. `prompt` is the message content: text, or a list of parts.
     pub fn ask(&self, prompt: &Value, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
-        let (url, request) = (&self.chat.url, json!({"messages": [{"role": "user", "content": prompt}]}));
-        let answer = self.chat.ask(&request, retries).map_err(|why| match why {
-            Unanswered::Busy(_) => anyhow!("judge at {url} {why}"),
-            Unanswered::Silent(_) => anyhow!("judge at {url} {why}; check --judge-url"),
-        })?;
-        let (status, reply) = (answer.status, answer.text());
-        let reply = reply.as_deref();
-        let message = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
-        match status {
-            200 | 400 => {
-                Ok(reply.and_then(parse_judgement).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No"))))
+        let request = ChatRequest { messages: json!([{"role": "user", "content": prompt}]), schema: None };
+        let judge = format!("judge at {}", self.chat.url());
+        let undecided = match self.chat.ask(&request, retries) {
+            Ok(Completion::Text(reply)) => match parse_judgement(&reply) {
+                Some(verdict) => return Ok(Ok(verdict)),
+                None => format!("answers `{}`, neither Yes nor No", printable(&reply, 300)),
+            },
+            Ok(Completion::Refusal(why)) => format!("refuses: {why}"),
+            // A verdict that is missing because of an outage would bias the result.
+            Err(failure) if failure.action() == Action::Stop || failure.may_be_outage() => {
+                bail!("{judge} {}; {}", failure.description, self.chat.remedy(&failure))
             }
-            401 | 403 => bail!("{message}; check {KEY}"),
-            _ => bail!("{message}; check --judge-url and --judge-model"),
-        }
+            Err(failure) => failure.description,
+        };
+        Ok(Err(Undecided(format!("{judge} {undecided}"))))
     }
 }
 

@@ -5,7 +5,6 @@ mod endpoint;
 mod file;
 mod local;
 mod recorded;
-mod stored;
 pub(super) mod train;
 mod unfinished;
 
@@ -32,7 +31,7 @@ use std::time::Instant;
 enum Kind {
     File,
     Run,
-    Endpoint(Endpoint),
+    Endpoint(Box<Endpoint>),
     Local(Box<Local>),
 }
 
@@ -77,7 +76,7 @@ impl Panel {
         let kind = |voter: &Voter| {
             let path = Path::new(file_of(&voter.source));
             Ok::<_, anyhow::Error>(match voter::endpoint(&voter.source) {
-                Some((url, model)) => Kind::Endpoint(Endpoint::new(url, model, config)?),
+                Some((url, model)) => Kind::Endpoint(Box::new(Endpoint::new(url, model, config)?)),
                 None if path.is_file() => Kind::File,
                 None if path.join(LEDGER).is_file() && Ledger::begun(&path.join(LEDGER))? => Kind::Run,
                 None => Kind::Local(Box::new(Local::open(voter, config, options)?)),

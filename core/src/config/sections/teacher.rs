@@ -28,6 +28,11 @@ pub struct TeacherSection {
     pub caption: String,
     /// Requests that an endpoint among the voters gets at once.
     pub requests: u32,
+    /// How long an endpoint among the voters may take for one reply.
+    pub timeout_seconds: f64,
+    /// A JSON object of fields to add to each request to an endpoint, such as `{"reasoning_effort": "low"}`.
+    /// `max_tokens` sets the endpoint's token limit, and null removes a field.
+    pub extra_body: String,
     /// Steps between relabelling by the current policy or its moving average; 0 = the initial model labels everything.
     pub every: u64,
     /// How far the teacher moves towards the policy after each step. Below 1, it is an exponential moving average.
@@ -53,6 +58,8 @@ impl Default for TeacherSection {
             known_labels: Vec::new(),
             caption: "a photo of a {}.".into(),
             requests: 4,
+            timeout_seconds: 600.0,
+            extra_body: String::new(),
             every: 0,
             rate: 1.0,
             final_rate: 0.0,

@@ -1,4 +1,6 @@
-//! A voter behind a scripted OpenAI-compatible endpoint. tests/llama-server.sh tries a real one.
+//! A voter behind a scripted OpenAI-compatible endpoint. tests/llama-voter.sh tries a real one.
+
+mod providers;
 
 use super::voters::{COLOURS, colours};
 use super::{Desk, ROWS};

@@ -98,20 +98,42 @@ fn its_review_and_an_edit_outlast_changes_to_the_photographs() {
     assert_eq!(table.iter().filter(|row| &row[SOURCE] == "a person").count(), 8);
 }
 
+/// Labels the photographs with the endpoint at `url`, whose replies the release has stored. Returns its votes.
+fn label_with_stored_replies(folder: &Folder, url: &str, more: &str) -> Vec<String> {
+    fs::create_dir_all(folder.at("cache/answers")).unwrap();
+    let name = blake3::hash(format!("{url}/chat/completions#wise").as_bytes()).to_hex();
+    fs::rename(folder.at("replies.jsonl"), folder.at(&format!("cache/answers/{name:.16}.jsonl"))).unwrap();
+    let mut label =
+        folder.command(&format!("label --data photos --choices choices.txt --voter {url}#wise --to paid.csv {more}"));
+    stdout(label.args(["--question", "What is this?"]).env("QUORUM_VOTER_KEY", "secret"));
+    Vec::from_iter(folder.table("paid.csv")[1..].iter().map(|row| row[CONFIDENCE + 1].to_owned()))
+}
+
 #[test]
 fn an_endpoint_is_not_asked_again() {
+    for more in ["", "--set rollout.max_new_tokens=5000", r#"--set teacher.extra_body={"max_tokens":9000}"#] {
+        let url = quorum_tests::chat::serve(|_, _| panic!("every reply is stored"));
+        assert_eq!(label_with_stored_replies(&Folder::new(), &url, more), ["red", "green", "blue"].repeat(8));
+    }
+}
+
+#[test]
+fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
     let folder = Folder::new();
-    let voter = quorum_tests::chat::serve(|_, _| panic!("every reply is stored")) + "#wise";
-    fs::create_dir_all(folder.at("cache/answers")).unwrap();
-    let stored = format!(
-        "cache/answers/{:.16}.jsonl",
-        blake3::hash(voter.replace('#', "/chat/completions#").as_bytes()).to_hex()
-    );
-    fs::rename(folder.at("replies.jsonl"), folder.at(&stored)).unwrap();
-    let mut label = folder.command(&format!("label --data photos --choices choices.txt --voter {voter} --to paid.csv"));
-    stdout(label.args(["--question", "What is this?"]));
-    let answers = Vec::from_iter(folder.table("paid.csv")[1..].iter().map(|row| row[CONFIDENCE + 1].to_owned()));
-    assert_eq!(answers, ["red", "green", "blue"].repeat(8));
+    let stored = fs::read_to_string(folder.at("replies.jsonl")).unwrap();
+    let others = [
+        r#"{"response":""}"#,
+        r#"{"refusal":"its response reached the token limit (rollout.max_new_tokens)"}"#,
+        r#"{"response":"What a lovely colour!"}"#,
+        r#"{"response":"The image is **red**, I think."}"#,
+        r#"{"refusal":"it refused: content_filter"}"#,
+    ];
+    let changed = others.iter().fold(stored, |text, other| text.replacen(r#"{"response":"red"}"#, other, 1));
+    fs::write(folder.at("replies.jsonl"), changed).unwrap();
+    let url = quorum_tests::chat::serve(|_, _| (200, quorum_tests::chat::message("green".into())));
+    let votes = label_with_stored_replies(&folder, &url, "");
+    let count = |name: &str| votes.iter().filter(|vote| *vote == name).count();
+    assert_eq!(["red", "green", "blue", ""].map(count), [4, 11, 8, 1]);
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Caches an endpoint's replies so that no request is billed twice: one JSON line each, synced to disk on arrival.
 
+use super::request::Prompt;
 use anyhow::{Context, bail};
+use quorum_labels::ballot::Ballot;
+use quorum_labels::reply::strip_markup;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fs::{DirBuilder, File, TryLockError};
@@ -8,13 +11,39 @@ use std::io::{Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// An endpoint's reply to a question.
+/// How every stored refusal begins.
+const REFUSED: &str = "it refused: ";
+
+/// An endpoint's finished reply to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StoredReply {
     Response(String),
     /// The reason for refusing.
     Refusal(String),
+}
+
+impl StoredReply {
+    pub fn refusal(why: &str) -> Self {
+        Self::Refusal(format!("{REFUSED}{why}"))
+    }
+
+    pub fn to_ballot(&self, prompt: &Prompt) -> Ballot {
+        match self {
+            Self::Response(text) => Ballot::from_reply(prompt.inputs, prompt.record, text),
+            Self::Refusal(why) => Ballot::abstention(why),
+        }
+    }
+
+    /// Whether a reply that release c5e8fb0b stored makes a request needless. That release also stored empty replies,
+    /// stored cut-off ones as refusals, and did not ask for a short answer.
+    pub fn is_still_usable(&self, prompt: &Prompt) -> bool {
+        match self {
+            Self::Response(_) if prompt.is_short() => self.to_ballot(prompt).answer().is_some(),
+            Self::Response(text) => !strip_markup(text).is_empty(),
+            Self::Refusal(why) => why.starts_with(REFUSED),
+        }
+    }
 }
 
 /// The file of one model at one endpoint, locked while it is open.
@@ -43,6 +72,10 @@ impl Replies {
         }
         let known = text.split(|&byte| byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
         Ok(Self { path, file, known })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.known.is_empty()
     }
 
     pub fn get(&self, request: &str) -> Option<&StoredReply> {

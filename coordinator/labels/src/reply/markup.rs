@@ -1,0 +1,94 @@
+//! Removes what a chat model puts around its answer: thoughts, special tokens, code fences and JSON.
+
+use super::pattern;
+use serde_json::{Map, Value};
+
+/// The marks that open and close a thought, in the chat templates of various models.
+const THOUGHTS: [(&str, &str); 11] = [
+    ("<think>", "</think>"),
+    ("<thinking>", "</thinking>"),
+    ("<thought>", "</thought>"),
+    ("<reasoning>", "</reasoning>"),
+    ("<seed:think>", "</seed:think>"),
+    ("◁think▷", "◁/think▷"),
+    ("[THINK]", "[/THINK]"),
+    ("<|begin_of_thought|>", "<|end_of_thought|>"),
+    ("<|START_THINKING|>", "<|END_THINKING|>"),
+    ("<|channel>", "<channel|>"),
+    ("<|channel|>analysis", "<|channel|>final<|message|>"),
+];
+/// The keys under which models put the answer in a JSON object of their own making, the likeliest first.
+const ANSWER_KEYS: [&str; 9] =
+    ["answer", "final_answer", "label", "class", "category", "choice", "name", "prediction", "result"];
+/// Keys whose value is never the answer.
+const OTHER_KEYS: [&str; 8] =
+    ["error", "refusal", "reason", "reasoning", "thought", "thoughts", "explanation", "confidence"];
+
+/// The part of a reply that is meant for the user: no thoughts and no special tokens. It is empty if the model has
+/// only thought.
+pub fn strip_markup(reply: &str) -> String {
+    let mut text = reply;
+    for (open, close) in THOUGHTS {
+        if let Some((_, after)) = text.rsplit_once(close) {
+            text = after;
+        }
+        if let Some((before, _)) = text.split_once(open) {
+            text = before;
+        }
+    }
+    // A server that misses the end token lets the model invent further turns.
+    let end_token = pattern!(
+        r"<(end_of_turn|end_of_utterance|eos|/s|turn\|)>|<[|｜](im_end|eot_id|eot|end|endoftext|end▁of▁sentence)[|｜]>"
+    );
+    let turn = end_token.split(text).find(|turn| !turn.trim().is_empty()).unwrap_or_default();
+    let turn = turn.replace("<|begin_of_box|>", "<answer>").replace("<|end_of_box|>", "</answer>");
+    let special_token = pattern!(
+        r"(<\|im_start\|>|<start_of_turn>)(assistant|model)?|<[|｜][\w▁]{1,40}[|｜]>|<(s|bos|pad|unk|unused\d+)>"
+    );
+    special_token.replace_all(&turn, "").trim().to_owned()
+}
+
+/// The content of the last code fence, or else the whole text.
+pub(super) fn strip_fence(text: &str) -> &str {
+    let fenced = pattern!(r"(?s)```(?:json\b|[a-z]*[ \t]*\r?\n)?(.*?)```").captures_iter(text).last();
+    fenced.and_then(|found| found.get(1)).map_or(text, |content| content.as_str().trim())
+}
+
+/// The text inside one pair of tags that a model has made up, such as `<label>pear</label>`, or else the whole text.
+pub(super) fn strip_tags(text: &str) -> &str {
+    let tagged = pattern!(r"^<(\w+)>([^<>]+)</(\w+)>$").captures(text).filter(|found| found[1] == found[3]);
+    tagged.and_then(|found| found.get(2)).map_or(text, |content| content.as_str().trim())
+}
+
+/// The JSON object that the text holds, perhaps between other words, or the list of strings that it is.
+pub(super) fn find_json(text: &str) -> Option<Value> {
+    if let Ok(strings) = serde_json::from_str::<Vec<String>>(text) {
+        return Some(strings.into());
+    }
+    let object = text.get(text.find('{')?..=text.rfind('}')?)?;
+    serde_json::from_str(object).ok()
+}
+
+/// The one answer in a JSON value, if there is one.
+pub(super) fn read_json(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(is_true) => Some(is_true.to_string()),
+        Value::Array(items) if items.len() == 1 => read_json(&items[0]),
+        Value::Object(fields) => read_json(find_answer_field(fields)?),
+        Value::Array(_) | Value::Null => None,
+    }
+}
+
+fn find_answer_field(fields: &Map<String, Value>) -> Option<&Value> {
+    for key in ANSWER_KEYS {
+        if let Some((_, value)) = fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)) {
+            return Some(value);
+        }
+    }
+    let mut others = fields.iter().filter(|(name, _)| !OTHER_KEYS.contains(&name.to_lowercase().as_str()));
+    let (_, only) = others.next()?;
+    // In `{"pear": true}` and `{"pear": 0.9}`, the value is no answer.
+    (others.next().is_none() && !only.is_boolean() && !only.is_f64()).then_some(only)
+}

@@ -1,0 +1,163 @@
+//! The table of failures against what providers send, one behaviour a line.
+
+use super::failure::Action::{Refuse, Skip, Stop};
+use super::*;
+
+/// A provider's status and body, then the retries, the action and words of the remedy.
+type Behaviour = (&'static str, u16, &'static str, u32, Action, &'static str);
+
+#[rustfmt::skip]
+const FAILURES: &[Behaviour] = &[
+    ("OpenAI", 401, r#"{"error":{"message":"Incorrect API key provided","code":"invalid_api_key"}}"#, 0, Stop, "in KEY"),
+    ("OpenAI", 429, r#"{"error":{"message":"You exceeded your current quota","type":"insufficient_quota"}}"#, 0, Stop, "add credit"),
+    ("OpenAI", 429, r#"{"error":{"message":"Rate limit reached; see billing","code":"rate_limit_exceeded"}}"#, 6, Stop, "slower"),
+    ("OpenAI", 404, r#"{"error":{"message":"The model does not exist","code":"model_not_found"}}"#, 0, Stop, "model's name"),
+    ("OpenAI", 400, r#"{"error":{"message":"image_url is only supported by certain models."}}"#, 0, Stop, "takes images"),
+    ("OpenAI", 400, r#"{"error":{"message":"You uploaded an unsupported image.","code":"image_parse_error"}}"#, 0, Skip, ""),
+    ("OpenAI", 400, r#"{"error":{"message":"Not allowed.","code":"content_policy_violation"}}"#, 0, Refuse, ""),
+    ("OpenAI", 200, r#"{"choices":[{"finish_reason":"length","message":{"content":""}}]}"#, 0, Skip, "max_tokens"),
+    ("OpenAI", 503, r#"{"error":{"message":"The engine is currently overloaded"}}"#, 6, Skip, "works again"),
+    ("Azure", 400, r#"{"error":{"code":"content_filter","innererror":{"code":"ResponsibleAIPolicyViolation"}}}"#, 0, Refuse, ""),
+    ("Azure", 404, r#"{"error":{"code":"DeploymentNotFound","message":"No such deployment."}}"#, 0, Stop, "model's name"),
+    ("Gemini", 400, r#"[{"error":{"code":400,"message":"API key not valid.","status":"INVALID_ARGUMENT"}}]"#, 0, Stop, "in KEY"),
+    ("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerMinute"]}}]"#, 6, Stop, "slower"),
+    ("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerDay"]}}]"#, 0, Stop, "quota"),
+    ("Gemini", 200, r#"{"choices":[{"finish_reason":"stop","message":{"role":"assistant"}}]}"#, 2, Skip, ""),
+    ("Anthropic", 400, r#"{"error":{"type":"invalid_request_error","message":"Your credit balance is too low"}}"#, 0, Stop, "add credit"),
+    ("Anthropic", 413, r#"{"error":{"type":"request_too_large","message":"Request too large"}}"#, 0, Skip, ""),
+    ("Anthropic", 529, r#"{"error":{"type":"overloaded_error","message":"Overloaded"}}"#, 6, Skip, "works again"),
+    ("OpenRouter", 402, r#"{"error":{"code":402,"message":"This request requires more credits, or fewer max_tokens."}}"#, 0, Stop, "add credit"),
+    ("OpenRouter", 403, r#"{"error":{"code":403,"message":"No.","metadata":{"reasons":["violence"],"flagged_input":"x"}}}"#, 0, Refuse, ""),
+    ("OpenRouter", 403, r#"{"error":{"code":403,"message":"Key limit exceeded"}}"#, 0, Stop, "quota"),
+    ("OpenRouter", 404, r#"{"error":{"code":404,"message":"No endpoints found that support image input"}}"#, 0, Stop, "takes images"),
+    ("OpenRouter", 200, r#"{"error":{"code":429,"message":"Provider returned error"}}"#, 6, Stop, "slower"),
+    ("OpenRouter", 200, r#"{"choices":[{"error":{"code":502,"message":"Gone"},"message":{"content":"app"}}]}"#, 6, Skip, ""),
+    ("OpenRouter", 200, r#"{"choices":[{"finish_reason":"error","message":{"content":"app"}}]}"#, 2, Skip, ""),
+    ("OpenRouter", 200, "\n \n", 2, Skip, ""),
+    ("Mistral", 400, r#"{"object":"error","message":"Invalid model: x","type":"invalid_model"}"#, 0, Stop, "model's name"),
+    ("Mistral", 422, r#"{"detail":[{"msg":"Too long","input":"What is the credit balance?"}]}"#, 0, Skip, ""),
+    ("Ollama", 500, r#"{"error":{"message":"model runner has unexpectedly stopped"}}"#, 3, Skip, ""),
+    ("Ollama", 404, "404 page not found", 0, Stop, "add /v1"),
+    ("Ollama", 200, r#"{"choices":[{"finish_reason":"stop","message":{"content":"<think>Hm.</think>"}}]}"#, 2, Skip, ""),
+    ("vLLM", 400, r#"{"object":"error","message":"x is not a multimodal model"}"#, 0, Stop, "takes images"),
+    ("llama-server", 500, r#"{"error":{"code":500,"message":"image input is not supported - hint: provide the mmproj"}}"#, 0, Stop, "--mmproj"),
+    ("llama-server", 503, r#"{"error":{"code":503,"message":"Loading model"}}"#, 6, Skip, ""),
+    ("LM Studio", 200, r#"{"error":"Unexpected endpoint or method."}"#, 0, Stop, "add /v1"),
+    ("a web page", 200, "<!doctype html>", 1, Skip, "add /v1"),
+    ("a redirect", 307, "", 0, Stop, "URL"),
+];
+
+fn read(status: u16, body: &str) -> Result<Completion, Failure> {
+    read_completion(status, &parse_body(body))
+}
+
+fn fields(extra: Value) -> Fields {
+    Fields::new(Some(2048), extra.as_object().unwrap().clone())
+}
+
+fn chat(url: &str) -> Chat {
+    let settings = ChatSettings {
+        key_variable: "KEY".into(),
+        timeout: Duration::from_secs(60),
+        fields: fields(json!({})),
+        rate_remedy: "go slower",
+        timeout_remedy: "wait longer",
+    };
+    Chat::new(url, "model", settings)
+}
+
+#[test]
+fn each_failure_is_retried_skipped_or_stops_with_its_remedy() {
+    let chat = chat("https://example.com");
+    for &(provider, status, body, retries, action, remedy) in FAILURES {
+        let failure = read(status, body).unwrap_err();
+        assert_eq!((failure.retries(), failure.action()), (retries, action), "{provider}: {body}");
+        assert!(chat.remedy(&failure).contains(remedy), "{provider}: {body}: {}", chat.remedy(&failure));
+        let is_raw = failure.description.contains("\"error\"");
+        assert!(!is_raw || !body.contains("message"), "{}", failure.description);
+    }
+}
+
+#[test]
+fn a_filter_or_a_refusal_finishes_a_reply() {
+    for (choice, why) in [
+        (json!({"finish_reason": "content_filter", "message": {"content": "app"}}), "content_filter"),
+        (json!({"finish_reason": "content_filter: PROHIBITED_CONTENT"}), "content_filter: PROHIBITED_CONTENT"),
+        (json!({"finish_reason": "stop", "message": {"content": null, "refusal": "No."}}), "No."),
+    ] {
+        let body = json!({"choices": [choice]}).to_string();
+        assert_eq!(read(200, &body).unwrap(), Completion::Refusal(why.into()));
+    }
+}
+
+#[test]
+fn a_refused_field_is_the_one_that_changes() {
+    let schema = json!({"type": "object"});
+    let sent = |fields: &Fields| {
+        let mut body = json!({});
+        fields.add_to(&mut body, Some(&schema));
+        body["response_format"] = body.get("response_format").is_some().into();
+        body
+    };
+    let renamed = json!({"temperature": 0, "max_completion_tokens": 2048, "response_format": true});
+    let halved = json!({"temperature": 0, "max_tokens": 1024, "response_format": true});
+    let plain = json!({"temperature": 0, "max_tokens": 2048, "response_format": false});
+    let sampled = json!({"max_tokens": 2048, "response_format": true});
+    for (status, message, expected) in [
+        (
+            400,
+            "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens'.",
+            &renamed,
+        ),
+        (400, "'max_tokens' or 'max_completion_tokens' is too large: 2048.", &halved),
+        (400, "This model's maximum context length is 2048 tokens.", &halved),
+        (400, "max_tokens: 2048 > 1024, which is the most for this model", &halved),
+        (422, "`inputs` tokens + `max_new_tokens` must be <= 2048", &halved),
+        (400, "'response_format' of type 'json_schema' is not supported with this model.", &plain),
+        (400, "The specified schema produces a constraint that has too many states for serving.", &plain),
+        (500, "Failed to parse grammar", &plain),
+        (400, "Unsupported value: 'temperature' does not support 0 with this model.", &sampled),
+    ] {
+        let failure = read(status, &json!({"error": {"message": message}}).to_string()).unwrap_err();
+        assert_eq!(&sent(&fields(json!({})).adapt(&failure, true).unwrap()), expected, "{message}");
+    }
+    let echo = json!({"detail": [{"msg": "bad image", "input": {"temperature": 0, "max_tokens": 2048}}]});
+    assert_eq!(fields(json!({})).adapt(&read(422, &echo.to_string()).unwrap_err(), true), None);
+}
+
+#[test]
+fn only_the_first_reply_lowers_the_limit_for_all() {
+    let failure = read(400, "maximum context length").unwrap_err();
+    let halved = fields(json!({})).adapt(&failure, false).unwrap();
+    let mut shared = fields(json!({}));
+    assert!(shared.learn(&halved, false).is_empty() && shared != halved);
+    assert!(shared.learn(&halved, true)[0].contains("1024 tokens") && shared == halved);
+    assert_eq!(std::iter::successors(Some(halved), |fields| fields.adapt(&failure, false)).count(), 6);
+}
+
+#[test]
+fn thinking_counts_as_output() {
+    let mut usage = Usage::default();
+    usage.add(&json!({"usage": {"prompt_tokens": 100, "completion_tokens": 2, "total_tokens": 152}}));
+    usage.add(&json!({"usage": {"prompt_tokens": 10, "completion_tokens": 3}}));
+    assert_eq!(usage, Usage { input: 110, output: 55 });
+}
+
+#[test]
+fn an_unknown_certificate_authority_stops_at_once_and_names_the_variable() {
+    use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+    use tokio_rustls::rustls::{ServerConfig, ServerConnection};
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
+    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+    let builder = ServerConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions().unwrap();
+    let config = builder.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let chat = chat(&format!("https://localhost:{}/v1", listener.local_addr().unwrap().port()));
+    std::thread::spawn(move || {
+        let mut stream = listener.accept().unwrap().0;
+        let _ = ServerConnection::new(config.unwrap().into()).unwrap().complete_io(&mut stream);
+    });
+    let failure = chat.ask(&ChatRequest { messages: json!([]), schema: None }, RETRIES).unwrap_err();
+    assert!(failure.action() == Stop && chat.remedy(&failure).contains("SSL_CERT_FILE"), "{failure:?}");
+}

@@ -1,0 +1,136 @@
+//! What an endpoint is asked about a row, and the keys under which its reply is stored.
+
+use crate::commands::chat::ChatRequest;
+use anyhow::Context;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use image::codecs::jpeg::JpegEncoder;
+use quorum_core::RunConfig;
+use quorum_core::spelling::names::natural;
+use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
+use quorum_labels::inputs::RunInputs;
+use serde_json::{Map, Value, json};
+
+/// Endpoints scale larger images down themselves, or refuse them.
+const LONGEST_EDGE: u32 = 2048;
+const JPEG_QUALITY: u8 = 95;
+/// Minimum output token limit, because a reasoning model's thinking counts as output.
+const LEAST_TOKENS: u32 = 2048;
+/// Follows the question if the whole response counts as the answer. Changing it changes the keys of stored replies.
+const ANSWER_ALONE: &str = "\nReply with the answer alone, without a sentence or an explanation.";
+
+/// The output token limit, unless `teacher.extra_body` sets one.
+pub(super) fn default_limit(config: &RunConfig) -> u64 {
+    config.rollout.max_new_tokens.max(LEAST_TOKENS).into()
+}
+
+/// The question about one row.
+pub(super) struct Prompt<'a> {
+    pub inputs: &'a RunInputs,
+    pub record: &'a Record,
+}
+
+impl Prompt<'_> {
+    /// Whether the reply should be the answer alone, as opposed to reasoning that ends in one.
+    pub fn is_short(&self) -> bool {
+        self.inputs.config.vote.extract.whole
+    }
+
+    /// The request, with the images read and encoded.
+    pub fn build_request(&self) -> anyhow::Result<ChatRequest> {
+        let limits = Limits::from(&self.inputs.config.data);
+        let urls = self.record.images.iter().map(|image| encode_image(image, &limits));
+        let messages = self.messages(self.instruction(), urls.collect::<anyhow::Result<_>>()?);
+        Ok(ChatRequest { messages, schema: self.schema() })
+    }
+
+    /// The key of the reply. It leaves out the token limit, which has not shaped a reply that finished, and the fields
+    /// that are adapted to the server.
+    pub fn key(&self, extra_fields: &Map<String, Value>) -> String {
+        let mut fields = Value::from(extra_fields.clone());
+        fields.sort_all_objects();
+        hash(&json!({"messages": self.messages(self.instruction(), self.image_hashes()), "fields": fields}))
+    }
+
+    /// The keys under which release c5e8fb0b may have stored a reply. They include the token limit, which may have
+    /// changed since, so the usual limits are tried too.
+    pub fn released_keys(&self) -> impl Iterator<Item = String> {
+        let messages = self.messages("", self.image_hashes());
+        let usual = (0..5).flat_map(|doublings| [u64::from(LEAST_TOKENS) << doublings, 4000 << doublings]);
+        let limits = std::iter::once(default_limit(&self.inputs.config)).chain(usual);
+        limits.map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
+    }
+
+    fn instruction(&self) -> &'static str {
+        if self.is_short() { ANSWER_ALONE } else { "" }
+    }
+
+    fn image_hashes(&self) -> Vec<String> {
+        self.record.images.iter().map(ImageBytes::hash).collect()
+    }
+
+    /// The names of each answer of `data.choices`. There are none for a row with options, which are in its question.
+    fn listed_names(&self) -> Vec<Vec<String>> {
+        let data = &self.inputs.config.data;
+        let spell = |name: &String| if data.speaks_choices() { natural(name) } else { name.clone() };
+        let lines = data.choices.iter().filter(|_| self.inputs.uses_list(self.record));
+        lines.map(|names| names.iter().map(spell).collect()).collect()
+    }
+
+    /// Holds the reply to the listed names. They are in the text as well, because some servers ignore a schema and
+    /// others enforce it without showing it to the model.
+    fn schema(&self) -> Option<Value> {
+        let mut names = self.listed_names().concat();
+        let mut seen = std::collections::HashSet::new();
+        names.retain(|name| seen.insert(name.clone()));
+        (self.is_short() && !names.is_empty()).then(|| {
+            let properties = json!({"answer": {"type": "string", "enum": names}});
+            json!({"type": "object", "properties": properties, "required": ["answer"], "additionalProperties": false})
+        })
+    }
+
+    fn messages(&self, instruction: &str, image_urls: Vec<String>) -> Value {
+        let config = &self.inputs.config;
+        let mut text = quorum_data::prompt(&self.record.question, &config.data.suffix) + instruction;
+        let lines = Vec::from_iter(self.listed_names().iter().map(|names| names.join(" / ")));
+        if !lines.is_empty() {
+            text += &format!("\nThe answer is one of these names:\n{}", lines.join("\n"));
+        }
+        let mut parts = Vec::new();
+        let mut image_urls = image_urls.into_iter();
+        for piece in text.split(IMAGE_PLACEHOLDER) {
+            if !piece.trim().is_empty() {
+                parts.push(json!({"type": "text", "text": piece}));
+            }
+            if let Some(url) = image_urls.next() {
+                parts.push(json!({"type": "image_url", "image_url": {"url": url}}));
+            }
+        }
+        let mut messages = Vec::new();
+        let system = self.record.system.as_ref().unwrap_or(&config.template.system);
+        if !system.is_empty() {
+            messages.push(json!({"role": "system", "content": system}));
+        }
+        messages.push(json!({"role": "user", "content": parts}));
+        messages.into()
+    }
+}
+
+fn hash(value: &Value) -> String {
+    blake3::hash(value.to_string().as_bytes()).to_hex().to_string()
+}
+
+/// Re-encodes the pixels that Quorum's own models see, so that file metadata such as the GPS location is never sent.
+fn encode_image(image: &ImageBytes, limits: &Limits) -> anyhow::Result<String> {
+    let mut pixels = quorum_data::decode(&image.load()?, limits)?;
+    let longest = pixels.width().max(pixels.height());
+    if longest > LONGEST_EDGE {
+        let [width, height] = [pixels.width(), pixels.height()]
+            .map(|side| (side as usize * LONGEST_EDGE as usize).div_ceil(longest as usize));
+        pixels = quorum_model::resize_bicubic(&pixels, width, height);
+    }
+    let mut jpeg = Vec::new();
+    JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY)
+        .encode_image(&pixels)
+        .context("its image cannot be encoded")?;
+    Ok(format!("data:image/jpeg;base64,{}", BASE64_STANDARD.encode(jpeg)))
+}
