@@ -8,6 +8,9 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a download may stall, over all of its retries.
 const SILENCE: Duration = Duration::from_secs(300);
+/// How long another process may hold a file's lock without writing. `huggingface_hub` writes only every 10 MB, and Xet
+/// less often, so on a slow line a sound download shows nothing for minutes.
+const LOCK_SILENCE: Duration = Duration::from_secs(3600);
 
 /// The hub and the cache on this machine.
 #[derive(Debug, Clone)]
@@ -23,6 +26,8 @@ pub(super) struct Hub {
     pub cached_silence: Duration,
     /// How long a download may stall before it fails.
     pub silence: Duration,
+    /// The same for another process's download of a file that is needed.
+    pub lock_silence: Duration,
 }
 
 /// The user's access token.
@@ -53,6 +58,7 @@ impl Hub {
             cached_silence: environment.timeout("HF_HUB_ETAG_TIMEOUT"),
             // Even a long timeout leaves room for a second connection.
             silence: SILENCE.max(read_timeout.saturating_mul(2)),
+            lock_silence: LOCK_SILENCE,
         }
     }
 }

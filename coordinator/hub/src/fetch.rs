@@ -71,9 +71,13 @@ impl Hub {
                 () = tokio::time::sleep(TICK) => {}
             }
             let now = progress.seen().clone();
-            let limit = if now.total.is_some() { self.silence } else { wait };
+            let limit = match now.total {
+                None => wait,
+                Some(_) if now.awaited.is_empty() => self.silence,
+                Some(_) => self.lock_silence,
+            };
             // A rate limit is waited out, unless a cached copy can be used instead.
-            let paused = now.paused_until.filter(|_| limit == self.silence);
+            let paused = now.paused_until.filter(|_| limit >= self.silence);
             if now != last {
                 bar.show(&name.id(), &now);
                 (last, since) = (now, Instant::now());
@@ -108,8 +112,11 @@ impl Hub {
                 }
             }
             Failure::TokenRefused(token) => {
-                format!("{failure}, and does not give this {kind} without one; {}. Also check the name, and accept the terms \
-                 on the {kind}'s page if it has any", token.remedy)
+                format!(
+                    "{failure}, and does not give this {kind} without one; {}. Also check the name, and accept the terms \
+                 on the {kind}'s page if it has any",
+                    token.remedy
+                )
             }
             Failure::Silent(_) => {
                 format!("{failure}; try again, or raise HF_HUB_DOWNLOAD_TIMEOUT. What has arrived is kept")

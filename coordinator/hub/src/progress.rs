@@ -90,17 +90,21 @@ pub(super) struct Bar {
     began: Option<Instant>,
     drawn: bool,
     last_line: Option<Instant>,
+    /// A line has said that another process is waited for. It is not held back, since no further one may follow.
+    told_of_wait: bool,
 }
 
 impl Bar {
     pub fn show(&mut self, name: &str, seen: &Seen) {
         let seconds = self.began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
         let Some(line) = seen.line(name, seconds) else { return };
+        let begins_to_wait = !seen.awaited.is_empty() && !self.told_of_wait;
+        self.told_of_wait |= begins_to_wait;
         let terminal = console::Term::stderr();
         if terminal.is_term() && !logging::is_json() {
             logging::foot(&console::truncate_str(&line, usize::from(terminal.size().1).saturating_sub(1), ""));
             self.drawn = true;
-        } else if self.last_line.is_none_or(|at| at.elapsed() >= LINE_INTERVAL) {
+        } else if begins_to_wait || self.last_line.is_none_or(|at| at.elapsed() >= LINE_INTERVAL) {
             logging::notify(&line);
             self.last_line = Some(Instant::now());
         }

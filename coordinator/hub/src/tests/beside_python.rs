@@ -40,7 +40,7 @@ impl OtherDownload {
 fn assert_is_waited_for(extension: &str, length: fn(usize) -> usize) {
     let tmp = tempfile::tempdir().unwrap();
     let (endpoint, requests) = hub(false);
-    let hub = Hub { silence: SILENCE, ..at(&endpoint, tmp.path()) };
+    let hub = Hub { lock_silence: SILENCE, ..at(&endpoint, tmp.path()) };
     let other = OtherDownload::begin(tmp.path());
     std::thread::scope(|scope| {
         scope.spawn(|| other.finish_slowly(extension, length));
@@ -61,10 +61,25 @@ fn a_process_s_own_partial_file_is_waited_for_while_it_is_written_even_at_one_si
 }
 
 #[test]
+fn a_process_that_still_buffers_is_given_longer_than_the_hub() {
+    let tmp = tempfile::tempdir().unwrap();
+    let other = OtherDownload::begin(tmp.path());
+    let hub = Hub { silence: SILENCE, ..at(&hub(false).0, tmp.path()) };
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            std::thread::sleep(SILENCE * 3 / 2);
+            fs::write(&other.blob, "weights").unwrap();
+            drop(other);
+        });
+        assert_eq!(names(&hub.snapshot(&name("a/model", false), Part::Whole).unwrap()).len(), 3);
+    });
+}
+
+#[test]
 fn a_process_that_has_stalled_is_not_taken_for_a_silent_hub() {
     let tmp = tempfile::tempdir().unwrap();
     let _other = OtherDownload::begin(tmp.path());
-    let hub = Hub { silence: SILENCE, ..at(&hub(false).0, tmp.path()) };
+    let hub = Hub { lock_silence: SILENCE, ..at(&hub(false).0, tmp.path()) };
     let error = hub.snapshot(&name("a/model", false), Part::Whole).unwrap_err();
     assert!(error.starts_with("another process is downloading model.safetensors"), "{error}");
 }
