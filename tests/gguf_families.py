@@ -105,9 +105,10 @@ def repeat_two_blocks(file, prefix):
 
 
 def run_coordinator(folder, *arguments):
-    done = subprocess.run(["coordinator", *arguments], cwd=folder, capture_output=True, text=True, timeout=1800)
+    command = ["coordinator", *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=1800, check=False)
     if done.returncode != 0:
-        raise RuntimeError(f"coordinator {shlex.join(arguments)}\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
+        raise RuntimeError(f"{shlex.join(command)}\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
     return done.stdout
 
 

@@ -133,6 +133,7 @@ fn the_converter_gets_the_runs_tiling_and_prompt() {
             for expected in ["llama-server --model model.gguf --mmproj mmproj.gguf", "ollama create", "as new as"] {
                 assert!(text.contains(expected), "{expected}: {text}");
             }
+            assert!(text.contains(" --image-max-tokens 4 ") && text.contains("Newer versions may cut"), "{text}");
             assert!(!text.contains("untried") && !text.contains("Ollama would not"), "{text}");
         }
         assert!(export.read_arguments(MODEL).contains(&format!("--outtype {dtype} ")));

@@ -1,4 +1,4 @@
-//! `export --format gguf`: has llama.cpp's own converter convert an export, checks its files and says how to serve them.
+//! `export --format gguf`: runs llama.cpp's own converter, checks its files and says how to serve them.
 
 mod check;
 mod converter;

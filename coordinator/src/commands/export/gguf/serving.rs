@@ -5,16 +5,18 @@ use crate::commands::export::prompt::Pieces;
 use quorum_core::RunConfig;
 use quorum_model::{Checkpoint, ImageProcessor};
 
-/// The families that `tests/gguf-families.sh` converts and serves.
+/// The families that `tests/gguf-families.sh` converts and serves. SmolVLM goes by the first two names.
 const TRIED: [&str; 7] = ["idefics3", "smolvlm", "internvl", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5"];
 const OLLAMA: &str = "ollama create mine && ollama run mine";
-const OTHER_TILES: &str = "llama.cpp chooses InternVL's tiles by its own rule, so some images get other tiles than in the \
-                           run; to avoid that, train with data.tiles=false";
+const OTHER_TILES: &str = "llama.cpp chooses InternVL's tiles by its own rule, so some images get other tiles than in \
+                           the run; to avoid that, train with data.tiles=false";
 
 pub(super) struct Serving {
     llama_server: String,
     /// Why Ollama would not answer as the run did, if that is so.
     ollama_objection: Option<&'static str>,
+    /// Whether only a flag keeps a newer llama.cpp from cutting tiles. Ollama passes no such flag to the one inside it.
+    limits_tiles_by_flag: bool,
     /// Reasons why any server's answers may differ from the run's.
     pub warnings: Vec<String>,
 }
@@ -32,7 +34,8 @@ impl Serving {
             warnings.push(OTHER_TILES.to_owned());
         }
         warnings.extend(resizer(model).and_then(|images| TokenBounds::of(images).warn_if_rounded()));
-        Self { llama_server, ollama_objection: object_to_ollama(family, resizer(model).is_some()), warnings }
+        let ollama_objection = object_to_ollama(family, resizer(model).is_some());
+        Self { llama_server, ollama_objection, limits_tiles_by_flag: one_tile_tokens(model).is_some(), warnings }
     }
 
     /// For llama.cpp and for Ollama. The second is empty where Ollama would not answer as the run did.
@@ -50,7 +53,11 @@ impl Serving {
     }
 
     fn ollama_note(&self) -> Option<String> {
-        self.ollama_objection.map(|why| format!("Ollama would not answer as the run did, because {why}."))
+        let caveat = "Ollama 0.24 keeps an image whole, as the run did. Newer versions may cut a large one into tiles.";
+        match self.ollama_objection {
+            Some(why) => Some(format!("Ollama would not answer as the run did, because {why}.")),
+            None => self.limits_tiles_by_flag.then(|| caveat.to_owned()),
+        }
     }
 
     pub fn modelfile(&self, pieces: &Pieces, model: &Checkpoint, config: &RunConfig) -> anyhow::Result<String> {
@@ -104,15 +111,16 @@ fn image_flags(model: &Checkpoint) -> String {
         let bounds = TokenBounds::of(images);
         return format!(" --image-min-tokens {} --image-max-tokens {}", bounds.least, bounds.most);
     }
-    let splits = model.processor.image_processor().and_then(ImageProcessor::splits);
-    match (model.config.family.model_type, &model.config.vision) {
-        ("idefics3" | "smolvlm", Some(vision)) if splits == Some(false) => {
-            // Newer builds always cut tiles, and the flag holds them to one.
-            let tokens = vision.num_position_embeddings / vision.spatial_merge_size.pow(2);
-            format!(" --image-max-tokens {tokens}")
-        }
-        _ => String::new(),
-    }
+    // Newer builds always cut tiles, and the flag holds them to one.
+    one_tile_tokens(model).map(|tokens| format!(" --image-max-tokens {tokens}")).unwrap_or_default()
+}
+
+/// The tokens of an image, for a SmolVLM that was trained without tiles.
+fn one_tile_tokens(model: &Checkpoint) -> Option<usize> {
+    let vision = model.config.vision.as_ref()?;
+    let is_smolvlm = matches!(model.config.family.model_type, "idefics3" | "smolvlm");
+    let is_untiled = model.processor.image_processor()?.splits() == Some(false);
+    (is_smolvlm && is_untiled).then(|| vision.num_position_embeddings / vision.spatial_merge_size.pow(2))
 }
 
 /// Pixel bounds in the whole tokens that llama-server takes.
@@ -136,8 +144,8 @@ impl TokenBounds {
     fn warn_if_rounded(&self) -> Option<String> {
         self.is_rounded.then(|| {
             format!(
-                "llama-server bounds an image by whole tokens of {} pixels, so some images get another size than in the \
-                 run; to avoid that, train with data.min_pixels={} and data.max_pixels={}",
+                "llama-server bounds an image by whole tokens of {} pixels, so some images get another size than in \
+                 the run; to avoid that, train with data.min_pixels={} and data.max_pixels={}",
                 self.pixels_per_token,
                 self.least * self.pixels_per_token,
                 self.most * self.pixels_per_token
