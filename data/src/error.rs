@@ -8,6 +8,8 @@ use std::path::PathBuf;
 pub enum DataError {
     #[error("data set {path}: not found; {hint}")]
     Missing { path: PathBuf, hint: String },
+    #[error("data.schema (--schema): {reason}")]
+    Schema { reason: String },
     #[error("data set {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(

@@ -15,6 +15,7 @@ pub mod progress;
 pub mod prompt;
 pub mod record;
 pub mod scene;
+pub mod schema;
 pub mod table;
 pub mod template;
 pub mod writer;

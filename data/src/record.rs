@@ -4,6 +4,7 @@ use crate::dataset::StoredImage;
 use crate::decode::{DecodeError, Limits, dimensions};
 use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
+use crate::schema::FieldQuestion;
 use quorum_core::config::DataSection;
 use std::sync::Arc;
 
@@ -68,6 +69,8 @@ pub struct Record {
     pub system: Option<String>,
     /// The texts of a multiple-choice row's options, in the order of their letters.
     pub choices: Vec<String>,
+    /// With a schema: the field that it asks for.
+    pub field: Option<Arc<FieldQuestion>>,
 }
 
 impl Record {

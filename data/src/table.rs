@@ -1,14 +1,16 @@
 //! Plain tables as parquet: columns of numbers and texts, written portion by portion so that a long one is never held whole.
 
 use crate::error::DataError;
-use crate::writer::{Group, write_column};
-use parquet::basic::{Compression, ZstdLevel};
-use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
+use crate::schema::ColumnType;
+use parquet::basic::{Compression, LogicalType, Repetition, Type as PhysicalType, ZstdLevel};
+use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
-use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::parser::parse_message_type;
+use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::schema::types::{Type, TypePtr};
+use serde_json::Value;
 use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,15 +20,51 @@ pub enum Cells {
     Whole(Vec<Option<i64>>),
     Real(Vec<Option<f64>>),
     Text(Vec<Option<String>>),
+    Truth(Vec<Option<bool>>),
 }
 
 impl Cells {
-    /// Its type in a parquet schema.
-    fn kind(&self) -> (&'static str, &'static str) {
+    /// A column of this type. A value of another type becomes null, or JSON in a column of text.
+    pub fn from_json<'a>(column_type: ColumnType, values: impl Iterator<Item = &'a Value>) -> Self {
+        let text = |value: &Value| match value {
+            Value::Null => None,
+            Value::String(text) => Some(text.clone()),
+            other => Some(other.to_string()),
+        };
+        match column_type {
+            ColumnType::Whole => Self::Whole(values.map(Value::as_i64).collect()),
+            ColumnType::Real => Self::Real(values.map(Value::as_f64).collect()),
+            ColumnType::Truth => Self::Truth(values.map(Value::as_bool).collect()),
+            ColumnType::Text => Self::Text(values.map(text).collect()),
+        }
+    }
+
+    /// Its entry in a parquet schema.
+    ///
+    /// # Errors
+    /// Parquet refuses the name.
+    pub fn declare(&self, name: &str) -> Result<TypePtr, ParquetError> {
+        let physical = match self {
+            Self::Whole(_) => PhysicalType::INT64,
+            Self::Real(_) => PhysicalType::DOUBLE,
+            Self::Text(_) => PhysicalType::BYTE_ARRAY,
+            Self::Truth(_) => PhysicalType::BOOLEAN,
+        };
+        let logical = matches!(self, Self::Text(_)).then_some(LogicalType::String);
+        let builder = Type::primitive_type_builder(name, physical).with_repetition(Repetition::OPTIONAL);
+        builder.with_logical_type(logical).build().map(Arc::new)
+    }
+
+    /// Writes the values as the group's next column.
+    ///
+    /// # Errors
+    /// That column has another type, or cannot be written.
+    pub fn write_to<W: Write + Send>(&self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<(), ParquetError> {
         match self {
-            Self::Whole(_) => ("int64", ""),
-            Self::Real(_) => ("double", ""),
-            Self::Text(_) => ("binary", " (STRING)"),
+            Self::Whole(values) => column::<Int64Type, _, _>(group, values, |v| *v),
+            Self::Real(values) => column::<DoubleType, _, _>(group, values, |v| *v),
+            Self::Text(values) => column::<ByteArrayType, _, _>(group, values, |v| ByteArray::from(&**v)),
+            Self::Truth(values) => column::<BoolType, _, _>(group, values, |v| *v),
         }
     }
 }
@@ -43,13 +81,9 @@ impl Table {
     /// # Errors
     /// `DataError::Write` names the file and the reason, here and below.
     pub fn create(path: &Path, columns: &[(&str, Cells)]) -> Result<Self, DataError> {
-        let fields: String = columns
-            .iter()
-            .map(|(name, cells)| (name, cells.kind()))
-            .map(|(name, (kind, note))| format!("  optional {kind} {name}{note};\n"))
-            .collect();
         let begun = || -> Result<SerializedFileWriter<File>, ParquetError> {
-            let schema = parse_message_type(&format!("message schema {{\n{fields}}}"))?;
+            let fields = columns.iter().map(|(name, cells)| cells.declare(name)).collect::<Result<_, _>>()?;
+            let schema = Type::group_type_builder("schema").with_fields(fields).build()?;
             let properties = WriterProperties::builder()
                 .set_created_by("quorum".to_owned())
                 .set_compression(Compression::ZSTD(ZstdLevel::default()));
@@ -67,11 +101,7 @@ impl Table {
         let mut written = || -> Result<(), ParquetError> {
             let mut group = self.writer.next_row_group()?;
             for (_, cells) in columns {
-                match cells {
-                    Cells::Whole(values) => column::<Int64Type, _>(&mut group, values, |v| *v)?,
-                    Cells::Real(values) => column::<DoubleType, _>(&mut group, values, |v| *v)?,
-                    Cells::Text(values) => column::<ByteArrayType, _>(&mut group, values, |v| ByteArray::from(&**v))?,
-                }
+                cells.write_to(&mut group)?;
             }
             group.close().map(drop)
         };
@@ -91,14 +121,16 @@ fn failed(path: &Path, error: &ParquetError) -> DataError {
     DataError::Write { path: path.to_path_buf(), reason: error.to_string() }
 }
 
-fn column<T: DataType, V>(
-    group: &mut Group<'_>,
+fn column<T: DataType, V, W: Write + Send>(
+    group: &mut SerializedRowGroupWriter<'_, W>,
     values: &[Option<V>],
     of: impl Fn(&V) -> T::T,
 ) -> Result<(), ParquetError> {
     let there: Vec<T::T> = values.iter().flatten().map(of).collect();
     let levels: Vec<i16> = values.iter().map(|v| i16::from(v.is_some())).collect();
-    write_column::<T>(group, &there, &levels, None)
+    let mut column = group.next_column()?.ok_or_else(|| ParquetError::General("it has fewer columns".into()))?;
+    column.typed::<T>().write_batch(&there, Some(&levels), None)?;
+    column.close()
 }
 
 #[cfg(test)]

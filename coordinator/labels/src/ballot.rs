@@ -1,6 +1,7 @@
 //! Builds the ballots of any kind of voter, and proposes answers for questions without choices. Pure.
 
 use super::evaluate::Graded;
+use super::fields::{Reading, describe_misfit, read_answer};
 use super::inputs::RunInputs;
 pub use super::teacher_answer::Ballot;
 use quorum_cluster::foreign::printable;
@@ -36,12 +37,22 @@ impl Ballot {
         let grader = inputs.grader(Some(record));
         let has_choices = !inputs.choices(record).is_empty();
         let mut tallies = Vec::<Tally>::new();
-        let mut unlisted = None;
+        let mut misfit = None;
         for (text, probability) in raw_answers {
             let text = strip_full_stop(&text);
-            let name = if has_choices { find_choice(&grader, text) } else { Some(text.to_owned()) };
-            let Some((key, name)) = name.and_then(|name| Some((grader.read(&name)?.key, name))) else {
-                unlisted = unlisted.or((has_choices && !text.is_empty()).then(|| printable(text, 80)));
+            let reading = match &record.field {
+                Some(question) => read_answer(inputs, record, question, text),
+                None => {
+                    let name = if has_choices { find_choice(&grader, text) } else { Some(text.to_owned()) };
+                    name.and_then(|name| Some(Reading { key: grader.read(&name)?.key, spelling: name }))
+                }
+            };
+            let Some(Reading { key, spelling: name }) = reading else {
+                let why = || match &record.field {
+                    Some(question) => Some(describe_misfit(question, text)),
+                    None => has_choices.then(|| format!("`{}` is none of the choices", printable(text, 80))),
+                };
+                misfit = misfit.or_else(|| why().filter(|_| !text.is_empty()));
                 continue;
             };
             match tallies.iter_mut().find(|tally| tally.key == key) {
@@ -51,9 +62,9 @@ impl Ballot {
         }
         let mut answers = Vec::from_iter(tallies.into_iter().filter_map(Tally::into_answer));
         answers.sort_by(|a, b| b.1.total_cmp(&a.1));
-        match unlisted {
+        match misfit {
             _ if !answers.is_empty() => Self { answers, ..Self::default() },
-            Some(text) => Self::abstention(format!("`{text}` is none of the choices")),
+            Some(why) => Self::abstention(why),
             None => Self::abstention("it gave no answer"),
         }
     }
@@ -70,7 +81,11 @@ impl Ballot {
         let share = 1.0 / responses().map(|graded| graded.answers.len()).sum::<usize>() as f32;
         let raw_answers = match &greedy.scores {
             Some(scores) => scores.answers.clone(),
-            None => responses().flat_map(finished_answers).map(|answer| (answer.clone(), share)).collect(),
+            None => {
+                let answers = responses().flat_map(finished_answers);
+                let values = answers.filter_map(|answer| crate::reply::find_value(record, answer));
+                values.map(|value| (value, share)).collect()
+            }
         };
         let is_cut_off = raw_answers.is_empty() && responses().any(|graded| graded.truncated > 0);
         let ballot = if is_cut_off { Self::cut_off() } else { Self::of(inputs, record, raw_answers) };

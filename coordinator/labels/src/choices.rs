@@ -10,6 +10,7 @@ use quorum_core::spelling::Fit;
 use quorum_core::spelling::names::natural;
 use quorum_core::task::TaskKind;
 use quorum_core::{RunConfig, Task};
+use quorum_data::schema::FieldQuestion;
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,22 +24,45 @@ pub const START_AGAIN: &str = "and start again";
 pub(super) struct Scoring {
     /// `data.choices`.
     listed: Choices,
+    /// With a schema: the choices of each of its questions.
+    by_field: Vec<Choices>,
     /// The questions sampled to infer the spelling, as (is held out, index in its data set).
     spelled: Vec<(bool, usize)>,
     /// Their responses, by prompt index.
     responses: Mutex<BTreeMap<u32, Response>>,
-    /// Built once all responses have arrived.
-    speller: OnceLock<Speller>,
-    /// Cached candidates for `listed`.
-    candidates: OnceLock<Arc<Candidates>>,
+    /// One for each [`group`], built once all responses have arrived.
+    spellers: Vec<OnceLock<Speller>>,
+    /// Cached candidates for each group's list.
+    candidates: Vec<OnceLock<Arc<Candidates>>>,
     /// `data.choices` as people write them.
     pub(super) names: OnceLock<ListedNames>,
     pub(super) in_use: OnceLock<AnswersInUse>,
 }
 
+/// Rows of one group share a list and a spelling. Each question of a schema is a group; without one, all rows are.
+fn group(record: &Record) -> usize {
+    record.field.as_ref().map_or(0, |question| question.index)
+}
+
+/// A field's choices in the form of `data.choices`.
+pub fn field_list(question: &FieldQuestion) -> Vec<Vec<String>> {
+    question.choices().into_iter().map(|name| vec![name]).collect()
+}
+
+/// The choices of a list, also by the names under which a model is asked for them.
+fn with_spoken_names(list: &[Vec<String>], data: &DataSection) -> Choices {
+    let mut lists = list.to_vec();
+    for (names, mut spoken) in lists.iter_mut().zip(data.spoken(list)) {
+        spoken.retain(|name| !names.contains(name));
+        names.extend(spoken);
+    }
+    Choices::of_synonyms(&lists)
+}
+
 /// The options of the row itself, from a column or from the question's text.
 fn own(record: &Record, data: &DataSection) -> Choices {
     match &record.choices[..] {
+        _ if record.field.is_some() => Choices::default(),
         [] => Choices::in_question(&record.question),
         all if data.speaks_choices() => Choices::lettered(all),
         all => Choices::lettered(&all[..all.len().min(26)]),
@@ -73,25 +97,25 @@ pub fn caption_tokens(config: &RunConfig, data: &mut Dataset, model: &Processor)
         Ok::<_, ModelError>(())
     };
     add(&config.data.choices, false)?;
+    for question in data.schema().iter().flat_map(|schema| &schema.questions).filter(|q| q.is_enumeration()) {
+        add(&field_list(question), false)?;
+    }
     data.skip_where(|record| add(&own(record, &config.data).synonyms(), true).err().map(|error| error.to_string()));
     Ok(tokens)
 }
 
 impl Scoring {
     pub(super) fn new(config: &RunConfig, train: &Dataset, test: Option<&Dataset>, model: Option<&Processor>) -> Self {
-        let mut lists = config.data.choices.clone();
-        for (names, mut spoken) in lists.iter_mut().zip(config.data.spoken(&config.data.choices)) {
-            spoken.retain(|name| !names.contains(name));
-            names.extend(spoken);
-        }
-        let listed = Choices::of_synonyms(&lists);
+        let listed = with_spoken_names(&config.data.choices, &config.data);
+        let questions = train.schema().or(test.and_then(Dataset::schema)).map_or(&[][..], |schema| &schema.questions);
+        let by_field = Vec::from_iter(questions.iter().map(|one| with_spoken_names(&field_list(one), &config.data)));
+        let has_choices = |record: &Record| match &record.field {
+            Some(question) => !question.field.is_open(),
+            None => !listed.is_empty() || !own(record, &config.data).is_empty(),
+        };
         let scored = |held_out: bool, data: Option<&Dataset>| {
             let records = data.map_or(&[][..], Dataset::records).iter().enumerate();
-            Vec::from_iter(
-                records
-                    .filter(|(_, r)| !listed.is_empty() || !own(r, &config.data).is_empty())
-                    .map(|(i, _)| (held_out, i)),
-            )
+            Vec::from_iter(records.filter(|(_, record)| has_choices(record)).map(|(i, _)| (held_out, i)))
         };
         let mut all = scored(false, Some(train).filter(|_| config.teacher.scores));
         if all.is_empty() {
@@ -101,15 +125,29 @@ impl Scoring {
             // Any answer of a voter or a person may have to be spelled.
             all = (0..train.len()).map(|i| (false, i)).collect();
         }
-        let count = if model.is_some_and(Processor::is_contrastive) { 0 } else { SPELLED.min(all.len()) };
-        let spelled = (0..count).map(|i| all[i * all.len() / count]).collect();
-        Self { listed, spelled, ..Self::default() }
+        let groups = questions.len().max(1);
+        let mut by_group = vec![Vec::new(); groups];
+        for (held_out, i) in all {
+            let record = if held_out { test.and_then(|test| test.get(i)) } else { train.get(i) };
+            by_group[record.map_or(0, group)].push((held_out, i));
+        }
+        let mut spelled = Vec::new();
+        for rows in by_group.iter().filter(|_| !model.is_some_and(Processor::is_contrastive)) {
+            let count = SPELLED.min(rows.len());
+            spelled.extend((0..count).map(|i| rows[i * rows.len() / count]));
+        }
+        let spellers = (0..groups).map(|_| OnceLock::new()).collect();
+        let candidates = (0..groups).map(|_| OnceLock::new()).collect();
+        Self { listed, by_field, spelled, spellers, candidates, ..Self::default() }
     }
 }
 
 impl RunInputs {
     /// The possible answers to a question. The single source of choices for votes and labels.
     pub fn choices(&self, record: &Record) -> Choices {
+        if let Some(question) = &record.field {
+            return self.scoring.by_field.get(question.index).cloned().unwrap_or_default();
+        }
         Some(own(record, &self.config.data))
             .filter(|own| !own.is_empty())
             .unwrap_or_else(|| self.scoring.listed.clone())
@@ -134,7 +172,7 @@ impl RunInputs {
     /// How the model writes the first choice, if any question is scored.
     pub fn spelled_example(&self) -> Option<String> {
         let record = self.record(Task { purpose: TaskKind::Spell, step: 0, slot: 0 }).ok()?;
-        Some(self.speller().ok()?.0.text(self.choices(record).synonyms().first()?.first()?))
+        Some(self.speller(group(record)).ok()?.0.text(self.choices(record).synonyms().first()?.first()?))
     }
 
     /// Whether the question has no options of its own, so that `data.choices` applies.
@@ -152,21 +190,30 @@ impl RunInputs {
         if !scores || !(0..self.scoring.spelled.len()).any(has_choices) || !self.config.data.speaks_choices() {
             return Ok(None);
         }
-        self.speller().map_or(Ok(None), |(speller, _)| verdict(&speller.fit, !self.scoring.listed.is_empty()))
+        let spelled = (0..self.scoring.spelled.len()).filter_map(|index| self.spelled_record(index));
+        let mut warnings = Vec::new();
+        for (group, record) in BTreeMap::from_iter(spelled.map(|record| (group(record), record))) {
+            let Ok((speller, _)) = self.speller(group) else { return Ok(None) };
+            let warning = verdict(&speller.fit, !self.scoring.listed.is_empty())?;
+            let field = record.field.as_ref().map(|question| format!(" (field `{}`)", question.name()));
+            warnings.extend(warning.map(|warning| warning + &field.unwrap_or_default()));
+        }
+        Ok((!warnings.is_empty()).then(|| warnings.join("\n")))
     }
 
     /// Must not be called before the spelling phase has finished.
-    fn speller(&self) -> Result<(&Speller, &Processor), NoSuchTask> {
+    fn speller(&self, of_group: usize) -> Result<(&Speller, &Processor), NoSuchTask> {
         let processor = self.processor().ok_or_else(|| NoSuchTask::new("there is no tokenizer to spell choices"))?;
         let find = || {
             let responses = self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner);
             let named = responses.iter().filter_map(|(&index, response)| {
                 let record = self.record(Task { purpose: TaskKind::Spell, step: 0, slot: index }).ok()?;
-                Some((response, self.config.data.spoken(&self.choices(record).synonyms()).concat()))
+                let names = || self.config.data.spoken(&self.choices(record).synonyms()).concat();
+                (group(record) == of_group).then(|| (response, names()))
             });
             Speller::by(&self.config.data, &Vec::from_iter(named), processor)
         };
-        Ok((self.scoring.speller.get_or_init(find), processor))
+        Ok((self.scoring.spellers[of_group].get_or_init(find), processor))
     }
 
     /// The candidates that workers score for a task, or `None` if they sample.
@@ -177,19 +224,22 @@ impl RunInputs {
         if !self.config.scores(task.purpose) {
             return Ok(None);
         }
-        let own = own(self.record(task)?, &self.config.data);
+        let record = self.record(task)?;
+        let own = own(record, &self.config.data);
         let of = |lists: &[Vec<String>]| {
-            let (speller, processor) = self.speller()?;
+            let (speller, processor) = self.speller(group(record))?;
             let speller = Some(speller).filter(|_| !processor.is_contrastive());
             let made = candidates(&self.config, (lists, !own.is_empty()), speller, processor);
             made.map(Arc::new).map_err(NoSuchTask::new)
         };
-        match self.scoring.candidates.get() {
+        let cached = &self.scoring.candidates[group(record)];
+        match cached.get() {
             _ if !own.is_empty() => of(&own.synonyms()).map(Some),
-            _ if self.scoring.listed.is_empty() => Ok(None),
+            _ if self.choices(record).is_empty() => Ok(None),
             Some(listed) => Ok(Some(listed.clone())),
             None => {
-                of(&self.config.data.choices).map(|made| Some(self.scoring.candidates.get_or_init(|| made).clone()))
+                let list = record.field.as_deref().map_or_else(|| self.config.data.choices.clone(), field_list);
+                of(&list).map(|made| Some(cached.get_or_init(|| made).clone()))
             }
         }
     }
@@ -199,7 +249,7 @@ impl RunInputs {
     /// # Errors
     /// The response cannot be tokenised.
     pub fn spelled_response(&self, name: &str) -> Result<Response, NoSuchTask> {
-        let (speller, processor) = self.speller()?;
+        let (speller, processor) = self.speller(0)?;
         speller.response(name, processor).map_err(NoSuchTask::new)
     }
 }

@@ -23,6 +23,9 @@ pub struct Fusion {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Weighed {
     pub question: Option<String>,
+    /// With a schema: the field that the question asks for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
     pub rows: usize,
     #[serde(flatten)]
     pub weighing: Weighing,
@@ -39,7 +42,8 @@ impl Fusion {
     /// The attribution for outputs that contain these labels.
     pub fn credit(&self) -> String {
         let known = Some(self.known_labels as u64).filter(|rows| *rows > 0);
-        let known = known.map(|rows| format!(", guided by a person's labels of {}", count(rows, "row")));
+        let noun = if self.questions.iter().any(|weighed| weighed.field.is_some()) { "cell" } else { "row" };
+        let known = known.map(|rows| format!(", guided by a person's labels of {}", count(rows, noun)));
         format!("model-labelled by {}{}", self.voters.join(", "), known.unwrap_or_default())
     }
 
@@ -125,6 +129,7 @@ impl Weighed {
     pub fn heading(&self) -> String {
         let rows = count(self.rows as u64, "row");
         let of = self.question.as_ref().map_or("whose questions do not recur".into(), |q| format!("that ask “{q}”"));
+        let of = self.field.as_ref().map_or(of, |field| format!("for the field `{field}`"));
         let by = match self.weighing.evidence {
             Evidence::None if self.known_weights.is_some() => ", weighed by the known labels",
             _ if self.known_weights.is_some() => ", weighed by their answers and the known labels",

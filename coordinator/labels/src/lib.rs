@@ -10,6 +10,7 @@ pub mod choices;
 pub mod comparison;
 mod deprecated;
 pub mod evaluate;
+mod fields;
 pub mod fusion;
 mod grading;
 pub mod inputs;

@@ -5,8 +5,10 @@
   const MATCHES = 8;
   // Finishing reads the data again and labels every row.
   const FINISH_MS = 3600000;
-  // `view` is 'queue', 'grid', or 'picked' for a row that was opened from the grid.
+  // `view` is 'queue', 'grid', or 'picked' for a row that was opened from the grid or from an image's fields.
   let state = null, view = 'queue', row = null, grid = { group: null, page: 0 }, tile = 0;
+  // The view that a decision on a picked row leads back to.
+  let back = 'grid';
   let answers = { of: null, all: [] }, matches = [], match = 0;
 
   function element(tag, properties, ...children) {
@@ -26,9 +28,10 @@
     row = next;
     $('images').replaceChildren(...images);
     $('about').textContent = [row.name, row.error, row.label && 'a person’s label: ' + row.label].filter(Boolean).join(' · ');
-    $('question').textContent = row.question;
+    $('question').textContent = row.fields?.find((field) => field.item === row.item)?.question ?? row.question;
+    showFields();
     // If every answer is a digit, each is on its own key.
-    const areDigits = [...answers.all.map(([name]) => name), ...row.options.map((option) => option.answer)].every((name) => /^\d$/.test(name));
+    const areDigits = (row.has_choices || !row.fields) && [...answers.all.map(([name]) => name), ...row.options.map((option) => option.answer)].every((name) => /^\d$/.test(name));
     $('options').replaceChildren(...row.options.map((option, at) => {
       const key = areDigits ? option.answer : String(at + 1);
       const button = element('button', { type: 'button', onclick: clicked(() => label(option.answer)) }, element('kbd', {}, key),
@@ -39,6 +42,18 @@
     $('other').value = '';
     $('other').blur();
     suggest();
+  }
+
+  // With a schema, a row is one field of an image, and the image's other fields stand beside it.
+  function showFields() {
+    document.body.classList.toggle('by-field', Boolean(row.fields));
+    $('fields').hidden = !row.fields;
+    $('none').lastChild.textContent = row.fields ? 'Absent' : 'None of these';
+    $('other').placeholder = row.fields ? 'Type the right value (/ for a number)' : 'Type any other answer (/ for a number)';
+    $('fields').replaceChildren(...(row.fields ?? []).map((field) => element('button',
+      { type: 'button', className: field.by_person ? 'yours' : '', ariaPressed: field.item === row.item, onclick: clicked(() => pickItem(field.item, 'queue')) },
+      element('b', {}, field.name), element('span', { dir: 'auto' }, field.text ?? 'no label'),
+      element('small', {}, field.by_person ? 'yours' : percent(field.confidence)))));
   }
 
   async function showGrid(wanted) {
@@ -86,21 +101,26 @@
     $('left').hidden = !state.estimate && !state.row;
     $('undo').disabled = state.decisions === 0;
     $('skip').lastChild.textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
-    $('to-queue').ariaPressed = view === 'queue';
-    $('to-grid').ariaPressed = view !== 'queue';
+    $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
+    $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
     showEstimate();
     if (view === 'grid' && !keepsFocus) focusTile(tile);
   }
 
-  const post = async (action, patience) => { state = await request(action, patience); await show(view === 'queue' ? 'queue' : 'grid'); };
+  const post = async (action, patience) => { state = await request(action, patience); await show(view === 'picked' ? back : view); };
   const send = (action, patience) => alone(() => post(action, patience));
   const open = (next, wanted) => alone(() => show(next, wanted));
   const decision = (answer) => ({ action: 'label', item: row.item, answer, picked: view === 'picked' });
   const label = (answer) => send(decision(answer));
-  const skip = () => (view === 'picked' ? open('grid') : send({ action: 'skip', item: row.item }));
+  const skip = () => (view === 'picked' ? open(back) : send({ action: 'skip', item: row.item }));
   const undo = () => send({ action: 'undo' });
   const turn = (pages) => { tile = 0; open('grid', { group: grid.group, page: Math.max(0, grid.page + pages) }); };
-  const pick = (at) => alone(async () => { tile = at; await showRow(await request({ action: 'row', item: grid.tiles[at].item })); await show('picked'); });
+  const pickItem = (item, from) => alone(async () => {
+    if (view !== 'picked') back = from;
+    await showRow(await request({ action: 'row', item }));
+    await show('picked');
+  });
+  const pick = (at) => { tile = at; pickItem(grid.tiles[at].item, 'grid'); };
 
   function focusTile(at) {
     const all = $('tiles-of').children;
@@ -117,7 +137,10 @@
     matches = found.slice(0, MATCHES).map(({ names }) => ({ answer: names[0], text: names.slice(0, 4).join(', ') }));
     // Without a list, another case or accent makes another answer.
     const isKnown = found[0]?.rank <= (row.has_choices ? 0 : -1);
-    if (typed && !isKnown && row.answers_of !== null) matches.push({ answer: typed, text: `New answer: ${typed}`, isNew: true });
+    if (typed && row.fields && !row.has_choices) {
+      // Other images' values that merely begin alike must not come before what was typed.
+      matches = [{ answer: typed, text: typed }, ...matches.filter((m) => m.answer !== typed)];
+    } else if (typed && !isKnown && row.answers_of !== null) matches.push({ answer: typed, text: `New answer: ${typed}`, isNew: true });
     showMatches();
   }
 
@@ -153,7 +176,7 @@
       const leave = () => { target.value = ''; suggest(); target.blur(); };
       return { Enter: () => matches.length && choose(matches[match]), ArrowDown: () => highlight(match + 1), ArrowUp: () => highlight(match - 1), Escape: leave }[key];
     }
-    if (key === 'Escape') return () => open(view === 'picked' ? 'grid' : 'queue');
+    if (key === 'Escape') return () => open(view === 'picked' ? back : 'queue');
     if (key === 'Backspace') return undo;
     if (view === 'grid') {
       if (target === $('group')) return undefined;

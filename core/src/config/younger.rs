@@ -100,6 +100,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.known_labels", "[]")],
     &[("model.int8", "false")],
     &[("teacher.timeout_seconds", "600.0"), ("teacher.extra_body", "''")],
+    &[("data.schema", "''")],
+    &[("data.max_tiles", "0")],
 ];
 
 /// Parses a legacy value.

@@ -101,7 +101,7 @@ impl Builder<'_> {
             loaded.push(image);
         }
         let images = order.into_iter().map(|i: usize| loaded[i].clone()).collect();
-        let record = Record { row: 0, id, question, images, answer: None, response, system, choices };
+        let record = Record { row: 0, id, question, images, answer: None, response, system, choices, field: None };
         Ok(Built { record, labels, notes, images: loaded })
     }
 

@@ -30,7 +30,13 @@ impl Dataset {
                 field(&mut both, Some(serde_json::json!([record.system, record.choices]).to_string()));
             }
             field(&mut both, Some((record.images.len() as u64).to_le_bytes()));
+            // An image's other cells would only read it again.
+            let is_first_cell = record.field.as_ref().is_none_or(|question| question.index == 0);
             for image in &record.images {
+                if !is_first_cell {
+                    field(&mut both, Some(image.hash()));
+                    continue;
+                }
                 // An image that has changed since it was opened gives another digest.
                 field(&mut both, image.load().inspect_err(|error| tracing::warn!("{error}")).ok());
             }

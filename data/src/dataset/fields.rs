@@ -6,6 +6,7 @@ use super::kinds::{Kind, kind_of};
 use super::name::folded;
 use super::{OpenOptions, formats};
 use crate::error::DataError;
+use serde_json::Value;
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -81,6 +82,68 @@ pub struct Fields<const N: usize> {
 /// # Errors
 /// The file or one of its rows cannot be read.
 pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Result<Fields<N>, DataError> {
+    let mut rows = Vec::new();
+    let scanned = scan_columns(path, &requested, |cells, found, kind| {
+        let field = |name: &String| Field::from_cell(cells.column(name), kind);
+        rows.push(std::array::from_fn(|at| found[at].as_ref().map(field).unwrap_or_default()));
+    })?;
+    let found = std::array::from_fn(|at| scanned.found[at].clone());
+    Ok(Fields { found, columns: scanned.columns, rows, lines: scanned.lines })
+}
+
+/// Columns of a table, with the types that the file gives them.
+#[derive(Debug, Clone)]
+pub struct Values {
+    /// Whether the file has each of them.
+    pub found: Vec<bool>,
+    /// The names of all its columns.
+    pub columns: Vec<String>,
+    /// A blank cell is null.
+    pub rows: Vec<Vec<Value>>,
+    /// Each row's line in the file, counted from 1.
+    pub lines: Vec<usize>,
+}
+
+/// As [`read_fields`], for any number of columns that have one name each.
+///
+/// # Errors
+/// The file or one of its rows cannot be read.
+pub fn read_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
+    let mut rows = Vec::new();
+    let requested = Vec::from_iter(names.iter().map(std::slice::from_ref));
+    let scanned = scan_columns(path, &requested, |cells, found, kind| {
+        let value =
+            |name: &Option<String>| name.as_ref().map_or(Value::Null, |name| to_value(cells.column(name), kind));
+        rows.push(found.iter().map(value).collect());
+    })?;
+    let found = scanned.found.iter().map(Option::is_some).collect();
+    Ok(Values { found, columns: scanned.columns, rows, lines: scanned.lines })
+}
+
+fn to_value(cell: &Cell, kind: Kind) -> Value {
+    match cell {
+        Cell::Text(text) if text.trim().is_empty() => Value::Null,
+        Cell::Text(text) if matches!(kind, Kind::Csv | Kind::Sheet) => strip_formula_guard(text.trim()).into(),
+        Cell::Text(text) => text.trim().into(),
+        Cell::Number(text) => text.parse().map_or_else(|_| text.as_str().into(), Value::Number),
+        Cell::List(items) => items.iter().map(|item| to_value(item, kind)).collect(),
+        Cell::Map(fields) => fields.iter().map(|(name, cell)| (name.clone(), to_value(cell, kind))).collect(),
+        Cell::Null | Cell::NaN | Cell::Bytes(_) => Value::Null,
+    }
+}
+
+struct Scanned {
+    found: Vec<Option<String>>,
+    columns: Vec<String>,
+    lines: Vec<usize>,
+}
+
+/// Calls `on_row` with each row, the names in the file of the `requested` columns, and the kind of file.
+fn scan_columns(
+    path: &Path,
+    requested: &[&[&str]],
+    mut on_row: impl FnMut(&Cell, &[Option<String>], Kind),
+) -> Result<Scanned, DataError> {
     let kind = kind_of(path).unwrap_or(Kind::Jsonl);
     let (table, header) = formats::open(path, kind, &OpenOptions::default())?;
     let columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
@@ -88,17 +151,15 @@ pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Resu
         let loosely = || columns.iter().find(|column| folded(column) == folded(name)).cloned();
         spelled(name, &header.columns, true).or_else(loosely)
     };
-    let found = requested.map(|names| names.iter().find_map(find));
+    let found = Vec::from_iter(requested.iter().map(|names| names.iter().find_map(find)));
     let projection = Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), formats::IMPLIED)));
-    let mut rows = Vec::new();
     let mut lines = Vec::new();
     let mut failure = None;
     table.scan(&projection, &mut |row| {
         let line = row.line.unwrap_or(row.number + 1) as usize;
         match row.cells {
             Ok(cells) => {
-                let field = |name: &String| Field::from_cell(cells.column(name), kind);
-                rows.push(found.each_ref().map(|name| name.as_ref().map(field).unwrap_or_default()));
+                on_row(&cells, &found, kind);
                 lines.push(line);
                 ControlFlow::Continue(())
             }
@@ -110,6 +171,6 @@ pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Resu
     })?;
     match failure {
         Some(reason) => Err(DataError::Format { path: path.into(), format: "a table", reason }),
-        None => Ok(Fields { found, columns, rows, lines }),
+        None => Ok(Scanned { found, columns, lines }),
     }
 }

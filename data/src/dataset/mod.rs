@@ -6,6 +6,7 @@ mod account;
 mod answers;
 mod available;
 mod build;
+mod by_field;
 mod card;
 mod cells;
 mod chat;
@@ -44,7 +45,7 @@ mod walk;
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
 pub use classes::may_be_unsorted;
-pub use fields::{Field, FieldItem, Fields, read_fields};
+pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 pub use formats::workbook_as_csv;
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
@@ -75,6 +76,8 @@ pub struct Dataset {
     file_counts: Option<FileCounts>,
     /// Whether each record is an image file, with its path in the folder as its id.
     is_image_folder: bool,
+    /// With a schema: what its cells were made from.
+    source: Option<Box<by_field::CellSource>>,
     /// Cleared whenever the records change.
     digests: OnceLock<[String; 2]>,
 }
@@ -105,6 +108,7 @@ impl Dataset {
             buffer_bytes: 0,
             file_counts: None,
             is_image_folder: false,
+            source: None,
             digests: OnceLock::new(),
         }
     }
@@ -121,6 +125,7 @@ impl Dataset {
     }
 
     fn located(&self, row: u64, kind: &'static str, reason: String) -> SkippedRow {
+        let row = self.schema().map_or(row, |schema| schema.image_row(row));
         let at = self.files.partition_point(|file| file.first <= row);
         let none = FileRows::default();
         let file = at.checked_sub(1).and_then(|i| self.files.get(i)).unwrap_or(&none);

@@ -39,6 +39,9 @@ impl Dataset {
     /// # Errors
     /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
+        if !options.schema.is_empty() {
+            return Self::open_cells(path, options);
+        }
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
         let (progress, source) = (Progress::new("reading", path), source::find(path, options)?);
         let is_image_folder = source::is_images(&source.files);

@@ -41,6 +41,8 @@ pub struct OpenOptions {
     pub lazy: bool,
     /// As `data.choices` and `data.choice_ids`.
     pub choices: ChoiceList,
+    /// As `data.schema`.
+    pub schema: String,
 }
 
 impl OpenOptions {
@@ -95,6 +97,7 @@ impl From<&DataSection> for OpenOptions {
             rules: section.rules,
             lazy: false,
             choices: ChoiceList { answers: section.choices.clone(), ids: section.choice_ids.clone() },
+            schema: section.schema.clone(),
         }
     }
 }

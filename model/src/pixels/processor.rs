@@ -167,9 +167,9 @@ impl ImageProcessor {
         self.tiling.map(|tiling| tiling.split)
     }
 
-    /// If it could split images and does not: the settings that make transformers' processor do the same.
+    /// If it cuts no tiles, or fewer than its checkpoint says: the settings that make transformers' processor do the same.
     pub fn untiled_settings(&self) -> Option<serde_json::Value> {
-        self.tiling.filter(|tiling| !tiling.split).map(|tiling| tiling.off())
+        self.tiling?.fewer_tiles()
     }
 
     /// Image-pad tokens an image of that grid takes in the text.

@@ -31,6 +31,8 @@ pub(crate) struct Tiling {
     pub seen: usize,
     /// Whether to split into tiles. If false, only the thumbnail of the whole image is produced.
     pub split: bool,
+    /// Whether [`Self::limit`] has changed the checkpoint's rule.
+    is_limited: bool,
 }
 
 impl Tiling {
@@ -49,7 +51,7 @@ impl Tiling {
             return Err(c.error("max_image_size.longest_edge", problem));
         }
         let split = c.boolean("do_image_splitting")?.unwrap_or(true);
-        Ok(Self { rule: Rule::Cover(edge("size", "size.", 4 * 364)?), tile, seen, split })
+        Ok(Self { rule: Rule::Cover(edge("size", "size.", 4 * 364)?), tile, seen, split, is_limited: false })
     }
 
     /// The same for InternVL. Its processor overrides the file's `crop_to_patches`.
@@ -59,7 +61,8 @@ impl Tiling {
             return Err(c.error("size", format!("must have the height and width {tile} of the vision tower's tiles")));
         }
         let most = c.size_or("max_patches", 256, 12)?;
-        Ok(Self { rule: Rule::Aspect(c.size_or("min_patches", most, 1)?, most), tile, seen: tile, split: most > 1 })
+        let rule = Rule::Aspect(c.size_or("min_patches", most, 1)?, most);
+        Ok(Self { rule, tile, seen: tile, split: most > 1, is_limited: false })
     }
 
     /// The same for SigLIP and CLIP. `crops` is the default for cropping (true for CLIP), which the settings may override.
@@ -87,15 +90,34 @@ impl Tiling {
             Some(2.0) => true,
             Some(_) => return Err(c.error("resample", "must be 2 (bilinear) or 3 (bicubic)")),
         };
-        Ok(Self { rule: Rule::Square { shortest, bilinear }, tile, seen, split: false })
+        Ok(Self { rule: Rule::Square { shortest, bilinear }, tile, seen, split: false, is_limited: false })
     }
 
-    /// The settings of transformers' processor that turn tiles off.
-    pub fn off(&self) -> Value {
+    /// Allows at most this many tiles, in a way that the settings of transformers' processor can express.
+    pub fn limit(&mut self, tiles: usize) {
         match self.rule {
-            Rule::Cover(_) => json!({"do_image_splitting": false}),
-            Rule::Aspect(..) => json!({"min_patches": 1, "max_patches": 1}),
-            Rule::Square { .. } => json!({}),
+            Rule::Cover(_) if tiles < 4 => self.split = false,
+            Rule::Aspect(..) if tiles < 2 => self.split = false,
+            Rule::Cover(edge) if self.split && edge > tiles.isqrt() * self.tile => {
+                self.rule = Rule::Cover(tiles.isqrt() * self.tile);
+                self.is_limited = true;
+            }
+            Rule::Aspect(least, most) if self.split && most > tiles => {
+                self.rule = Rule::Aspect(least.min(tiles), tiles);
+                self.is_limited = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// The settings of transformers' processor that turn tiles off or limit them, if they are off or limited.
+    pub fn fewer_tiles(&self) -> Option<Value> {
+        match self.rule {
+            Rule::Cover(_) if !self.split => Some(json!({"do_image_splitting": false})),
+            Rule::Aspect(..) if !self.split => Some(json!({"min_patches": 1, "max_patches": 1})),
+            Rule::Cover(edge) => self.is_limited.then(|| json!({"size": {"longest_edge": edge}})),
+            Rule::Aspect(least, most) => self.is_limited.then(|| json!({"min_patches": least, "max_patches": most})),
+            Rule::Square { .. } => Some(json!({})),
         }
     }
 

@@ -6,7 +6,7 @@ use quorum_core::config::DataSection;
 
 impl Processor {
     /// The same processor with its bounds replaced by `data.min_pixels` and `data.max_pixels`, where they are not 0, and without
-    /// tiles if `data.tiles` disables them. A text model has neither.
+    /// tiles or with fewer, as `data.tiles` and `data.max_tiles` say. A text model has neither.
     ///
     /// # Errors
     /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that sees tiles.
@@ -25,6 +25,9 @@ impl Processor {
                 )));
             }
             tiling.split &= section.tiles;
+            if section.max_tiles > 0 {
+                tiling.limit(section.max_tiles as usize);
+            }
         }
         let chosen = |n: u64, own: usize| if n == 0 { own } else { usize::try_from(n).unwrap_or(usize::MAX) };
         let (low, high) =

@@ -36,6 +36,21 @@ fn lengths_and_unexpanded_ids_agree_with_the_encoded_prompt() {
 }
 
 #[test]
+fn a_limit_on_tiles_holds_for_the_run_and_for_its_saved_model() {
+    // Without a limit, a square image has 3 by 3 tiles and a view of the whole.
+    for (max_tiles, crops) in [(0, 10), (20, 10), (8, 5), (4, 5), (3, 1)] {
+        let mut config = RunConfig::default();
+        config.data.max_tiles = max_tiles;
+        let limited = Checkpoint::open(&fixture("smolvlm")).unwrap().configured(&config).unwrap();
+        let saved = Checkpoint::from_files(&limited.configured_files().unwrap()).unwrap();
+        for model in [limited, saved] {
+            let prompt = model.processor.encode_prompt("<image>", &[RgbImage::new(50, 50)]).unwrap();
+            assert_eq!(prompt.images.len(), crops, "{max_tiles}");
+        }
+    }
+}
+
+#[test]
 fn text_reaches_a_template_that_reads_only_parts() {
     let processor = model(true).processor;
     let prompt = processor.encode_prompt_with_system(Some("Be brief."), "Why?", &[]).unwrap();

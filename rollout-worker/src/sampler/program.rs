@@ -52,7 +52,7 @@ pub struct Needs {
     pub lora_rank: Option<u32>,
     /// `data.min_pixels` and `data.max_pixels`, 0 = as the model says.
     pub pixels: [u64; 2],
-    /// The model could split images into tiles, and must not.
+    /// The model must cut no tiles, or fewer than its checkpoint says.
     pub untiled: bool,
     /// The processor's settings for that; SmolVLM's by default.
     pub untiled_settings: Option<Value>,

@@ -66,6 +66,8 @@ fn belongings(home: &Path, page: &str) {
         ("test.jsonl", rows("held-out", 6)),
         ("questions.jsonl", rows("photos", 4)),
         ("labels.jsonl", labels),
+        ("receipt.json", String::from_iter(blocks(page, "json").take(1))),
+        ("ocr.csv", String::from("image,company,total\n0000.jpg,Acme,9.50\n")),
         ("table.toml", table),
         ("self-training.toml", toml),
         ("reward.py", String::from_iter(blocks(page, "python").take(1))),

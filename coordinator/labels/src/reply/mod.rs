@@ -14,6 +14,8 @@ use super::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::extract_by;
 use quorum_data::Record;
+use quorum_data::schema::FieldKind;
+use serde_json::{Map, Value};
 
 /// With a higher `rollout.max_new_tokens`, the user expects sentences, such as captions.
 const SHORT_TOKENS: u32 = 32;
@@ -31,6 +33,34 @@ macro_rules! pattern {
     }};
 }
 use pattern;
+
+/// The JSON object in a reply to a schema. The error says why there is none.
+///
+/// # Errors
+/// The model refuses, or writes no whole object.
+pub fn find_object(reply: &str) -> Result<Map<String, Value>, String> {
+    let text = strip_markup(reply);
+    match markup::find_json(markup::strip_fence(&text)) {
+        Some(Value::Object(object)) => Ok(object),
+        _ if refusal::declines(&text) || refusal::gives_up(&text) => Err(describe_refusal(&text)),
+        _ => Err(format!("`{}` is no JSON object", printable(&text, QUOTED))),
+    }
+}
+
+/// What a local model's response gives as the value of a text field, without a sentence around it. Other rows'
+/// responses stay as they are.
+pub(super) fn find_value(record: &Record, response: &str) -> Option<String> {
+    if record.field.as_ref().is_none_or(|question| question.field.kind != FieldKind::Text) {
+        return Some(response.to_owned());
+    }
+    if refusal::declines(response) || refusal::gives_up(response) {
+        return None;
+    }
+    match pattern!(r"^(?:The [a-z' ]{1,60}|It) (?:is|was|reads):? ([^a-z].*)$").captures(response.trim()) {
+        Some(sentence) => Some(sentence[1].trim_end_matches('.').trim_matches(['"', '*']).to_owned()),
+        None => Some(response.to_owned()),
+    }
+}
 
 impl Ballot {
     /// Builds a ballot from the reply of a chat endpoint.

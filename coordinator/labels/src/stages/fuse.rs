@@ -1,11 +1,13 @@
 //! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
 
+use super::readings::{fuse_readings, put_medoid_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::fusion::{Ballot, Fuser, differ};
+use quorum_data::schema::{FieldKind, Schema};
 use quorum_data::without_images;
 
 /// Number of disagreeing rows that a summary lists per question.
@@ -23,23 +25,37 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
     }
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
     let rules = &table.config.pool;
+    let schema = table.inputs.train().schema();
     Ok(Fusion {
-        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, threads)).collect(),
+        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, schema, threads)).collect(),
         by_hand: fixed.iter().map(Option::is_some).collect(),
         voters: voters.into_iter().map(|voter| voter.name).collect(),
         known_labels: 0,
     })
 }
 
-fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, threads: usize) -> Weighed {
+fn fuse_pool(
+    pool: &mut Pool,
+    fixed: &[Option<f32>],
+    rules: &PoolSection,
+    schema: Option<&Schema>,
+    threads: usize,
+) -> Weighed {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
     let fuser = Fuser::fit(&ballots, fixed, pool.one_question, rules, threads);
     let name = |answer: usize| pool.answers.name(answer);
+    let open_field = pool.open_field();
     for row in &mut pool.rows {
-        row.own = fuser.fuse(&row.ballots);
+        row.own = match open_field {
+            Some(_) => fuse_readings(&row.ballots, &fuser.weighing.weights, fixed),
+            None => fuser.fuse(&row.ballots),
+        };
         if rules.guards_fusion() {
             // An answer's number depends on the order of the rows, so it must not decide a tie.
             row.own.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| name(a.0).cmp(name(b.0))));
+        }
+        if open_field.is_some_and(|field| field.kind == FieldKind::Text) {
+            put_medoid_first(&mut row.own, name);
         }
     }
     let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
@@ -48,10 +64,11 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     let disputed = pool.rows.iter().filter(|row| differ(row.ballots.iter().filter_map(Ballot::answer)));
     let example = |row: &Row| {
         let answers = row.stored.ballots.iter().map(|ballot| ballot.answer().map(str::to_owned));
-        (row.record.row, answers.collect())
+        (schema.map_or(row.record.row, |schema| schema.image_row(row.record.row)), answers.collect())
     };
     Weighed {
         question: pool.one_question.then(|| without_images(&pool.rows[0].record.question)),
+        field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
         rows: pool.rows.len(),
         weighing: fuser.weighing,
         examples: disputed.take(EXAMPLES).map(example).collect(),

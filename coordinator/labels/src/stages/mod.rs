@@ -5,5 +5,6 @@ pub(crate) mod fuse;
 pub(crate) mod known;
 pub(crate) mod notes;
 pub(crate) mod pool;
+mod readings;
 mod responses;
 pub(crate) mod store;

@@ -8,7 +8,7 @@ use quorum_core::vote::{Outcome, VoteRule};
 /// Fills in [`Row::pooled`] and [`Row::label_free`].
 pub(crate) fn apply_pool_steps(table: &mut Table, threads: usize) {
     for pool in &mut table.pools {
-        if table.config.pool.is_on() {
+        if table.config.pool.is_on() && pool.open_field().is_none() {
             find_pseudo_labels(pool, table.config, threads);
         }
         for row in &mut pool.rows {

@@ -1,16 +1,26 @@
 //! Numbers the answers of one pool, so that all spellings of an answer share a number.
 
 use quorum_core::answer::Grader;
+use quorum_data::schema::text_key;
 use std::collections::HashMap;
 
 /// The number of "none of these", which spreads like any answer.
 pub(crate) const NO_ANSWER: usize = 0;
 
+/// Decides which spellings are one answer.
+#[derive(Clone)]
+pub(crate) enum Sameness {
+    /// Each is its own: listed names and canonical values need no comparing, and a person's `B-` must stay apart from
+    /// a listed `B`.
+    Exact,
+    Graded(Grader),
+    /// For the text fields of a schema.
+    Text,
+}
+
 #[derive(Clone)]
 pub(crate) struct Answers {
-    /// Decides which spellings are one answer. Without it, each is its own: listed names need no comparing, and a
-    /// person's `B-` must stay apart from a listed `B`.
-    grader: Option<Grader>,
+    sameness: Sameness,
     by_key: HashMap<String, usize>,
     by_spelling: HashMap<String, usize>,
     /// The usual spelling of each answer.
@@ -18,12 +28,12 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    pub fn new(grader: Option<Grader>) -> Self {
-        Self { grader, by_key: HashMap::new(), by_spelling: HashMap::new(), names: vec![String::new()] }
+    pub fn new(sameness: Sameness) -> Self {
+        Self { sameness, by_key: HashMap::new(), by_spelling: HashMap::new(), names: vec![String::new()] }
     }
 
     pub fn is_exact(&self) -> bool {
-        self.grader.is_none()
+        matches!(self.sameness, Sameness::Exact)
     }
 
     /// The number of a spelling's answer. New answers are numbered in the order in which they come.
@@ -31,8 +41,12 @@ impl Answers {
         if let Some(&answer) = self.by_spelling.get(spelling) {
             return answer;
         }
-        let read = self.grader.as_ref().and_then(|grader| grader.read(spelling));
-        self.number_by_key(read.as_ref().map_or(spelling, |read| &read.key), spelling)
+        let key = match &self.sameness {
+            Sameness::Exact => None,
+            Sameness::Graded(grader) => grader.read(spelling).map(|read| read.key),
+            Sameness::Text => Some(text_key(spelling)),
+        };
+        self.number_by_key(key.as_deref().unwrap_or(spelling), spelling)
     }
 
     /// The same for a spelling whose key a vote has found already.

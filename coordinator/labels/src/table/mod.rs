@@ -3,20 +3,24 @@
 
 mod answers;
 mod restore;
+mod values;
 
 pub(crate) use answers::{Answers, NO_ANSWER};
 
 use crate::ballot::question;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::teacher_answer::{FinalLabel, TeacherAnswer};
+use answers::Sameness;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
 use quorum_core::fusion::Ballot;
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
+use quorum_data::schema::{FieldKind, SchemaField};
 use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use values::ValueReader;
 
 pub(crate) struct Table<'a> {
     pub inputs: &'a RunInputs,
@@ -33,6 +37,7 @@ pub(crate) struct Pool<'a> {
     /// Whether they all ask one recurring question.
     pub one_question: bool,
     pub answers: Answers,
+    pub values: ValueReader,
     /// The voter whose features the rows have. Only features of one kind can be compared.
     pub features_from: Option<usize>,
 }
@@ -86,7 +91,8 @@ impl<'a> Table<'a> {
         // The letters of a row's own options mean nothing to a row with other options.
         let asked_earlier: HashSet<&String> = inputs.earlier_rows.iter().map(|row| &row.question).collect();
         let was_asked = |record: &Record| record.choices.is_empty() && asked_earlier.contains(&record.question);
-        let recurs = |rows: &Vec<Row>| rows.len() >= MIN_ROWS || was_asked(rows[0].record);
+        let recurs =
+            |rows: &Vec<Row>| rows.len() >= MIN_ROWS || rows[0].record.field.is_some() || was_asked(rows[0].record);
         let (mut recurring, rare): (Vec<_>, Vec<_>) = by_question.into_iter().partition(recurs);
         recurring.sort_by_key(|rows| Reverse(rows.len()));
 
@@ -104,26 +110,41 @@ impl<'a> Table<'a> {
         let distinct = if one_question { &rows[..1] } else { &rows[..] };
         let is_listed = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());
         let is_exact = is_listed && self.config.pool.keeps_spellings();
-        let mut answers = Answers::new((!is_exact).then(|| self.inputs.grader(None)));
+        let mut answers = Answers::new(match rows[0].record.field.as_ref().map(|question| &question.field.kind) {
+            Some(FieldKind::Text) => Sameness::Text,
+            Some(_) => Sameness::Exact,
+            None if is_exact => Sameness::Exact,
+            None => Sameness::Graded(self.inputs.grader(None)),
+        });
+        let values = ValueReader::new(&rows);
         let mut support = BTreeMap::<&str, f64>::new();
         for row in &mut rows {
-            row.number_answers(self.inputs, &mut answers);
+            row.number_answers(self.inputs, &values, &mut answers);
             for (spelling, probability) in row.stored.ballots.iter().flat_map(|ballot| &ballot.answers) {
                 *support.entry(spelling).or_default() += f64::from(*probability);
             }
         }
-        answers.name_by_support(support);
-        self.pools.push(Pool { rows, one_question, answers, features_from: None });
+        if !answers.is_exact() {
+            answers.name_by_support(support);
+        }
+        self.pools.push(Pool { rows, one_question, answers, values, features_from: None });
     }
 }
 
-impl Pool<'_> {
+impl<'a> Pool<'a> {
+    /// The schema's field that its rows ask for, if that has no list. Its label is what a voter read in that very
+    /// image, so similar images have no say in it.
+    pub fn open_field(&self) -> Option<&'a SchemaField> {
+        self.rows[0].record.field.as_ref().map(|question| &*question.field).filter(|field| field.is_open())
+    }
+
     /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
     pub fn follow_trusted_voters(&mut self, weights: &[f32], keeps_spellings: bool) {
         let mut trusted = Vec::from_iter(0..weights.len());
         trusted.sort_by(|&a, &b| weights[b].total_cmp(&weights[a]));
         let sees = |row: &Row, voter: usize| row.ballots.get(voter).is_some_and(|ballot| ballot.features.is_some());
-        self.features_from = trusted.into_iter().find(|&voter| self.rows.iter().any(|row| sees(row, voter)));
+        let seeing = trusted.into_iter().find(|&voter| self.rows.iter().any(|row| sees(row, voter)));
+        self.features_from = seeing.filter(|_| self.open_field().is_none());
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
             if keeps_spellings && !self.answers.is_exact() {
@@ -149,10 +170,10 @@ impl<'a> Row<'a> {
         }
     }
 
-    fn number_answers(&mut self, inputs: &RunInputs, answers: &mut Answers) {
-        for ballot in &self.stored.ballots {
+    fn number_answers(&mut self, inputs: &RunInputs, values: &ValueReader, answers: &mut Answers) {
+        for (voter, ballot) in self.stored.ballots.iter().enumerate() {
             let features = decode_features(&ballot.features);
-            self.ballots.push(Ballot { answers: answers.number_all(&ballot.answers), features });
+            self.ballots.push(Ballot { answers: answers.number_all(&values.read(voter, ballot)), features });
         }
         if let Some(scores) = &self.stored.scores {
             self.own = answers.number_all(&scores.answers);

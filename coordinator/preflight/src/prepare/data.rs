@@ -44,6 +44,9 @@ pub(super) fn usable_datasets(
     ruler: &Ruler<'_>,
     sample_only: Option<SampleOnly>,
 ) -> Result<(Dataset, Option<Dataset>), PrepareError> {
+    if !config.data.schema.is_empty() && !sample_only.is_some_and(SampleOnly::votes) {
+        return Err(PrepareError::Unfit("data.schema works only with `coordinator label`; remove it".into()));
+    }
     let none = || Dataset::absent(Path::new(""));
     let (train, mut test, key) = match sample_only {
         Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),

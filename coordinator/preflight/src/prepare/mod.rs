@@ -3,6 +3,7 @@
 mod choices;
 mod data;
 mod error;
+pub mod field_table;
 pub mod fit;
 pub mod known;
 pub mod labelled_run;

@@ -112,7 +112,7 @@ impl Fields {
         }
         if self.uses_schema && !working.uses_schema {
             self.uses_schema = false;
-            notes.push("refuses a JSON Schema, so it is given the choices only in words".to_owned());
+            notes.push("refuses a JSON Schema, so it is asked only in words".to_owned());
         }
         if let Some(limit) = working.limit.filter(|_| is_first && working.limit < self.limit) {
             self.limit = Some(limit);

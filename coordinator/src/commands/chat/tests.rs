@@ -149,8 +149,9 @@ fn an_unknown_certificate_authority_stops_at_once_and_names_the_variable() {
     use tokio_rustls::rustls::{ServerConfig, ServerConnection};
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
-    let builder = ServerConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions().unwrap();
+    quorum_cluster::tls::choose_provider();
+    let provider = tokio_rustls::rustls::crypto::CryptoProvider::get_default().unwrap().clone();
+    let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = builder.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key);
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let chat = chat(&format!("https://localhost:{}/v1", listener.local_addr().unwrap().port()));

@@ -78,7 +78,7 @@ pub struct CompareOptions {
 enum Source {
     Page(Page),
     Sheet(Sheet),
-    Model(Judge),
+    Model(Box<Judge>),
     Labels,
 }
 
@@ -87,7 +87,7 @@ impl Source {
     fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
         Ok(match (&options.csv, options.judge_url.as_ref().zip(options.judge_model.clone())) {
             (Some(path), _) => Self::Sheet(Sheet::new(path, &sides.inputs())?),
-            (_, Some((url, model))) => Self::Model(Judge::at(url, model, options.judge_calls)?),
+            (_, Some((url, model))) => Self::Model(Box::new(Judge::at(url, model, options.judge_calls)?)),
             _ if options.by_labels => sides.check_labels().map(|()| Self::Labels)?,
             _ => Self::Page(Page::bind(options.http.as_deref())?),
         })
@@ -107,7 +107,7 @@ impl Source {
             Self::Sheet(sheet) => sheet.exchange(sample),
             _ if sample.is_finished() => Ok(sample),
             Self::Page(page) => page::judge(page, sample, conclude),
-            Self::Model(judge) => model::judge(judge, sample),
+            Self::Model(judge) => model::judge(*judge, sample),
             Self::Labels => Ok(sample),
         }
     }

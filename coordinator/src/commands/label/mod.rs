@@ -3,6 +3,7 @@
 //! steps, for `coordinator review`.
 
 mod rows;
+mod schema;
 mod update;
 
 pub(super) use update::{Update, update_file};
@@ -42,6 +43,10 @@ pub struct LabelOptions {
     /// and your review are kept in FILE.run.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
+    /// Read several fields from each image: a flat JSON Schema, as Pydantic writes it (data.schema). Each field's
+    /// description is its question, and the output has a typed column for each.
+    #[arg(long, value_name = "FILE")]
+    pub schema: Option<PathBuf>,
     /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start
     /// yourself.
     #[arg(long, default_value_t = 1, value_name = "N")]
@@ -76,7 +81,7 @@ fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
     labelled.known.iter().flat_map(Summary::lines).for_each(|line| print(&line));
     print(&format!("wrote {} to {}, {}", count(lines.count(), "row"), to.display(), lines.credit));
     if lines.count_unlabelled() > 0 {
-        notify(&format!("{} got no label (see the column `error`)", count(lines.count_unlabelled(), "row")));
+        notify(&format!("{} got no label (see the column `error`)", count(lines.count_unlabelled(), lines.noun())));
     }
     print(&format!("to check and correct them: coordinator review {}", shell::path(&run_beside(to))));
 }
@@ -98,10 +103,11 @@ impl Job {
     fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
         let run = RunOptions { workers: options.workers, ..run.clone() };
         let work = std::path::absolute(options.to.with_added_extension("work"))?;
-        let mut config = settings(&run, options.workers, &work)?;
+        let mut config = settings(&run, options, &work)?;
         continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
         let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
         let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
+        let read = read.files(&options.schema);
         let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
         let output = TableFile::new(&options.to, &read)?;
         let config = run.fetched(config, false)?;
@@ -163,7 +169,7 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn settings(run: &RunOptions, workers: u32, work: &Path) -> anyhow::Result<RunConfig> {
+fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
     let mut request = RunOptions { resume: None, ..run.clone() }.request();
     if request.config.is_none() && run.preset.is_none() {
@@ -175,15 +181,21 @@ fn settings(run: &RunOptions, workers: u32, work: &Path) -> anyhow::Result<RunCo
             file.keep_for(&interrupted.path(), &mut request);
         }
     }
+    if let Some(file) = &options.schema {
+        let settings = schema::read_settings(file).with_context(|| format!("--schema {}", shell::path(file)))?;
+        // First, so that the user's own settings override them.
+        request.set.splice(0..0, settings);
+    }
     let mut config = configuration(&request)?;
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    schema::check(&config)?;
     config.data.test.clear();
     // Label every row; users can filter by the confidence column.
     config.pool.keep = 1.0;
     let cluster = &config.cluster;
     let usual = ClusterSection::default();
-    if workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
+    if options.workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
         // Use free ports, so that the command can run alongside a training run.
         config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
     }

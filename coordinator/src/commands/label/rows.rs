@@ -3,11 +3,13 @@
 use crate::commands::answer::rows::{Row, input_columns, inputs as input_rows};
 use crate::commands::output::table::{Column, TableFile};
 use anyhow::Context;
+use quorum_data::schema::{Schema, SchemaField, is_ambiguous};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
-use quorum_preflight::prepare::labels_file::{Cells, NO_ANSWER_FITS};
+use quorum_preflight::prepare::labels_file::{Cells, NO_ANSWER_FITS, field_columns, join_cells};
 use quorum_preflight::prepare::stored_run::RowKey;
+use serde_json::Value;
 use std::collections::HashMap;
 
 /// A row of the input. One that cannot be read has no key, label or ballots.
@@ -16,6 +18,8 @@ struct Line {
     key: Option<RowKey>,
     cells: Cells,
     ballots: Vec<Ballot>,
+    /// The winner of the vote, if it is a number or a date that can be read in two ways.
+    ambiguous: Option<String>,
 }
 
 impl AsRef<Row> for Line {
@@ -28,6 +32,8 @@ pub(super) struct Lines {
     lines: Vec<Line>,
     voters: Vec<String>,
     has_ids: bool,
+    /// With a schema, each of `lines` is a cell, and the file has a line for each image.
+    schema: Option<Schema>,
     /// The `source` of the models' labels.
     pub credit: String,
 }
@@ -46,6 +52,7 @@ impl Lines {
                 key: keys.remove(&input.row),
                 cells: answer.map(|answer| Cells::new(answer, &inputs.config.data)).unwrap_or_default(),
                 ballots: answer.map(|answer| answer.ballots.clone()).unwrap_or_default(),
+                ambiguous: answer.and_then(|a| a.answer()).filter(|label| is_ambiguous(label)).map(str::to_owned),
                 input,
             }
         };
@@ -53,12 +60,19 @@ impl Lines {
             lines: input_rows(inputs.train()).into_values().map(line).collect(),
             voters: fusion.voters.clone(),
             has_ids: !inputs.config.data.choice_ids.is_empty(),
+            schema: inputs.train().schema().cloned(),
             credit: fusion.credit(),
         })
     }
 
+    /// The number of lines in the file.
     pub fn count(&self) -> u64 {
-        self.lines.len() as u64
+        self.schema.as_ref().map_or(self.lines.len(), |schema| self.images(schema).count()) as u64
+    }
+
+    /// What `count_unlabelled` counts.
+    pub fn noun(&self) -> &'static str {
+        if self.schema.is_some() { "cell" } else { "row" }
     }
 
     pub fn count_unlabelled(&self) -> u64 {
@@ -71,6 +85,9 @@ impl Lines {
     }
 
     pub fn write(&self, output: &TableFile) -> anyhow::Result<()> {
+        if let Some(schema) = &self.schema {
+            return self.write_fields(schema, output);
+        }
         // Parquet needs plain column names; the number keeps them unique.
         let plain = |(index, name): (usize, &String)| {
             format!("voter{}_{}", index + 1, name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
@@ -89,6 +106,42 @@ impl Lines {
         columns.push(("error", Column::text(|line: &Line| self.errors(line))));
         columns.push(("image_hash", Column::text(|line: &Line| line.key.as_ref()?.image_hash.clone())));
         output.write(&self.lines, &columns)
+    }
+
+    /// The cells of each image. One that cannot be read has a single line.
+    fn images(&self, schema: &Schema) -> impl Iterator<Item = &[Line]> {
+        self.lines.chunk_by(|a, b| schema.image_row(a.input.row) == schema.image_row(b.input.row))
+    }
+
+    fn write_fields(&self, schema: &Schema, output: &TableFile) -> anyhow::Result<()> {
+        let mut images = Vec::new();
+        for lines in self.images(schema) {
+            let first = &lines[0];
+            let mut cells = Vec::from_iter(lines.iter().map(|line| line.cells.clone()));
+            cells.resize(schema.questions.len(), Cells::default());
+            let mut image = join_cells(schema, &cells, &self.credit);
+            image.insert("row".into(), schema.image_row(first.input.row).into());
+            image.insert("id".into(), first.input.id.clone().into());
+            image.insert("image".into(), first.input.image.clone().into());
+            image.insert("error".into(), first.input.error.clone().or_else(|| self.explain_gaps(schema, lines)).into());
+            image.insert("image_hash".into(), first.key.as_ref().and_then(|key| key.image_hash.clone()).into());
+            images.push(Value::Object(image));
+        }
+        let names = field_columns(schema);
+        let columns = names.iter().map(|column| {
+            let value = move |image: &Value| image[&column.name].clone();
+            (column.name.as_str(), Column::Typed(column.column_type, Box::new(value)))
+        });
+        output.write(&images, &Vec::from_iter(columns))
+    }
+
+    /// Why some of an image's fields have no label.
+    fn explain_gaps(&self, schema: &Schema, lines: &[Line]) -> Option<String> {
+        let explain = |(field, lines): (&SchemaField, &[Line])| {
+            let line = lines.iter().find(|line| line.cells.label.is_none())?;
+            Some(format!("{}: {}", field.name, line.ambiguous.clone().or_else(|| self.errors(line))?))
+        };
+        schema.by_field(lines).filter_map(explain).reduce(|all, one| all + "; " + &one)
     }
 
     fn errors(&self, line: &Line) -> Option<String> {

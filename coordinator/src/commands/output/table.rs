@@ -2,6 +2,7 @@
 
 use super::{Inputs, Output};
 use anyhow::{Context, bail};
+use quorum_data::schema::ColumnType;
 use quorum_data::table::{Cells, Table};
 use quorum_store::record::escape::write_csv;
 use serde_json::Value;
@@ -27,6 +28,8 @@ pub enum Column<'a, R> {
     Text(TextOf<'a, R>),
     /// Nested JSON in JSON lines, and a JSON string in the other formats.
     Json(fn(&R) -> Option<Value>),
+    /// A field of a schema.
+    Typed(ColumnType, Box<dyn Fn(&R) -> Value + 'a>),
 }
 
 impl<'a, R> Column<'a, R> {
@@ -40,6 +43,7 @@ impl<'a, R> Column<'a, R> {
             Self::Real(of) => of(row).into(),
             Self::Text(of) => of(row).into(),
             Self::Json(of) => of(row).into(),
+            Self::Typed(_, of) => of(row),
         }
     }
 
@@ -49,6 +53,7 @@ impl<'a, R> Column<'a, R> {
             Self::Real(of) => Cells::Real(rows.iter().map(of).collect()),
             Self::Text(of) => Cells::Text(rows.iter().map(of).collect()),
             Self::Json(of) => Cells::Text(rows.iter().map(|row| Some(of(row)?.to_string())).collect()),
+            Self::Typed(column_type, of) => Cells::from_json(*column_type, Vec::from_iter(rows.iter().map(of)).iter()),
         }
     }
 }

@@ -4,6 +4,7 @@ use super::source::RunOnDisk;
 use anyhow::Context;
 use quorum_core::text::count;
 use quorum_data::Record;
+use quorum_data::schema::ABSENT;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin, Review};
 use quorum_preflight::prepare::known::new_answers;
@@ -100,6 +101,9 @@ impl Desk {
 
     /// An answer as a person should see it: an option's letter comes with its text.
     pub fn spelled_out(&self, record: &Record, answer: &str) -> String {
+        if record.field.is_some() {
+            return if answer == ABSENT { "absent" } else { answer }.to_owned();
+        }
         let options = if self.inputs.uses_list(record) { Vec::new() } else { self.inputs.choices(record).synonyms() };
         let text = options.iter().find(|names| names[0] == answer).and_then(|names| names.get(1));
         text.map_or_else(|| answer.to_owned(), |text| format!("{answer}. {text}"))
@@ -108,7 +112,7 @@ impl Desk {
     /// How many rows a person has labelled, and what that changed.
     pub fn progress(&self) -> String {
         let (by_person, others): (Vec<_>, Vec<_>) = self.review.guesses().partition(|guess| guess.by_person);
-        let rows = count((by_person.len() + others.len()) as u64, "row");
+        let rows = count((by_person.len() + others.len()) as u64, self.inputs.train().row_noun());
         let corrected = by_person.iter().filter(|guess| guess.changed).count();
         let changed = count(others.iter().filter(|guess| guess.changed).count() as u64, "other");
         format!("{} of {rows} labelled, {corrected} corrected, {changed} changed", by_person.len())

@@ -64,7 +64,8 @@ pub(super) fn review(run: &RunOptions, options: &ReviewOptions) -> anyhow::Resul
             desk.summary()
         }
         None => {
-            let task = format!("review {}", count(desk.review.guesses().count() as u64, "row"));
+            let task =
+                format!("review {}", count(desk.review.guesses().count() as u64, desk.inputs.train().row_noun()));
             Page::bind(options.http.as_deref())?.serve(desk, &task, |desk| desk.summary())?
         }
     };

@@ -4,6 +4,7 @@ use super::desk::Desk;
 use crate::commands::page::{Session, image_urls};
 use anyhow::Context;
 use quorum_core::text::one_line;
+use quorum_data::schema::ABSENT;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{Guess, KnownLabel, Origin};
 use serde::Deserialize;
@@ -115,6 +116,7 @@ impl Desk {
         origin: Origin,
         confirmed: bool,
     ) -> anyhow::Result<KnownLabel> {
+        let text = text.or_else(|| record.field.as_ref().map(|_| ABSENT.to_owned()));
         let answer = text.map(|text| self.read_answer(record, &text, confirmed)).transpose()?.flatten();
         Ok(KnownLabel { shown: self.answer(record), ..KnownLabel::new(record, answer, origin) })
     }
@@ -133,15 +135,35 @@ impl Desk {
             "item": record.content(),
             "name": record.id.clone().unwrap_or_else(|| format!("row {}", record.row)),
             "question": without_images(&record.question),
+            "fields": self.fields_beside(record),
             // One image that has gone must not block the review.
             "error": images.as_ref().err().map(|error| one_line(error.as_ref())),
             "images": images.unwrap_or_default(),
             "options": Vec::from_iter(options.iter().take(if is_short { KEYS } else { LIKELIEST }).map(option)),
-            "label": guess.filter(|guess| guess.by_person).map(|guess| guess.answer.unwrap_or("none of these")),
+            "label": guess.filter(|guess| guess.by_person).map(|guess| self.spelled_out(record, guess.answer.unwrap_or("none of these"))),
             "has_choices": !listed.is_empty(),
             // Rows with the same value share their type-ahead. A row with options of its own has none.
             "answers_of": (self.inputs.uses_list(record) || listed.is_empty()).then(|| guess.map(|guess| guess.pool)),
         })
+    }
+
+    /// With a schema: all cells of this cell's image, the most doubtful first.
+    fn fields_beside(&self, record: &Record) -> Option<Vec<Value>> {
+        let data = self.inputs.train();
+        let cells = data.cells_of(data.schema()?.image_row(record.row));
+        let mut guessed = Vec::from_iter(cells.iter().filter_map(|cell| Some((cell, self.review.guess(cell.row)?))));
+        guessed.sort_by(|(_, a), (_, b)| a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence)));
+        let describe = |(cell, guess): (&Record, Guess)| {
+            json!({
+                "item": cell.content(),
+                "name": cell.field.as_ref().map(|question| question.name()),
+                "question": cell.field.as_ref().filter(|one| one.tag.is_none()).map(|one| &one.field.question),
+                "text": guess.answer.map(|answer| self.spelled_out(cell, answer)),
+                "confidence": guess.confidence,
+                "by_person": guess.by_person,
+            })
+        };
+        Some(guessed.into_iter().map(describe).collect())
     }
 
     /// Each group's number of rows and one of them, the largest group first.

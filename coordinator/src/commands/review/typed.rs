@@ -37,6 +37,10 @@ impl Desk {
     /// # Errors
     /// It is no answer, or it may be a slip and the person has not `confirmed` it.
     pub(super) fn read_answer(&self, record: &Record, text: &str, confirmed: bool) -> anyhow::Result<Option<String>> {
+        if record.field.is_some() {
+            let label = self.inputs.known_label_among(self.inputs.answers_in_use(), record, text, Origin::Picked)?;
+            return Ok(label.with_context(|| format!("`{text}` is no value; skip the field instead"))?.answer);
+        }
         let listed = self.inputs.choices(record).synonyms();
         let is_button = listed.iter().any(|names| names[0] == text)
             || self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text);

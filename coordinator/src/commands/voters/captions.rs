@@ -5,6 +5,8 @@ use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::spelling::names::natural;
 use quorum_data::Record;
+use quorum_data::schema::Schema;
+use quorum_labels::choices::field_list;
 use quorum_labels::inputs::RunInputs;
 use std::collections::BTreeSet;
 
@@ -15,6 +17,12 @@ const REPLIES: &str = "yes,no,true,false,ok,okay,not ok,nok,ng,pass,fail,passed,
 /// Answers that a warning names.
 const SHOWN: usize = 4;
 
+/// The lists that a contrastive voter chooses from: `data.choices`, or each enumeration of the schema.
+pub(super) fn lists(config: &RunConfig) -> Vec<Vec<Vec<String>>> {
+    let Ok(schema) = Schema::parse(&config.data.schema) else { return vec![config.data.choices.clone()] };
+    schema.questions.iter().filter(|question| question.is_enumeration()).map(|question| field_list(question)).collect()
+}
+
 /// Shows a caption of these answers, each a name with its synonyms, and warns if they describe no image.
 pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>]) {
     for note in describe(voter, &config.teacher.caption, answers) {
@@ -24,7 +32,7 @@ pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>])
 
 /// The same for the options that rows have of their own.
 pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Record]) {
-    let with_options = records.iter().filter(|record| !inputs.uses_list(record));
+    let with_options = records.iter().filter(|record| !inputs.uses_list(record) && record.field.is_none());
     let options = with_options.flat_map(|record| inputs.choices(record).synonyms());
     // An option's first name is its letter, which gets no caption.
     let texts = BTreeSet::from_iter(options.filter_map(|mut names| Some(vec![names.pop()?])));

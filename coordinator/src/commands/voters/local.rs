@@ -81,12 +81,12 @@ impl Local {
         );
         let contrastive = processor.is_contrastive();
         let mut caption_bytes = 0;
-        for name in config.data.choices.iter().flatten().filter(|_| contrastive) {
-            let tokens = caption(&config.teacher.caption, name, processor).with_context(about)?;
-            caption_bytes += size_of_val(&tokens[..]);
-        }
-        if contrastive {
-            captions::announce(&voter.name, config, &config.data.choices);
+        for list in captions::lists(config).iter().filter(|_| contrastive) {
+            for name in list.iter().flatten() {
+                let tokens = caption(&config.teacher.caption, name, processor).with_context(about)?;
+                caption_bytes += size_of_val(&tokens[..]);
+            }
+            captions::announce(&voter.name, config, list);
         }
         let whole = std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?;
         Ok(Self {
@@ -108,6 +108,13 @@ impl Local {
         let name = &self.voter.name;
         let mut config = self.config(&turn.inputs.config, &turn.setup.work.join(format!("voter-{}", turn.index + 1)));
         let mut key = VoterKey { weights: Some(self.files.digest.clone()), proposals: None };
+        // Captions cannot answer a schema's other fields.
+        let can_answer = |r: &&Record| !self.contrastive || r.field.as_ref().is_none_or(|q| q.is_enumeration());
+        let records = &Vec::from_iter(records.iter().copied().filter(can_answer));
+        if records.is_empty() {
+            notify(&format!("{name} does not vote: it only chooses among listed answers, and no field has an `enum`"));
+            return Ok((Ballots::new(), key));
+        }
         if self.contrastive {
             captions::announce_options(name, turn.inputs, records);
         }

@@ -92,8 +92,12 @@ impl Panel {
         turns.sort_by_key(|&v| self.voters[v].1.turn());
         let proposes =
             self.voters.iter().any(|(_, kind)| !matches!(kind, Kind::Local(model) if model.is_contrastive()));
+        let is_captioned = |record: &&Record| match &record.field {
+            Some(question) => question.is_enumeration(),
+            None => !inputs.choices(record).is_empty(),
+        };
         ensure!(
-            proposes || records.iter().any(|record| !inputs.choices(record).is_empty()),
+            proposes || records.iter().any(is_captioned),
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
@@ -118,7 +122,7 @@ impl Panel {
             };
             let about = || format!("voter {}", voter.name);
             all[index] = ballots.with_context(about)?;
-            notify(&format!("{} {}", voter.name, answered(&all[index], records, began).with_context(about)?));
+            notify(&format!("{} {}", voter.name, answered(&all[index], inputs, records, began).with_context(about)?));
         }
         quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {
@@ -139,14 +143,19 @@ fn unasked() -> Ballot {
 }
 
 /// Summarises a voter's ballots. Fails if it was queried but answered no row.
-fn answered(ballots: &Ballots, records: &[&Record], began: Instant) -> anyhow::Result<String> {
+fn answered(ballots: &Ballots, inputs: &RunInputs, records: &[&Record], began: Instant) -> anyhow::Result<String> {
     let of = |record: &Record| ballots.get(&record.row);
     let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));
     let all = records.len();
     let took = duration(began.elapsed().as_secs_f64());
-    let summary = format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, "row"));
+    let summary =
+        format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, inputs.train().row_noun()));
     let Some(first) = missing.first() else { return Ok(summary) };
     let why = of(first).and_then(|ballot| ballot.error.clone()).or(unasked().error).unwrap_or_default();
-    ensure!(missing.len() < all || ballots.is_empty(), "it answered none of the rows; row {}: {why}", first.row);
-    Ok(format!("{summary}; not row {}, as {why}", first.row))
+    let row = match inputs.train().schema().zip(first.field.as_ref()) {
+        Some((schema, question)) => format!("`{}` of row {}", question.name(), schema.image_row(first.row)),
+        None => format!("row {}", first.row),
+    };
+    ensure!(missing.len() < all || ballots.is_empty(), "it answered none of the rows; {row}: {why}");
+    Ok(format!("{summary}; not {row}, as {why}"))
 }

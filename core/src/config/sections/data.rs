@@ -64,7 +64,7 @@ pub struct DataSection {
     /// Where images go in the prompt.
     pub image_placement: ImagePlacement,
     /// Prompt template (`--question`). `{question}`, `{COLUMN}` and `{a|b|none}` are filled in, a list becomes lines `(A) …`, and
-    /// lines with only empty columns are omitted.
+    /// lines with only empty columns are omitted. So is a line with `{?COLUMN}` that the question already has.
     pub template: String,
     /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your final
     /// answer within \boxed{}." The format it asks for must match `vote.extract`.
@@ -77,6 +77,8 @@ pub struct DataSection {
     pub choices: Vec<Vec<String>>,
     /// The ids of `data.choices`, in its order, if the list has any. A label may be an id, and outputs get a column with it.
     pub choice_ids: Vec<String>,
+    /// A flat JSON Schema of the fields to read from each image, as text (`label --schema`; docs/fields.md).
+    pub schema: String,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list several.
@@ -89,6 +91,9 @@ pub struct DataSection {
     pub max_pixels: u64,
     /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image, which is much faster and shows less detail.
     pub tiles: bool,
+    /// The most tiles of an image, beside the view of the whole; 0 = the checkpoint's limit. SmolVLM rounds it down
+    /// to a square number.
+    pub max_tiles: u32,
     /// Images with more pixels are refused: a guard against damaged or hostile files.
     pub max_image_pixels: u64,
     /// Encoded images with more bytes are refused.
@@ -144,12 +149,14 @@ impl Default for DataSection {
             paraphrases: Vec::new(),
             choices: Vec::new(),
             choice_ids: Vec::new(),
+            schema: String::new(),
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),
             min_pixels: 0,
             max_pixels: 0,
             tiles: true,
+            max_tiles: 0,
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,

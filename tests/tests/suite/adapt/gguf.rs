@@ -189,7 +189,7 @@ fn an_incomplete_file_fails_the_export() {
 
 #[test]
 fn internvl_reaches_the_converter_under_the_names_that_it_keeps() {
-    for (settings, most_tiles) in [("", 6), ("--set data.tiles=false", 1)] {
+    for (settings, most_tiles) in [("", 6), ("--set data.max_tiles=2", 2), ("--set data.tiles=false", 1)] {
         let export = Export::new("internvl", settings);
         let output = export.run("--to gguf").unwrap();
         assert_eq!(output.contains("other tiles than in the run"), most_tiles > 1, "{output}");

@@ -47,7 +47,8 @@ impl Review {
                 let answer = label.answer.as_deref().map_or(NO_ANSWER, |name| answers.number(name));
                 labels.push(Label { row: sources.rows(), answer, origin: label.origin });
             }
-            let ballots = Vec::from_iter(row.ballots.iter().map(|ballot| answers.number_all(&ballot.answers)));
+            let read = row.ballots.iter().enumerate().map(|(voter, ballot)| pool.values.read(voter, ballot));
+            let ballots = Vec::from_iter(read.map(|read| answers.number_all(&read)));
             let ballot = |&voter: &usize| ballots.get(voter).map_or(&[][..], Vec::as_slice);
             sources.add_row(&answers.number_all(&row.label_free), self.voters.iter().map(ballot));
             let seeing = row.ballots.get(pool.features_from.unwrap_or(0));

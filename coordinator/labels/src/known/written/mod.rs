@@ -1,5 +1,6 @@
 //! Reads what a person wrote as a row's label.
 
+mod field;
 mod forms;
 mod listed;
 mod slips;
@@ -51,6 +52,10 @@ impl RunInputs {
         text: &str,
         origin: Origin,
     ) -> Result<Option<KnownLabel>, UnclearLabel> {
+        if let Some(question) = &record.field {
+            let answer = field::read_label(self, record, question, text)?;
+            return Ok(answer.map(|answer| KnownLabel::new(record, Some(answer), origin)));
+        }
         let label = |answer: Option<String>| Ok(Some(KnownLabel::new(record, answer, origin)));
         let meant = strip_new_marker(text).filter(|_| self.listed_names().find_name(text).is_none());
         let text = meant.unwrap_or(text).trim();

@@ -98,7 +98,7 @@ fn label_free(answer: &TeacherAnswer) -> Vec<(String, f32)> {
 
 /// The settings that change what a vision tower sees.
 fn image_settings(config: &RunConfig) -> impl PartialEq + use<> {
-    (config.data.tiles, config.data.min_pixels, config.data.max_pixels)
+    (config.data.tiles, config.data.max_tiles, config.data.min_pixels, config.data.max_pixels)
 }
 
 struct PresentVoter {

@@ -1,6 +1,7 @@
 //! Reads `teacher.known_labels`: tables, class folders, and the reviews of earlier runs.
 
 mod earlier;
+mod fields;
 mod notes;
 mod order;
 mod reviews;
@@ -139,6 +140,10 @@ fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
     let is_the_data =
         path.canonicalize().is_ok_and(|path| Path::new(&data.train).canonicalize().is_ok_and(|data| data == path));
     let found = match column {
+        _ if let Some(schema) = inputs.train().schema() => match path.is_file() {
+            true => fields::read_field_table(inputs, schema, source)?,
+            false => return Err("with --schema, give a run, or a file with a column for each field".into()),
+        },
         Some(column) if is_the_data => read_column(inputs, column)?,
         None if is_the_data && path.is_file() => read_column(inputs, "answer|label")?,
         _ if path.is_file() => read_file(inputs, path, column)?,

@@ -23,8 +23,16 @@ pub(super) fn is_new(inputs: &RunInputs, label: &KnownLabel) -> bool {
 
 /// The commonest answers with their numbers of rows.
 fn tally<'a>(labels: impl Iterator<Item = &'a KnownLabel>) -> Option<String> {
+    tally_names(labels.map(name_answer))
+}
+
+fn name_answer(label: &KnownLabel) -> &str {
+    label.answer.as_deref().unwrap_or("no answer fits")
+}
+
+fn tally_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
     let mut rows = BTreeMap::<&str, usize>::new();
-    labels.for_each(|label| *rows.entry(label.answer.as_deref().unwrap_or("no answer fits")).or_default() += 1);
+    names.for_each(|name| *rows.entry(name).or_default() += 1);
     let mut rows = Vec::from_iter(rows);
     rows.sort_by_key(|(_, rows)| std::cmp::Reverse(*rows));
     let named = rows.iter().take(SHOWN).map(|(answer, rows)| format!("{} ({rows})", printable(answer, 40)));
@@ -39,7 +47,9 @@ pub fn new_answers(inputs: &RunInputs, labels: &[KnownLabel]) -> Option<String> 
 
 pub(super) fn describe(inputs: &RunInputs, found: &Found) -> Vec<String> {
     let labels = last_decisions(&found.labels);
-    let all = tally(labels.values().copied()).map(|tally| format!("{}: {tally}", count(labels.len() as u64, "label")));
+    let field_of = |label: &KnownLabel| Some(inputs.training_record(label.row)?.field.as_ref()?.field.name.as_str());
+    let counted = tally_names(labels.values().map(|label| field_of(label).unwrap_or(name_answer(label))));
+    let all = counted.map(|tally| format!("{}: {tally}", count(labels.len() as u64, "label")));
     let strays = found.strays.first().map(|first| {
         let strays = count(found.strays.len() as u64, "label");
         format!("warning: no usable row of the data fits {strays}, such as that of `{}`", printable(first, 80))

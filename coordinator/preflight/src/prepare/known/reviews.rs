@@ -128,6 +128,9 @@ pub(super) struct Reviewed {
 
 /// Whether a labels' file has a filled column `answer`, or only some rows and no column that shows a model's work.
 fn is_persons_table(path: &Path, run: &StoredRun) -> bool {
+    if !run.config.data.schema.is_empty() {
+        return false;
+    }
     let Ok(table) = read_fields(path, [&["answer"], &["source", "confidence", "image_hash"]]) else { return false };
     let is_selection = table.found[1].is_none() && table.rows.len() < run.rows.keys().count();
     is_selection || table.rows.iter().any(|[answer, _]| answer.text.is_some())

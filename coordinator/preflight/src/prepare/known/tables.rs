@@ -17,12 +17,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 /// What a person wrote about a row.
-struct Written {
-    text: String,
+pub(super) struct Written {
+    pub text: String,
     /// Where it stands, for messages.
-    place: String,
+    pub place: String,
     /// A folder is made on purpose, so its name is never taken for a slip.
-    is_folder: bool,
+    pub is_folder: bool,
 }
 
 pub(super) fn read_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
@@ -222,7 +222,7 @@ pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), Pre
 }
 
 /// One label for each record. A record's cells follow one another.
-fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Found, String> {
+pub(super) fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Found, String> {
     let mut in_use = inputs.answers_in_use().clone();
     for answer in
         cells.iter().filter_map(|(_, cell)| strip_new_marker(&cell.text).or(cell.is_folder.then_some(&cell.text)))

@@ -182,10 +182,11 @@ fn read_label(
         id: key.id.clone(),
         question: key.question.clone(),
         choices: key.choices.clone(),
+        field: inputs.train().schema().map(|schema| schema.question_of(line.key.row).clone()),
         ..Record::default()
     };
     let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
-    let label = match vocabulary.answers.contains(text) && !has_options {
+    let label = match vocabulary.answers.contains(text) && !has_options && record.field.is_none() {
         true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),
         false => inputs
             .known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)

@@ -11,11 +11,13 @@ pub use edits::Edits;
 pub use revisions::{Cells, REVISIONS, Revisions};
 pub use rewritten::may_become;
 pub(super) use table::Table;
+pub use table::by_field::{field_columns, join_cells};
 
 use super::error::PrepareError;
 use super::stored_run::{RowKey, StoredRun};
 use lineage::Descent;
 use quorum_core::shell;
+use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
 use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
@@ -83,7 +85,9 @@ impl LabelsFile {
                 shell::path(&path)
             ))
         };
-        let table = Table::read(&path).map_err(|error| unusable(error.to_string()))?;
+        let schema = Some(&run.config.data.schema).filter(|text| !text.is_empty());
+        let schema = schema.map(|text| Schema::parse(text)).transpose().map_err(unusable)?;
+        let table = Table::read(&path, schema).map_err(|error| unusable(error.to_string()))?;
         let revisions = Revisions::load(run)?;
         let descents = lineage::trace(&table, &revisions).map_err(unusable)?;
         Ok(Some(Self {

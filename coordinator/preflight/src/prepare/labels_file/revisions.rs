@@ -3,6 +3,7 @@
 use crate::prepare::error::PrepareError;
 use crate::prepare::stored_run::{RowKey, StoredRun};
 use quorum_core::config::DataSection;
+use quorum_data::schema::is_ambiguous;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ pub const REVISIONS: &str = "revisions.json";
 const KEPT: usize = 32;
 
 /// The `source` of a person's label.
-const A_PERSON: &str = "a person";
+pub(super) const A_PERSON: &str = "a person";
 
 /// The cells of a line that follow from its label.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -33,7 +34,8 @@ pub struct Cells {
 
 impl Cells {
     pub fn new(answer: &TeacherAnswer, list: &DataSection) -> Self {
-        let label = answer.answer();
+        // A number or a date that can be read in two ways has no value for a typed column.
+        let label = answer.answer().filter(|label| list.schema.is_empty() || !is_ambiguous(label));
         Self {
             label: label.map(str::to_owned),
             label_id: label.and_then(|label| list.choice_id(label)).cloned(),

@@ -113,7 +113,7 @@ impl StoredRun {
             ..RowKey::default()
         };
         let mut keys = BTreeMap::from_iter(self.answered_rows().into_iter().map(|row| (row, unknown(row))));
-        let Some(table) = file_beside(&self.dir).and_then(|file| Table::read(&file).ok()) else { return keys };
+        let Some(table) = file_beside(&self.dir).and_then(|file| Table::read(&file, None).ok()) else { return keys };
         for line in 0..table.len() {
             let Some(key) = table.row_number(line).and_then(|row| keys.get_mut(&row)) else { continue };
             key.id = table.get(line, "id");

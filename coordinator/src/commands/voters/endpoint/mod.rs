@@ -2,6 +2,7 @@
 //! limit in one process.
 
 mod job;
+mod object;
 mod request;
 mod stored;
 
@@ -16,7 +17,7 @@ use quorum_data::{ImageBytes, Record};
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use request::Prompt;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 use stored::Replies;
@@ -50,6 +51,16 @@ impl Endpoint {
     /// Collects ballots, and asks only for replies that are not stored. They are stored in the cache directory, or in
     /// `work` if there is none.
     pub fn ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+        let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work) };
+        let rows = BTreeSet::from_iter(records.iter().map(|cell| schema.image_row(cell.row)));
+        let images = Vec::from_iter(rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row)));
+        let by_image = self.ask(inputs, &images, work)?;
+        let split = |image: &&Record| Some(object::split(inputs, schema, image, by_image.get(&image.row)?));
+        Ok(images.iter().filter_map(split).flatten().collect())
+    }
+
+    /// The same for rows of the input, of which each is one request.
+    fn ask(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
         let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
         let replies = Replies::open(&dir, self.chat.url(), &self.model)?;
         let mut keys = Vec::new();

@@ -1,5 +1,6 @@
 //! What an endpoint is asked about a row, and the keys under which its reply is stored.
 
+use super::object;
 use crate::commands::chat::ChatRequest;
 use anyhow::Context;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -7,6 +8,7 @@ use image::codecs::jpeg::JpegEncoder;
 use quorum_core::RunConfig;
 use quorum_core::spelling::names::natural;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
+use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
 use serde_json::{Map, Value, json};
 
@@ -23,7 +25,7 @@ pub(super) fn default_limit(config: &RunConfig) -> u64 {
     config.rollout.max_new_tokens.max(LEAST_TOKENS).into()
 }
 
-/// The question about one row.
+/// The question about one row of the input. With a schema, it asks for all fields.
 pub(super) struct Prompt<'a> {
     pub inputs: &'a RunInputs,
     pub record: &'a Record,
@@ -39,7 +41,7 @@ impl Prompt<'_> {
     pub fn build_request(&self) -> anyhow::Result<ChatRequest> {
         let limits = Limits::from(&self.inputs.config.data);
         let urls = self.record.images.iter().map(|image| encode_image(image, &limits));
-        let messages = self.messages(self.instruction(), urls.collect::<anyhow::Result<_>>()?);
+        let messages = self.messages(&self.instruction(), urls.collect::<anyhow::Result<_>>()?);
         Ok(ChatRequest { messages, schema: self.schema() })
     }
 
@@ -48,7 +50,7 @@ impl Prompt<'_> {
     pub fn key(&self, extra_fields: &Map<String, Value>) -> String {
         let mut fields = Value::from(extra_fields.clone());
         fields.sort_all_objects();
-        hash(&json!({"messages": self.messages(self.instruction(), self.image_hashes()), "fields": fields}))
+        hash(&json!({"messages": self.messages(&self.instruction(), self.image_hashes()), "fields": fields}))
     }
 
     /// The keys under which release c5e8fb0b may have stored a reply. They include the token limit, which may have
@@ -60,8 +62,20 @@ impl Prompt<'_> {
         limits.map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
     }
 
-    fn instruction(&self) -> &'static str {
-        if self.is_short() { ANSWER_ALONE } else { "" }
+    /// The ballot that a reply gives.
+    pub fn read_reply(&self, reply: &str) -> Ballot {
+        match self.inputs.train().schema() {
+            Some(schema) => object::read_reply(self.inputs, schema, self.record, reply),
+            None => Ballot::from_reply(self.inputs, self.record, reply),
+        }
+    }
+
+    fn instruction(&self) -> String {
+        match self.inputs.train().schema() {
+            Some(schema) => object::describe_fields(schema),
+            None if self.is_short() => ANSWER_ALONE.to_owned(),
+            None => String::new(),
+        }
     }
 
     fn image_hashes(&self) -> Vec<String> {
@@ -79,6 +93,9 @@ impl Prompt<'_> {
     /// Holds the reply to the listed names. They are in the text as well, because some servers ignore a schema and
     /// others enforce it without showing it to the model.
     fn schema(&self) -> Option<Value> {
+        if let Some(schema) = self.inputs.train().schema() {
+            return Some(schema.to_strict_json());
+        }
         let mut names = self.listed_names().concat();
         let mut seen = std::collections::HashSet::new();
         names.retain(|name| seen.insert(name.clone()));

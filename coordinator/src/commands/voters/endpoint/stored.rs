@@ -30,7 +30,7 @@ impl StoredReply {
 
     pub fn to_ballot(&self, prompt: &Prompt) -> Ballot {
         match self {
-            Self::Response(text) => Ballot::from_reply(prompt.inputs, prompt.record, text),
+            Self::Response(text) => prompt.read_reply(text),
             Self::Refusal(why) => Ballot::abstention(why),
         }
     }

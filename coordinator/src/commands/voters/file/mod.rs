@@ -1,5 +1,6 @@
 //! A voter that is a file of answers from any tool.
 
+mod fields;
 mod table;
 
 use anyhow::{Context, bail};
@@ -11,13 +12,16 @@ use quorum_data::Record;
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::matching::{match_lines, read_keys};
+use quorum_preflight::prepare::matching::{Matches, match_lines, read_keys};
 use std::collections::BTreeMap;
 use std::path::Path;
 use table::{Line, Table};
 
 /// The answers of `FILE` or `FILE#COLUMN`.
 pub(super) fn of_file(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
+    if let Some(schema) = inputs.train().schema() {
+        return fields::read_ballots(source, schema, inputs);
+    }
     let file = file_of(source);
     let path = Path::new(file);
     let table = Table::read(path, source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#')))?;
@@ -32,10 +36,7 @@ pub(super) fn of_file(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballot
         ballots.insert(record.row, ballot);
     }
     let mut notes = vec![format!("the column `{}` votes, {}", table.column, matches.describe_keys())];
-    notes.extend(matches.strays.first().map(|first| {
-        let lines = count(matches.strays.len() as u64, "line");
-        format!("no usable row of the data fits {lines}, such as that of `{}`", printable(&first.name, 200))
-    }));
+    notes.extend(describe_strays(&matches));
     notes.extend(matches.warnings());
     for (oddity, lines) in &reader.oddities {
         notes.push(format!("in {}, such as line {}, {oddity}", count(lines.len() as u64, "line"), lines[0]));
@@ -44,6 +45,12 @@ pub(super) fn of_file(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballot
         notify(&format!("{}: {note}", shell::path(path)));
     }
     Ok(ballots)
+}
+
+fn describe_strays(matches: &Matches) -> Option<String> {
+    let first = printable(&matches.strays.first()?.name, 200);
+    let lines = count(matches.strays.len() as u64, "line");
+    Some(format!("no usable row of the data fits {lines}, such as that of `{first}`"))
 }
 
 struct Reader<'a> {

@@ -138,13 +138,13 @@ fn read_scores(answer: &Field, probabilities: Option<&Field>) -> anyhow::Result<
 }
 
 /// Whether it is what tools write for a number that is missing or could not be computed.
-fn is_no_number(text: &str) -> bool {
+pub(super) fn is_no_number(text: &str) -> bool {
     const WORDS: [&str; 12] =
         ["nan", "n/a", "na", "n.a.", "<na>", "null", "none", "\\n", "inf", "-inf", "infinity", "-infinity"];
     text.starts_with('#') || !text.contains(char::is_alphanumeric) || WORDS.contains(&text.to_lowercase().as_str())
 }
 
-fn parse_probability(text: &str) -> anyhow::Result<f32> {
+pub(super) fn parse_probability(text: &str) -> anyhow::Result<f32> {
     let scale = if text.ends_with('%') { 100.0 } else { 1.0 };
     let number = text.trim_start_matches('\'').trim_end_matches('%').trim().replace(',', ".").parse::<f32>();
     let share = number.ok().map(|number| number / scale).filter(|share| (0.0..=1.0).contains(share));

@@ -1,6 +1,6 @@
 //! A CSV file that keeps its delimiter, line ends and other columns. It is always written as UTF-8.
 
-use super::{COLUMNS, Line, text};
+use super::{Column, Line, text};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use quorum_store::record::escape::guard_cell;
 use std::io;
@@ -14,27 +14,30 @@ pub(super) struct Delimited {
     terminator: csv::Terminator,
     /// Whether the program that saved it needs a byte order mark to read UTF-8.
     is_marked: bool,
+    known: Vec<Column>,
     rows: Vec<Vec<String>>,
     /// The header's index in `rows`.
     pub header: usize,
 }
 
 impl Delimited {
-    pub fn read(bytes: &[u8], lines: &mut Vec<Line>) -> io::Result<Self> {
+    /// The header is the first row that has the column `labels`.
+    pub fn read(bytes: &[u8], known: Vec<Column>, labels: &str, lines: &mut Vec<Line>) -> io::Result<Self> {
         let mark = Encoding::for_bom(bytes);
         let wide = mark.filter(|(encoding, _)| *encoding != UTF_8).map(|(encoding, _)| encoding.decode(bytes).0);
         let bytes = wide.as_ref().map_or(bytes.strip_prefix(BOM).unwrap_or(bytes), |text| text.as_bytes());
         let find_header = |&delimiter: &u8| {
-            let header = rows(bytes, delimiter).take(TITLE_ROWS).position(|row| column(&row, "label").is_some())?;
+            let header = rows(bytes, delimiter).take(TITLE_ROWS).position(|row| column(&row, labels).is_some())?;
             Some((delimiter, header))
         };
-        let no_header = || io::Error::other("it has no column `label`");
+        let no_header = || io::Error::other(format!("it has no column `{labels}`"));
         let (delimiter, header) = b",;\t|".iter().find_map(find_header).ok_or_else(no_header)?;
         let has_returns = bytes.split(|byte| *byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r"));
         let file = Self {
             delimiter,
             terminator: if has_returns { csv::Terminator::CRLF } else { csv::Terminator::Any(b'\n') },
             is_marked: mark.is_some() || str::from_utf8(bytes).is_err(),
+            known,
             rows: rows(bytes, delimiter).collect(),
             header,
         };
@@ -48,8 +51,9 @@ impl Delimited {
         Ok(file)
     }
 
-    fn columns(&self) -> Vec<(&'static str, usize)> {
-        COLUMNS.into_iter().filter_map(|name| Some((name, column(&self.rows[self.header], name)?))).collect()
+    fn columns(&self) -> Vec<(&str, usize)> {
+        let names = self.known.iter().map(|known| known.name.as_str());
+        names.filter_map(|name| Some((name, column(&self.rows[self.header], name)?))).collect()
     }
 
     pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {

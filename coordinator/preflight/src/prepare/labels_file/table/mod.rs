@@ -1,18 +1,36 @@
 //! A labels' file as a person saved it. Single cells can be replaced, and all else stays as it is.
 
+pub(super) mod by_field;
 mod delimited;
 mod parquet_file;
 
+use by_field::ByField;
 use delimited::Delimited;
 use parquet_file::ParquetFile;
+use quorum_data::schema::{ColumnType, Schema};
 use serde_json::{Map, Value};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// The columns that are read or replaced.
+/// The columns of a file without a schema.
 const COLUMNS: [&str; 10] =
     ["row", "id", "image", "question", "label", "label_id", "confidence", "source", "error", "image_hash"];
+
+/// A column that is read or replaced.
+#[derive(Clone)]
+pub struct Column {
+    pub name: String,
+    pub column_type: ColumnType,
+}
+
+fn plain_columns() -> Vec<Column> {
+    let column = |name: &str| {
+        let column_type = if name == "confidence" { ColumnType::Real } else { ColumnType::Text };
+        Column { name: name.to_owned(), column_type }
+    };
+    COLUMNS.map(column).into()
+}
 
 /// The cells of a line by column.
 type Line = Map<String, Value>;
@@ -30,26 +48,32 @@ pub(crate) struct Table {
     format: Format,
     /// They have at least those of [`COLUMNS`] that the file has.
     lines: Vec<Line>,
+    /// With a schema, each of `lines` is one cell of a line of the file.
+    by_field: Option<ByField>,
 }
 
 impl Table {
-    pub fn read(path: &Path) -> io::Result<Self> {
+    pub fn read(path: &Path, schema: Option<Schema>) -> io::Result<Self> {
+        let columns = schema.as_ref().map_or_else(plain_columns, by_field::field_columns);
+        let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
         let bytes = fs::read(path)?;
         let digest = blake3::hash(&bytes);
         let mut lines = Vec::new();
         let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
-            Some("csv") => Format::Csv(Delimited::read(&bytes, &mut lines)?),
-            Some("parquet") => Format::Parquet(ParquetFile::read(bytes, &mut lines)?),
+            Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels, &mut lines)?),
+            Some("parquet") => Format::Parquet(ParquetFile::read(bytes, columns, &mut lines)?),
             _ => {
                 let text = bytes.strip_prefix(delimited::BOM).unwrap_or(&bytes);
                 lines = serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<_, _>>()?;
                 Format::Jsonl
             }
         };
+        let by_field = schema.map(|schema| ByField::new(schema, std::mem::take(&mut lines))).transpose()?;
+        let lines = by_field.as_ref().map_or(lines, |by_field| by_field.cells.clone());
         if !lines.iter().any(|line| line.contains_key("label")) {
             return Err(io::Error::other("it has no rows with a column `label`"));
         }
-        Ok(Self { path: path.into(), digest, format, lines })
+        Ok(Self { path: path.into(), digest, format, lines, by_field })
     }
 
     pub fn len(&self) -> usize {
@@ -67,11 +91,12 @@ impl Table {
     }
 
     pub fn row_number(&self, line: usize) -> Option<u64> {
-        self.get(line, "row")?.trim().trim_end_matches(".0").parse().ok()
+        row_number(&self.lines[line])
     }
 
     /// The number that an editor shows for a line.
     pub fn line_number(&self, line: usize) -> usize {
+        let line = self.by_field.as_ref().map_or(line, |by_field| by_field.line_of(line));
         match &self.format {
             Format::Csv(file) => file.header + 2 + line,
             Format::Jsonl | Format::Parquet(_) => line + 1,
@@ -88,11 +113,13 @@ impl Table {
 
     /// Replaces the file atomically and durably, unless somebody has saved it since it was read.
     pub fn save(&self) -> io::Result<()> {
+        let joined = self.by_field.as_ref().map(|by_field| by_field.with_changes(&self.lines));
+        let lines = joined.as_ref().unwrap_or(&self.lines);
         let bytes = match &self.format {
-            Format::Csv(file) => file.encode(&self.lines)?,
-            Format::Parquet(file) => file.encode(&self.lines)?,
+            Format::Csv(file) => file.encode(lines)?,
+            Format::Parquet(file) => file.encode(lines)?,
             Format::Jsonl => {
-                let lines = self.lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
+                let lines = lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
                 lines.collect::<io::Result<String>>()?.into_bytes()
             }
         };
@@ -108,6 +135,10 @@ impl Table {
             Ok(())
         })
     }
+}
+
+fn row_number(line: &Line) -> Option<u64> {
+    text(line.get("row")?)?.trim().trim_end_matches(".0").parse().ok()
 }
 
 fn text(value: &Value) -> Option<String> {

@@ -1,49 +1,46 @@
 //! A Parquet file whose changed columns are encoded anew. The others are copied as they are, whatever their types.
 
-use super::{COLUMNS, Line, text};
+use super::{Column, Line, text};
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
-use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType};
 use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::file::writer::SerializedFileWriter;
 use parquet::record::Field;
-use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::{Type, TypePtr};
+use quorum_data::schema::ColumnType;
+use quorum_data::table::Cells;
 use serde_json::Value;
 use std::sync::Arc;
-
-/// The only column of numbers that is ever replaced.
-const CONFIDENCE: &str = "confidence";
-
-type Group<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
 
 pub(super) struct ParquetFile {
     bytes: Bytes,
     reader: SerializedFileReader<Bytes>,
+    known: Vec<Column>,
     /// The lines as they were read.
     lines: Vec<Line>,
 }
 
 impl ParquetFile {
-    pub fn read(bytes: Vec<u8>, lines: &mut Vec<Line>) -> Result<Self> {
+    pub fn read(bytes: Vec<u8>, known: Vec<Column>, lines: &mut Vec<Line>) -> Result<Self> {
         let bytes = Bytes::from(bytes);
         let reader = SerializedFileReader::new(bytes.clone())?;
         let schema = reader.metadata().file_metadata().schema();
-        let own = schema.get_fields().iter().filter(|field| field.is_primitive() && COLUMNS.contains(&field.name()));
+        let is_known = |name: &str| known.iter().any(|column| column.name == name);
+        let own = schema.get_fields().iter().filter(|field| field.is_primitive() && is_known(field.name()));
         for row in reader.get_row_iter(Some(with_fields(schema, own.cloned().collect())?))? {
             lines.push(row?.into_columns().into_iter().map(|(name, field)| (name, value(field))).collect());
         }
-        Ok(Self { bytes, reader, lines: lines.clone() })
+        Ok(Self { bytes, reader, known, lines: lines.clone() })
     }
 
     pub fn encode(&self, lines: &[Line]) -> Result<Vec<u8>> {
-        let differs = |name: &&str| {
-            lines.iter().zip(&self.lines).any(|(new, old)| new.get(*name).map(text) != old.get(*name).map(text))
+        let differs = |Column { name, .. }: &&Column| {
+            lines.iter().zip(&self.lines).any(|(new, old)| new.get(name).map(text) != old.get(name).map(text))
         };
-        let changed = Vec::from_iter(COLUMNS.into_iter().filter(differs));
+        let changed = Vec::from_iter(self.known.iter().filter(differs));
         let mut writer = self.writer(&changed)?;
         let mut rest = lines;
         for old in self.reader.metadata().row_groups() {
@@ -52,8 +49,8 @@ impl ParquetFile {
             let mut group = writer.next_row_group()?;
             for chunk in old.columns() {
                 let name = chunk.column_path().string();
-                if changed.contains(&name.as_str()) {
-                    write_column(&mut group, &name, lines)?;
+                if let Some(column) = changed.iter().find(|column| column.name == name) {
+                    to_cells(column, lines).write_to(&mut group)?;
                     continue;
                 }
                 let copy = ColumnCloseResult {
@@ -72,21 +69,14 @@ impl ParquetFile {
     }
 
     /// A writer in whose schema the `changed` columns have the types that `label` gives them.
-    fn writer(&self, changed: &[&str]) -> Result<SerializedFileWriter<Vec<u8>>> {
+    fn writer(&self, changed: &[&Column]) -> Result<SerializedFileWriter<Vec<u8>>> {
         let old = self.reader.metadata().file_metadata();
         let mut fields = Vec::new();
         for field in old.schema().get_fields() {
-            let declaration = match field.name() {
-                name if !changed.contains(&name) => {
-                    fields.push(field.clone());
-                    continue;
-                }
-                CONFIDENCE => format!("double {CONFIDENCE}"),
-                name => format!("binary {name} (STRING)"),
-            };
-            fields.extend_from_slice(
-                parse_message_type(&format!("message m {{ optional {declaration}; }}"))?.get_fields(),
-            );
+            fields.push(match changed.iter().find(|column| column.name == field.name()) {
+                Some(column) => to_cells(column, &[]).declare(&column.name)?,
+                None => field.clone(),
+            });
         }
         // What Arrow and pandas note about the columns holds only while their types do.
         let notes = old.key_value_metadata().filter(|_| fields == old.schema().get_fields()).cloned();
@@ -119,17 +109,14 @@ fn value(field: Field) -> Value {
     }
 }
 
-fn write_column(group: &mut Group<'_>, name: &str, lines: &[Line]) -> Result<()> {
-    let cells = lines.iter().map(|line| text(line.get(name)?));
-    match name {
-        CONFIDENCE => write_cells::<DoubleType>(group, cells.map(|cell| cell?.parse().ok()).collect()),
-        _ => write_cells::<ByteArrayType>(group, cells.map(|cell| cell.as_deref().map(ByteArray::from)).collect()),
-    }
-}
-
-fn write_cells<T: DataType>(group: &mut Group<'_>, cells: Vec<Option<T::T>>) -> Result<()> {
-    let Some(mut column) = group.next_column()? else { return Ok(()) };
-    let levels = Vec::from_iter(cells.iter().map(|cell| i16::from(cell.is_some())));
-    column.typed::<T>().write_batch(&Vec::from_iter(cells.into_iter().flatten()), Some(&levels), None)?;
-    column.close()
+/// A column's cells. Those that another tool has stored as text get the column's type back.
+fn to_cells(column: &Column, lines: &[Line]) -> Cells {
+    let typed = |line: &Line| match (line.get(&column.name), column.column_type) {
+        (Some(Value::Number(n)), ColumnType::Whole) if n.is_f64() => n.as_f64().map(|whole| whole as i64).into(),
+        (Some(Value::String(text)), ColumnType::Real | ColumnType::Whole | ColumnType::Truth) => {
+            text.parse().unwrap_or_default()
+        }
+        (cell, _) => cell.cloned().unwrap_or_default(),
+    };
+    Cells::from_json(column.column_type, Vec::from_iter(lines.iter().map(typed)).iter())
 }

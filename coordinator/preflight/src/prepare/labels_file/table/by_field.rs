@@ -1,0 +1,156 @@
+//! With a schema, a labels' file has a line for each image and two columns for each field. This splits such a line
+//! into the lines that its cells would have without a schema, and joins them again.
+
+use super::super::revisions::{A_PERSON, Cells};
+use super::{Column, Line, row_number, text};
+use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Schema, SchemaField, is_ambiguous};
+use serde_json::Value;
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
+
+/// The columns that all cells of a line have in common.
+const SHARED: [&str; 4] = ["id", "image", "error", "image_hash"];
+/// In `source`, before the names of the fields that a person labelled.
+const BY_PERSON: &str = "; a person: ";
+
+/// All columns of a labels' file with this schema, in their order.
+pub fn field_columns(schema: &Schema) -> Vec<Column> {
+    let plain = |name: &str| Column { name: name.to_owned(), column_type: ColumnType::Text };
+    let mut columns = vec![Column { column_type: ColumnType::Whole, ..plain("row") }, plain("id"), plain("image")];
+    for field in &schema.fields {
+        columns.push(Column { name: field.name.clone(), column_type: field.column_type() });
+        columns.push(Column { name: field.confidence_column(), column_type: ColumnType::Real });
+    }
+    columns.extend(["source", "error", "image_hash"].map(plain));
+    columns
+}
+
+/// The fields, confidences and source of an image's line, from its `cells` and the `credit` for the models' labels.
+pub fn join_cells(schema: &Schema, cells: &[Cells], credit: &str) -> Line {
+    let to_line = |cell: &Cells| {
+        let mut line = Line::new();
+        line.insert("label".into(), cell.label.clone().into());
+        line.insert("confidence".into(), cell.confidence.into());
+        line.insert("source".into(), cell.source(credit).into());
+        line
+    };
+    join(schema, &Vec::from_iter(cells.iter().map(to_line)))
+}
+
+fn join(schema: &Schema, cells: &[Line]) -> Line {
+    fn get<'a>(cell: &'a Line, column: &str) -> Option<&'a str> {
+        cell.get(column)?.as_str()
+    }
+    let mut line = Line::new();
+    let mut by_person = Vec::new();
+    for (field, cells) in schema.by_field(cells) {
+        let value = field.to_json(&Vec::from_iter(cells.iter().map(|cell| get(cell, "label"))));
+        // A list of tags is as sure as its most doubtful tag.
+        let confidences = cells.iter().filter_map(|cell| cell.get("confidence")?.as_f64());
+        let confidence = confidences.reduce(f64::min).filter(|_| value.is_some());
+        line.insert(field.name.clone(), value.into());
+        line.insert(field.confidence_column(), confidence.into());
+        if cells.iter().all(|cell| get(cell, "source") == Some(A_PERSON)) {
+            by_person.push(field.name.as_str());
+        }
+    }
+    let credit = cells.iter().filter_map(|cell| get(cell, "source")).find(|source| *source != A_PERSON);
+    let source = match credit {
+        Some(credit) if by_person.is_empty() => Some(credit.to_owned()),
+        Some(credit) => Some(format!("{credit}{BY_PERSON}{}", by_person.join(", "))),
+        None => (!by_person.is_empty()).then(|| A_PERSON.to_owned()),
+    };
+    line.insert("source".into(), source.into());
+    line.extend(SHARED.iter().filter_map(|name| Some((name.to_string(), cells.first()?.get(*name)?.clone()))));
+    line
+}
+
+pub(super) struct ByField {
+    schema: Schema,
+    /// The file's lines, and the cells that were read from them.
+    lines: Vec<Line>,
+    pub cells: Vec<Line>,
+}
+
+impl ByField {
+    pub fn new(schema: Schema, lines: Vec<Line>) -> io::Result<Self> {
+        let mut formats = Vec::new();
+        for field in &schema.fields {
+            // Without this check, all of its cells would count as cleared.
+            if !lines.iter().any(|line| line.contains_key(&field.name)) {
+                return Err(io::Error::other(format!("it has no column `{}` of plain values", field.name)));
+            }
+            let texts = lines.iter().filter_map(|line| line.get(&field.name)?.as_str());
+            formats.push(ColumnFormat::infer(field, texts).or(ColumnFormat::OWN));
+        }
+        let mut cells = Vec::new();
+        for line in &lines {
+            for ((field, questions), format) in schema.by_field(&schema.questions).zip(&formats) {
+                let labels = read_labels(line, field, questions, *format);
+                cells.extend(questions.iter().zip(labels).map(|(one, label)| split_cell(&schema, line, one, label)));
+            }
+        }
+        Ok(Self { schema, lines, cells })
+    }
+
+    /// The index of the file's line that has this cell.
+    pub fn line_of(&self, cell: usize) -> usize {
+        cell / self.schema.questions.len()
+    }
+
+    /// The file's lines with what has changed in `cells` since they were read.
+    pub fn with_changes(&self, cells: &[Line]) -> Vec<Line> {
+        let each = self.schema.questions.len();
+        // A column that a person has removed stays so, but some tools leave only the null fields out of JSON.
+        let columns: HashSet<&String> = self.lines.iter().flat_map(Line::keys).collect();
+        let mut lines = self.lines.clone();
+        for (line, (now, then)) in lines.iter_mut().zip(cells.chunks(each).zip(self.cells.chunks(each))) {
+            if now != then {
+                line.extend(join(&self.schema, now).into_iter().filter(|(column, _)| columns.contains(column)));
+            }
+        }
+        lines
+    }
+}
+
+fn filled<'a>(line: &'a Line, column: &str) -> Option<&'a Value> {
+    line.get(column).filter(|value| text(value).is_some_and(|text| !text.trim().is_empty()))
+}
+
+/// The label of each of a field's cells. What is no value of the field's type stays as it is, and is refused later.
+fn read_labels(
+    line: &Line,
+    field: &SchemaField,
+    questions: &[Arc<FieldQuestion>],
+    format: ColumnFormat,
+) -> Vec<Option<String>> {
+    let Some(value) = filled(line, &field.name) else {
+        // Beside a confidence, a blank says that the image lacks the field.
+        let is_absent = field.is_nullable && filled(line, &field.confidence_column()).is_some();
+        let read = |question: &Arc<FieldQuestion>| question.read(ABSENT, format).filter(|_| is_absent);
+        return questions.iter().map(read).collect();
+    };
+    let Ok(texts) = field.split(value) else { return vec![text(value); questions.len()] };
+    let read = |(question, text): (&Arc<FieldQuestion>, String)| {
+        Some(question.read(&text, format).filter(|label| !is_ambiguous(label)).unwrap_or(text))
+    };
+    questions.iter().zip(texts).map(read).collect()
+}
+
+fn split_cell(schema: &Schema, line: &Line, question: &FieldQuestion, label: Option<String>) -> Line {
+    let mut cell = Line::from_iter(SHARED.iter().filter_map(|name| Some((name.to_string(), line.get(*name)?.clone()))));
+    let first_cell = row_number(line).filter(|&row| row <= u64::from(u32::MAX)).map(|row| schema.first_cell(row));
+    cell.insert("row".into(), first_cell.map(|first| first + question.index as u64).into());
+    cell.insert("question".into(), question.text().into());
+    cell.insert("label".into(), label.into());
+    // The file has no confidence or source for a single tag.
+    let confidence = filled(line, &question.field.confidence_column()).filter(|_| question.tag.is_none());
+    let source = line.get("source").and_then(Value::as_str).filter(|_| confidence.is_some()).map(|source| {
+        let (credit, by_person) = source.split_once(BY_PERSON).unwrap_or((source, ""));
+        if by_person.split(", ").any(|name| name == question.field.name) { A_PERSON } else { credit }
+    });
+    cell.insert("confidence".into(), confidence.cloned().into());
+    cell.insert("source".into(), source.into());
+    cell
+}

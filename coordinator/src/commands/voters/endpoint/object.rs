@@ -1,0 +1,53 @@
+//! With a schema, an endpoint is asked once an image, and replies with an object of all fields.
+
+use quorum_cluster::foreign::printable;
+use quorum_data::Record;
+use quorum_data::schema::Schema;
+use quorum_labels::ballot::{Ballot, Ballots};
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::reply::{find_object, strip_markup};
+use serde_json::Value;
+
+/// What follows the question. Changing it changes the keys of stored replies.
+pub(super) fn describe_fields(schema: &Schema) -> String {
+    let mut text = "\nReply with one JSON object that has these keys, and with nothing else:".to_owned();
+    for field in &schema.fields {
+        let or_null = if field.is_nullable { ", or null if the image does not show it" } else { "" };
+        text += &format!("\n\"{}\": {} ({}{or_null})", field.name, field.question, field.describe_type());
+    }
+    text
+}
+
+/// A ballot on the whole image, whose answer is the object without any keys that the schema lacks.
+pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
+    let object = match find_object(reply) {
+        Ok(object) => object,
+        Err(why) => return Ballot::abstention(why),
+    };
+    let voting = schema.fields.iter().filter_map(|field| {
+        let loosely = || object.iter().find(|(name, _)| name.eq_ignore_ascii_case(&field.name)).map(|(_, value)| value);
+        Some((field.name.clone(), object.get(&field.name).or_else(loosely)?.clone()))
+    });
+    let whole = Ballot { answers: vec![(Value::from_iter(voting).to_string(), 1.0)], ..Ballot::default() };
+    if split(inputs, schema, image, &whole).values().all(|ballot| ballot.answer().is_none()) {
+        return Ballot::abstention(format!(
+            "`{}` has no field of the schema's types",
+            printable(&strip_markup(reply), 80)
+        ));
+    }
+    whole
+}
+
+/// The ballots on an image's cells, from that on the whole image.
+pub(super) fn split(inputs: &RunInputs, schema: &Schema, image: &Record, whole: &Ballot) -> Ballots {
+    let object: Value = whole.answer().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    let mut ballots = Ballots::new();
+    for (field, cells) in schema.by_field(inputs.train().cells_of(image.row)) {
+        let own = match object.get(&field.name) {
+            Some(value) => Ballot::from_value(inputs, field, cells, value, 1.0),
+            None => vec![Ballot::abstention(whole.error.as_deref().unwrap_or("it left the field out")); cells.len()],
+        };
+        ballots.extend(cells.iter().map(|cell| cell.row).zip(own));
+    }
+    ballots
+}

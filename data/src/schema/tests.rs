@@ -1,0 +1,185 @@
+//! Schemas as Pydantic writes them, and values as receipts, models and spreadsheets do.
+
+use super::*;
+
+const PYDANTIC: &str = r##"{
+  "$defs": {
+    "Payment": {"description": "An enumeration.", "enum": ["cash", "credit_card"], "title": "Payment", "type": "string"}
+  },
+  "properties": {
+    "company": {"description": "Who issued it?", "title": "Company", "type": "string"},
+    "date": {"anyOf": [{"format": "date", "type": "string"}, {"type": "null"}], "default": null, "title": "Date"},
+    "total": {"anyOf": [{"type": "number"}, {"type": "string"}], "description": "What is the total?"},
+    "item_count": {"type": ["integer", "null"]},
+    "paid": {"type": "boolean"},
+    "payment": {"anyOf": [{"$ref": "#/$defs/Payment"}, {"type": "null"}]},
+    "marks": {"items": {"enum": ["stamp", "tear"], "type": "string"}, "type": "array"},
+    "stars": {"enum": [1, 2, 3], "type": "integer"}
+  },
+  "title": "Receipt", "type": "object"
+}"##;
+
+fn question(name: &str) -> Arc<FieldQuestion> {
+    Schema::parse(PYDANTIC).unwrap().questions.into_iter().find(|question| question.field.name == name).unwrap()
+}
+
+/// Reads each text of a column in the format that the column shows. `-` stands for no value.
+fn read_column(name: &str, texts: &[&str]) -> Vec<String> {
+    let question = question(name);
+    let format = ColumnFormat::infer(&question.field, texts.iter().copied());
+    texts.iter().map(|text| question.read(text, format).unwrap_or("-".into())).collect()
+}
+
+fn assert_alone(name: &str, cases: &[(&str, &str)]) {
+    for (text, expected) in cases {
+        assert_eq!(read_column(name, &[text]), [*expected], "{text}");
+        let again = question(name).read(expected, ColumnFormat::default());
+        assert!(*expected == "-" || again.as_deref() == Some(expected), "{expected} is read again as {again:?}");
+    }
+}
+
+#[test]
+fn a_pydantic_schema_gives_its_fields_in_order() {
+    let schema = Schema::parse(PYDANTIC).unwrap();
+    let described = schema.fields.iter().map(|field| {
+        format!("{}: {}{}", field.question, field.describe_type(), if field.is_nullable { " or null" } else { "" })
+    });
+    let expected = [
+        "Who issued it?: text",
+        "What is the date?: a date as YYYY-MM-DD or null",
+        "What is the total?: a number",
+        "What is the item count?: a whole number or null",
+        "Is this true of the image: paid?: true or false",
+        r#"What is the payment?: one of ["cash","credit_card"] or null"#,
+        r#"Which marks apply to the image?: a list of any of ["stamp","tear"]"#,
+        "What is the stars?: one of [1,2,3]",
+    ];
+    assert_eq!(Vec::from_iter(described), expected);
+    assert_eq!(schema.question_of(2 * 9 + 7).name(), "marks: tear");
+    assert_eq!(schema.image_row(2 * 9 + 7), 2);
+    let strict = Schema::parse(&json!({"json_schema": {"schema": schema.to_strict_json()}}).to_string()).unwrap();
+    let types = |schema: &Schema| Vec::from_iter(schema.fields.iter().map(|f| (f.kind.clone(), f.is_nullable)));
+    assert_eq!(types(&strict), types(&schema));
+}
+
+#[test]
+fn what_is_not_flat_is_refused_by_name() {
+    let text = json!({"type": "string"});
+    let many: Map<_, _> = (0..65).map(|n| (format!("f{n}"), text.clone())).collect();
+    let defs = json!({"Line": {"type": "object", "properties": {"a": text}}, "Loop": {"$ref": "#/$defs/Loop"}});
+    for (properties, expected) in [
+        (json!({"shop": {"$ref": "#/$defs/Line"}}), "`shop` is a nested object"),
+        (json!({"lines": {"type": "array", "items": {"$ref": "#/$defs/Line"}}}), "`lines` is a list of objects"),
+        (json!({"words": {"type": "array", "items": text}}), "list the possible tags"),
+        (json!({"a": {"$ref": "#/$defs/Loop"}}), "refers to itself"),
+        (json!({"a": {"$ref": "other.json"}}), "not in the file"),
+        (json!({"a": {"anyOf": [text, {"type": "boolean"}]}}), "several types"),
+        (json!({"a": {"enum": ["x", "X"]}}), "there twice"),
+        (json!({"ID": text}), "rename it"),
+        (json!({"a": text, "a_confidence": text}), "rename it"),
+        (json!({"a b": text, "a_b": text}), "ask the same"),
+        (many.into(), "it has 65 fields; give at most 64"),
+        (json!({}), "no `properties`"),
+    ] {
+        let error = Schema::parse(&json!({"$defs": defs, "properties": properties}).to_string()).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(Schema::parse("{'type': 'object'}").unwrap_err().contains("json.dumps"));
+}
+
+#[test]
+fn numbers_are_read_by_value() {
+    assert_alone(
+        "total",
+        &[
+            ("RM9.00", "9"),
+            ("The total is $1,234.50.", "1234.5"),
+            ("1.234,50 €", "1234.5"),
+            ("1 234,5", "1234.5"),
+            ("1'234'567", "1234567"),
+            ("1,23,456", "123456"),
+            ("-$4.20", "-4.2"),
+            ("(4.20)", "-4.2"),
+            ("Total - 4.20", "4.2"),
+            (".50", "0.5"),
+            ("Rs.50", "50"),
+            ("0.125", "0.125"),
+            ("1.2340", "1.2340"),
+            ("1.5e3", "1500"),
+            ("Two.", "2"),
+            ("N/A", ABSENT),
+            ("1.234", "1.234 (ambiguous)"),
+            ("9.00 or 9.50", "-"),
+            ("12 34", "-"),
+            ("1.2.3", "-"),
+            ("3 million", "-"),
+            ("25/12/2018", "-"),
+            ("１２．５", "12.5"),
+            ("#DIV/0!", "-"),
+            ("cash", "-"),
+        ],
+    );
+    assert_alone("item_count", &[("3 items", "3"), ("3.0", "3"), ("1,234", "1234"), ("2.5", "-")]);
+}
+
+#[test]
+fn dates_are_read_by_value() {
+    assert_alone(
+        "date",
+        &[
+            ("25/12/2018 8:13:39 PM", "2018-12-25"),
+            ("Date: 12-25-18", "2018-12-25"),
+            ("2018-04-03T10:15:00", "2018-04-03"),
+            ("3 Apr 18", "2018-04-03"),
+            ("03APR2018", "2018-04-03"),
+            ("April 3rd, 2018.", "2018-04-03"),
+            ("2018年4月3日", "2018-04-03"),
+            ("20180403", "2018-04-03"),
+            ("04.04.99", "1999-04-04"),
+            ("29/02/2020", "2020-02-29"),
+            ("03/04/18", "03/04/18 (ambiguous)"),
+            ("29/02/2019", "-"),
+            ("April 2018", "-"),
+            ("1/2/18 or 3/4/18", "-"),
+        ],
+    );
+}
+
+#[test]
+fn the_rest_of_a_column_decides_what_is_ambiguous() {
+    let first = |name, texts: &[&str]| read_column(name, texts).remove(0);
+    assert_eq!(first("total", &["1.234", "9,50"]), "1234");
+    assert_eq!(first("total", &["1.234", "9.50"]), "1.2340");
+    assert_eq!(first("total", &["1.234", "9.50", "9,50"]), "1.234 (ambiguous)");
+    assert_eq!(first("total", &["9.50", "1,50", "2,50", "3,50", "4,50"]), "9.5");
+    assert_eq!(first("item_count", &["2.125", "3.0"]), "-");
+    assert_eq!(first("date", &["03/04/18", "25/12/18"]), "2018-04-03");
+    assert_eq!(first("date", &["03/04/18", "12/25/2018"]), "2018-03-04");
+    assert_eq!(first("date", &["03/04/18", "2003/12/25"]), "2003-04-18");
+    assert_eq!(first("date", &["03/04/18", "25/12/18", "12/25/18"]), "03/04/18 (ambiguous)");
+    assert_eq!(first("date", &["03/04/18", "2018-12-25", "25 Dec 2018"]), "03/04/18 (ambiguous)");
+    let year_first = Vec::from_iter((11..21).map(|day| format!("18/04/{day}")));
+    assert_eq!(first("date", &Vec::from_iter(year_first.iter().map(String::as_str))), "2018-04-11");
+}
+
+#[test]
+fn a_value_survives_being_split_read_and_typed() {
+    let schema = Schema::parse(PYDANTIC).unwrap();
+    let given = json!(["Acme", null, 1.234, "12", "TRUE", "Credit card", "tear; Stamp", 2.0]);
+    let texts = schema.fields.iter().zip(given.as_array().unwrap()).flat_map(|(f, value)| f.split(value).unwrap());
+    let labels = Vec::from_iter(schema.questions.iter().zip(texts).map(|(q, t)| q.read(&t, ColumnFormat::default())));
+    let labels = Vec::from_iter(labels.iter().map(Option::as_deref));
+    let typed: Value = schema.by_field(&labels).map(|(field, labels)| field.to_json(labels).unwrap()).collect();
+    assert_eq!(typed, json!(["Acme", null, 1.234, 12, true, "credit_card", ["stamp", "tear"], 2]));
+    assert_eq!(question("date").field.to_json(&[Some("03/04/18 (ambiguous)")]), None);
+    assert_eq!(question("marks").field.split(&json!("[]")).unwrap(), ["no", "no"]);
+    assert!(question("marks").field.split(&json!("['stamp', 'fold']")).unwrap_err().contains("`fold`"));
+}
+
+#[test]
+fn texts_are_the_same_apart_from_case_spaces_and_punctuation() {
+    assert_eq!(text_key("SANYU SUPPLY SDN. BHD."), text_key("SanyuSupplySdnBhd"));
+    for [a, b] in [["A+", "A-"], ["1.5 kg", "15 kg"], ["Williams", "William"]] {
+        assert_ne!(text_key(a), text_key(b));
+    }
+}
