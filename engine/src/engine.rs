@@ -15,7 +15,7 @@ use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
 use crate::plan::frozen_tower::TowerLoader;
 use crate::sampling::check;
-use crate::schedule::{packs_within, side_by_side};
+use crate::schedule::{packs_sharing_images, side_by_side};
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_model::{Arithmetic, FeatureCache, Layout, ModelConfig, Partition, RawTensor};
@@ -182,10 +182,10 @@ impl Engine {
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
         let rope = self.pool.rope(&self.plan, last);
         let order: Vec<usize> = (0..packs.len()).collect();
-        let parts = packs_within(packs, &order, Sharing::Stems, ROWS);
+        let parts = packs_sharing_images(&self.plan, packs, ROWS);
         let results = side_by_side(self.threads, parts.len(), |i| {
             let members = &order[parts[i].clone()];
-            let (batch, mut scores) = self.batch(packs, members, Sharing::Stems, &rope);
+            let (batch, mut scores) = self.batch(packs, members, Sharing::Images, &rope);
             let w = panels.weights(weights);
             self.pool.with_workspace(|ws| self.plan.score(&w, &batch, &policy, &mut scores, ws))?;
             Ok(scores)

@@ -2,8 +2,10 @@
 
 use crate::error::EngineError;
 use crate::kernels::threads::with_threads;
-use crate::plan::batch::Sharing;
-use crate::types::{GenRequest, Pack};
+use crate::plan::Plan;
+use crate::plan::batch::{Sharing, count_shared_tokens};
+use crate::types::Pack;
+use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use std::ops::Range;
 
@@ -25,8 +27,35 @@ pub fn packs_within(packs: &[Pack], order: &[usize], sharing: Sharing, limit: us
     cut(order.iter().map(|&i| sharing.rows(packs[i].prompt, &packs[i].completions)), limit)
 }
 
+/// Like [`packs_within`] for [`Sharing::Images`]: packs that share their images stay together, as long as the later
+/// ones add no more than [`ROWS`] rows.
+pub fn packs_sharing_images(plan: &Plan, packs: &[Pack], limit: usize) -> Vec<Range<usize>> {
+    let mut starts: Vec<usize> = Vec::new();
+    let mut lengths: Vec<usize> = Vec::new();
+    let mut added = 0;
+    for (i, pack) in packs.iter().enumerate() {
+        let rows = Sharing::Images.rows(pack.prompt, &pack.completions);
+        let shared = starts.last().map_or(0, |&first| count_shared_tokens(plan, packs[first].prompt, pack.prompt));
+        let own = rows - shared;
+        match lengths.last_mut() {
+            Some(length) if shared > 0 && added + own <= ROWS => {
+                *length += own;
+                added += own;
+            }
+            _ => {
+                starts.push(i);
+                lengths.push(rows);
+                added = 0;
+            }
+        }
+    }
+    starts.push(packs.len());
+    cut(lengths.into_iter(), limit).into_iter().map(|part| starts[part.start]..starts[part.end]).collect()
+}
+
 /// Consecutive groups whose prompts have at most `limit` rows together, or a single one.
-pub fn prompts_within(groups: &[GenRequest], limit: usize) -> Vec<Range<usize>> {
+#[cfg(feature = "candle")]
+pub fn prompts_within(groups: &[crate::types::GenRequest], limit: usize) -> Vec<Range<usize>> {
     cut(groups.iter().map(|g| g.prompt.ids.len()), limit)
 }
 

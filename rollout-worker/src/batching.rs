@@ -6,6 +6,7 @@ use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared, to_message};
 use crate::metrics;
 use crate::sampler::{Answer, SampleError, Sampler, Served, WeightsSpec};
+use crate::scores::share_prefill;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
@@ -93,8 +94,8 @@ impl Generator {
     /// `size` is the number of tasks that fit in a part, going by the last one. No result depends on it.
     fn in_parts(&self, Job { weights, mut tasks }: Job, threads: usize, size: &mut usize) {
         while !tasks.is_empty() {
-            // Every thread gets as many questions, and the tasks of one question stay together, as they share its prompt.
-            let mut questions = tasks.chunk_by(|a, b| a.leased.grant.prompt == b.leased.grant.prompt);
+            // Every thread gets as many images, and the tasks about one image stay together, as they share its prefill.
+            let mut questions = tasks.chunk_by(|a, b| share_prefill(&a.leased.grant, &b.leased.grant));
             let mut end = 0;
             while end < (*size).clamp(1, tasks.len()) {
                 end += questions.by_ref().take(threads).map(<[_]>::len).sum::<usize>();

@@ -8,17 +8,19 @@ use crate::cpu::pool::{Panels, lock};
 use crate::cpu::step::{Living, Prefix, Step};
 use crate::engine::Engine;
 use crate::error::EngineError;
-use crate::kernels::attention::Heads;
+use crate::kernels::attention::{Heads, Run};
 use crate::kernels::threads::with_threads;
-use crate::plan::batch::TokenBatch;
+use crate::plan::Plan;
+use crate::plan::batch::{Sharing, TokenBatch};
 use crate::plan::rope_table::RopeTable;
 use crate::response::Row;
 use crate::sampling::DrawScratch;
-use crate::schedule::{Shards, prompts_within, side_by_side};
-use crate::types::{GenRequest, Sample};
+use crate::schedule::{Shards, packs_sharing_images, side_by_side};
+use crate::types::{GenRequest, Pack, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use quorum_core::types::Span;
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
@@ -79,15 +81,25 @@ fn same_prompt(a: &GenRequest, b: &GenRequest) -> bool {
 }
 
 /// Splits requests into batches for `threads`, never between two that share a prompt.
-fn prefill_batches(requests: &[GenRequest], threads: usize) -> Vec<Range<usize>> {
-    let (mut distinct, mut starts) = (Vec::new(), vec![0]);
+fn prefill_batches(plan: &Plan, requests: &[GenRequest], threads: usize) -> Vec<Range<usize>> {
+    let mut distinct = Vec::new();
+    let mut starts = vec![0];
     for alike in requests.chunk_by(same_prompt) {
         starts.push(starts[distinct.len()] + alike.len());
-        distinct.push(alike[0].clone());
+        distinct.push(Pack { prompt: alike[0].prompt, completions: Vec::new() });
     }
-    let total: usize = distinct.iter().map(|g| g.prompt.ids.len()).sum();
-    let parts = prompts_within(&distinct, ROWS.min(total.div_ceil(threads)));
+    let total: usize = distinct.iter().map(|pack| pack.prompt.ids.len()).sum();
+    let parts = packs_sharing_images(plan, &distinct, ROWS.min(total.div_ceil(threads)));
     parts.into_iter().map(|part| starts[part.start]..starts[part.end]).collect()
+}
+
+/// The rows of a prompt among those of a batch, which are `ld` elements apart, as consecutive rows.
+fn gather_rows<'a>(prompt: &[Run], all: &'a [f32], ld: usize) -> Cow<'a, [f32]> {
+    let rows = |run: &Run| &all[run.start * ld..][..run.len * ld];
+    match prompt {
+        [run] => rows(run).into(),
+        _ => Vec::from_iter(prompt.iter().map(rows)).concat().into(),
+    }
 }
 
 /// Samples by one version of the weights; made by [`Engine::decoder`].
@@ -106,7 +118,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with the same prompt, such as
-    /// a greedy and a sampled one, share its prefill.
+    /// a greedy and a sampled one, share its prefill, and those that begin with the same images share theirs.
     ///
     /// # Errors
     /// A request that does not fit the model, logits that are not finite, or [`EngineError::Cancelled`].
@@ -118,7 +130,7 @@ impl<'a> Decoder<'a> {
         let Engine { plan, pool, threads, .. } = self.engine;
         let (policies, last) = self.engine.check_requests(requests)?;
         let rope = pool.rope(plan, last);
-        let parts = prefill_batches(requests, *threads);
+        let parts = prefill_batches(plan, requests, *threads);
         let read = |i: usize| {
             if cancel() {
                 return Err(EngineError::Cancelled);
@@ -137,7 +149,7 @@ impl<'a> Decoder<'a> {
         ws: &mut Workspace,
     ) -> Result<Vec<Rollout>, EngineError> {
         let (plan, weights) = (&*self.engine.plan, self.panels.weights(self.params));
-        let mut batch = TokenBatch::default();
+        let mut batch = TokenBatch { sharing: Sharing::Images, ..TokenBatch::default() };
         let mut packs = Vec::with_capacity(requests.len());
         for (pack, alike) in requests.chunk_by(same_prompt).enumerate() {
             batch.push(plan, rope, alike[0].prompt, &[]);
@@ -148,10 +160,13 @@ impl<'a> Decoder<'a> {
         plan.forward(&weights, &batch, ws, Reach::PREFILL, &mut |layer, mixed| {
             let block = &plan.blocks[layer];
             let ld = block.geometry().ld();
-            for (i, (kv, run)) in kv.iter_mut().zip(&runs).enumerate() {
+            for (i, (kv, pack)) in kv.iter_mut().zip(&batch.packs).enumerate() {
                 match block.delta() {
                     Some(_) => kv.memories.push(mixed.memories[i].clone()),
-                    None => kv.push(block.heads, run.len, &mixed.qkv[run.start * ld..], ld),
+                    None => {
+                        let qkv = gather_rows(pack.prompt(), &mixed.qkv, ld);
+                        kv.push(block.heads, qkv.len() / ld, &qkv, ld);
+                    }
                 }
             }
         })?;
@@ -256,5 +271,46 @@ mod tests {
         assert_eq!(sharers, [3, 3, 3, 1]);
         let generate = |requests| engine.generate(&weights, requests, &|| false).unwrap();
         assert_eq!(generate(&requests[..]), requests.chunks(1).flat_map(generate).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn questions_about_one_image_share_its_rows_and_get_the_bits_that_they_get_alone() {
+        for family in ["smolvlm", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "internvl"] {
+            let dir = format!("{}/../tests/fixtures/{family}", env!("CARGO_MANIFEST_DIR"));
+            let model = Checkpoint::open(dir.as_ref()).unwrap();
+            let weights = model.load_weights().unwrap();
+            let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
+            let encode = |(text, shade): (&str, u8)| {
+                let image = image::RgbImage::from_fn(60, 56, |x, y| [x as u8, y as u8, shade].into());
+                model.processor.encode_prompt(text, &[image]).unwrap()
+            };
+            let questions = [
+                ("<image>What is it?", 0),
+                ("<image>What else?", 0),
+                ("<image>Why?", 0),
+                ("<image>Why?", 99),
+                ("See <image>", 99),
+            ];
+            let prompts = questions.map(encode);
+            let policy = PolicyDist::unmasked();
+
+            let packs = prompts.each_ref().map(|prompt| Pack { prompt, completions: vec![&[5, 6, 7], &[5, 8, 9]] });
+            let rope = engine.pool.rope(&engine.plan, 4096);
+            let (batch, _) = engine.batch(&packs, &[0, 1, 2, 3, 4], Sharing::Images, &rope);
+            let shares = Vec::from_iter(batch.packs.iter().map(|pack| pack.continued.is_some()));
+            assert_eq!(shares, [false, true, true, false, false], "{family}");
+            assert_eq!(packs_sharing_images(&engine.plan, &packs, 1), [0..3, 3..4, 4..5], "{family}");
+            let score = |packs| engine.score(&weights, packs, &policy).unwrap();
+            assert_eq!(score(&packs[..]), Vec::from_iter(packs.chunks(1).flat_map(score)), "{family}");
+
+            let requests = prompts.each_ref().map(|prompt| GenRequest {
+                prompt,
+                samples: vec![SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 }],
+                sampling: Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: 4 },
+                policy: policy.clone(),
+            });
+            let generate = |requests| engine.generate(&weights, requests, &|| false).unwrap();
+            assert_eq!(generate(&requests[..]), Vec::from_iter(requests.chunks(1).flat_map(generate)), "{family}");
+        }
     }
 }

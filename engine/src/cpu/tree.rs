@@ -16,7 +16,9 @@ impl Tree {
         let mut parents: Vec<_> = (0..n).map(|row| row.checked_sub(1)).collect();
         let last = |run: &Run| run.start + run.len - 1;
         for pack in packs {
-            pack.prefix.iter().for_each(|run| parents[run.start] = None);
+            if let Some(run) = &pack.prefix {
+                parents[run.start] = pack.continued.map(|[shared, _]| last(&shared));
+            }
             pack.branches.iter().for_each(|run| parents[run.start] = pack.prefix.as_ref().map(last));
             for [stem, own] in pack.forks.iter().filter_map(|path| path.last_chunk()) {
                 parents[own.start] = Some(last(stem));

@@ -14,6 +14,15 @@ pub struct PackRows {
     pub branches: Vec<Run>,
     /// Branches that begin as others do: the runs of others that they continue, then their own.
     pub forks: Vec<Vec<Run>>,
+    /// If the prompt begins as that of an earlier pack: the rows that it shares with that one, and then `prefix`.
+    pub continued: Option<[Run; 2]>,
+}
+
+impl PackRows {
+    /// All rows of the prompt, in order.
+    pub fn prompt(&self) -> &[Run] {
+        self.continued.as_ref().map_or(self.prefix.as_slice(), |runs| runs)
+    }
 }
 
 /// Where q, k, v lie in a row of `ld` elements: heads of q, then of k, then of v.
@@ -174,7 +183,7 @@ pub fn attend_packs_backward(
                     let m = TILE.min(run.len - t);
                     let row = run.start + t;
                     let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(stem + t));
-                    let (a, b) = (sc.prefix.grad(geo, pack.prefix.as_slice(), g), sc.own.grad(geo, path, g));
+                    let (a, b) = (sc.prefix.grad(geo, pack.prompt(), g), sc.own.grad(geo, path, g));
                     let grads = if n == 2 {
                         [a, b]
                     } else if is_prefix {
@@ -211,7 +220,7 @@ pub fn attend_packs_backward(
 /// The runs of a pack, its prefix first: (all rows behind the prefix that it ends, the run, whether it is the prefix).
 fn paths(pack: &PackRows) -> impl Iterator<Item = (&[Run], Run, bool)> {
     let behind = pack.branches.chunks(1).chain(pack.forks.iter().map(Vec::as_slice));
-    let all = [(pack.prefix.as_slice(), true)].into_iter().chain(behind.map(|path| (path, false)));
+    let all = [(pack.prompt(), true)].into_iter().chain(behind.map(|path| (path, false)));
     all.filter_map(|(path, is_prefix)| Some((path, *path.last()?, is_prefix)))
 }
 

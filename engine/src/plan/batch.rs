@@ -29,12 +29,14 @@ pub enum Sharing {
     Prompt,
     /// Also the tokens that they begin with alike. Such a batch has [`PackRows::forks`], which the exact backend alone reads.
     Stems,
+    /// Also the images, and the text around them, that adjacent prompts begin with. For the forward pass only.
+    Images,
 }
 
 impl Sharing {
     /// The earlier completion whose rows serve most of the last one's, and how many.
     fn stem(self, completions: &[&[u32]]) -> Option<(usize, usize)> {
-        let (own, earlier) = completions.split_last().filter(|_| self == Self::Stems)?;
+        let (own, earlier) = completions.split_last().filter(|_| self != Self::Prompt)?;
         let alike = |other: &&[u32]| read(own).iter().zip(read(other)).take_while(|(a, b)| a == b).count();
         earlier.iter().map(alike).enumerate().filter(|&(_, len)| len > 0).max_by_key(|&(_, len)| len)
     }
@@ -44,6 +46,18 @@ impl Sharing {
         let own = |c: usize| read(completions[c]).len() - self.stem(&completions[..=c]).map_or(0, |(_, len)| len);
         prompt.ids.len() + (0..completions.len()).map(own).sum::<usize>()
     }
+}
+
+/// How many of its first tokens `prompt` takes from `earlier`: those that both have, if all images are among them.
+/// Its last token is always its own.
+pub fn count_shared_tokens(plan: &Plan, earlier: &EncodedPrompt, prompt: &EncodedPrompt) -> usize {
+    let is_same = |&at: &usize| {
+        let same_position = (0..3).all(|axis| earlier.positions[axis].get(at) == prompt.positions[axis].get(at));
+        earlier.ids.get(at) == prompt.ids.get(at) && same_position
+    };
+    let shared = (0..prompt.ids.len().saturating_sub(1)).take_while(is_same).count();
+    let has_later_images = prompt.ids[shared..].iter().any(|&id| Some(id) == plan.config.image_token_id);
+    if prompt.images.is_empty() || has_later_images || prompt.images != earlier.images { 0 } else { shared }
 }
 
 /// The tokens of a completion that have a row: the last one predicts nothing.
@@ -75,21 +89,29 @@ pub struct TokenBatch<'a> {
     pub image_rows: Vec<usize>,
     pub head_rows: Vec<HeadRow>,
     pub targets: Vec<Target>,
+    /// The newest prompt that has all its rows to itself, and the first of them.
+    pub last_whole: Option<(&'a EncodedPrompt, usize)>,
 }
 
 impl<'a> TokenBatch<'a> {
     /// Adds one pack; `completions` may be empty (prefill).
     pub fn push(&mut self, plan: &Plan, rope: &RopeTable, prompt: &'a EncodedPrompt, completions: &[&[u32]]) {
-        let prefix = Run { start: self.ids.len(), len: prompt.ids.len() };
-        for (i, &id) in prompt.ids.iter().enumerate() {
+        let shared = self.find_shared_rows(plan, prompt);
+        let first = shared.map_or(0, |run| run.len);
+        let prefix = Run { start: self.ids.len(), len: prompt.ids.len() - first };
+        for (i, &id) in prompt.ids.iter().enumerate().skip(first) {
             if plan.vision.is_some() && Some(id) == plan.config.image_token_id {
                 self.image_rows.push(self.ids.len());
             }
             let p = [prompt.positions[0][i], prompt.positions[1][i], prompt.positions[2][i]];
             self.row(rope, id, p);
         }
-        self.images.extend(&prompt.images);
-        let mut rows = PackRows { prefix: Some(prefix), ..PackRows::default() };
+        if shared.is_none() {
+            self.images.extend(&prompt.images);
+            self.last_whole = Some((prompt, prefix.start));
+        }
+        let continued = shared.map(|shared| [shared, prefix]);
+        let mut rows = PackRows { prefix: Some(prefix), continued, ..PackRows::default() };
         // The rows of each completion.
         let mut paths: Vec<Vec<Run>> = Vec::with_capacity(completions.len());
         for (c, tokens) in completions.iter().enumerate() {
@@ -107,6 +129,12 @@ impl<'a> TokenBatch<'a> {
         }
         self.aim(prefix.start + prefix.len - 1, &paths, completions);
         self.packs.push(rows);
+    }
+
+    fn find_shared_rows(&self, plan: &Plan, prompt: &EncodedPrompt) -> Option<Run> {
+        let (earlier, start) = self.last_whole.filter(|_| self.sharing == Sharing::Images)?;
+        let len = count_shared_tokens(plan, earlier, prompt);
+        (len > 0).then_some(Run { start, len })
     }
 
     /// Gives each token of the next pack to the row before it, the first ones to `last_of_prompt`.
