@@ -5,7 +5,6 @@ mod ask;
 mod asking;
 mod at_rest;
 mod certs;
-mod chat;
 mod cli;
 mod compare;
 mod config;

@@ -2,10 +2,10 @@
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::commands::chat::RETRIES;
 use crate::commands::eval::judge::{Judge, UNDECIDED, Undecided, prompt};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, ensure};
+use quorum_chat::RETRIES;
 use quorum_cluster::logging::notify;
 use quorum_core::parallel::parallel;
 use quorum_core::text::count;

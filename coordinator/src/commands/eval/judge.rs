@@ -2,10 +2,10 @@
 //! that "B" and "12 cm" are the same answer.
 
 use super::results::Answered;
-use crate::commands::chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
+use quorum_chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES};
 use quorum_cluster::foreign::printable;
 use quorum_core::parallel::parallel;
 use quorum_data::record::Record;

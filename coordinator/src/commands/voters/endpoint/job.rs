@@ -3,8 +3,8 @@
 use super::Endpoint;
 use super::request::Prompt;
 use super::stored::{Replies, StoredReply};
-use crate::commands::chat::{Action, Completion, Failure, RETRIES, Usage};
 use anyhow::{anyhow, bail};
+use quorum_chat::{Action, Completion, Failure, RETRIES, Usage};
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
 use quorum_core::parallel::parallel;

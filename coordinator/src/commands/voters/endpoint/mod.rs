@@ -6,9 +6,9 @@ mod object;
 mod request;
 mod stored;
 
-use crate::commands::chat::{Chat, ChatSettings, Fields, is_loopback};
 use anyhow::ensure;
 use job::{Job, Question};
+use quorum_chat::{Chat, ChatSettings, Fields, is_loopback};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::{endpoint, extra_body, host};

@@ -1,10 +1,10 @@
 //! What an endpoint is asked about a row, and the keys under which its reply is stored.
 
 use super::object;
-use crate::commands::chat::ChatRequest;
 use anyhow::Context;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use image::codecs::jpeg::JpegEncoder;
+use quorum_chat::ChatRequest;
 use quorum_core::RunConfig;
 use quorum_core::spelling::names::natural;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};

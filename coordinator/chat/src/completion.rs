@@ -13,7 +13,7 @@ const ECHOES: [&str; 2] = ["input", "flagged_input"];
 
 /// A finished reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::commands) enum Completion {
+pub enum Completion {
     Text(String),
     /// Why the model or a content filter does not answer.
     Refusal(String),
@@ -21,14 +21,14 @@ pub(in crate::commands) enum Completion {
 
 /// The tokens that an endpoint says it has used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::commands) struct Usage {
+pub struct Usage {
     pub input: u64,
     /// Thinking included.
     pub output: u64,
 }
 
 impl Usage {
-    pub(super) fn add(&mut self, body: &Value) {
+    pub(crate) fn add(&mut self, body: &Value) {
         let tokens = |name: &str| body["usage"][name].as_u64().unwrap_or(0);
         let input = tokens("prompt_tokens");
         // Gemini counts thinking only in the total.
@@ -39,7 +39,7 @@ impl Usage {
 }
 
 /// The body as JSON, without the list that Gemini puts around an error. Any other body becomes a string.
-pub(super) fn parse_body(text: &str) -> Value {
+pub(crate) fn parse_body(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Value::Array(mut items)) if items.len() == 1 => items.remove(0),
         Ok(body) => body,
@@ -47,7 +47,7 @@ pub(super) fn parse_body(text: &str) -> Value {
     }
 }
 
-pub(super) fn read_completion(status: u16, body: &Value) -> Result<Completion, Failure> {
+pub(crate) fn read_completion(status: u16, body: &Value) -> Result<Completion, Failure> {
     if status != 200 {
         return Err(describe_error(status, body));
     }

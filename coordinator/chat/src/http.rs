@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const LARGEST: u64 = 10 << 20;
 
 /// Whether the URL leads to this machine. That includes `0.0.0.0`, which servers print as their address.
-pub(in crate::commands) fn is_loopback(url: &str) -> bool {
+pub fn is_loopback(url: &str) -> bool {
     let Ok(url) = reqwest::Url::parse(url) else { return false };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     match host.parse::<IpAddr>() {
@@ -24,7 +24,7 @@ pub(in crate::commands) fn is_loopback(url: &str) -> bool {
     }
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     /// Built on first use, since a blocking client must not be built inside an async task.
     client: OnceLock<reqwest::Result<Client>>,
     pub url: String,
@@ -33,7 +33,7 @@ pub(super) struct Connection {
     timeout: Duration,
 }
 
-pub(super) struct Response {
+pub(crate) struct Response {
     pub status: u16,
     /// Without the key, should the endpoint quote it.
     pub body: String,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// What became of a request that brought no usable reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// An error, with its HTTP status or the one that a body with status 200 reports.
     Status(u16),
     NoConnection,
@@ -26,7 +26,7 @@ pub(super) enum Event {
 
 /// What is done once the retries are used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum Action {
+pub enum Action {
     /// A content filter has had its say, and asking again would change nothing.
     Refuse,
     /// The row goes without a reply for now, and the others go on.
@@ -141,22 +141,22 @@ const OTHERWISE: Rule = rule(When::Status(0..=999), ANY, 0, Action::Stop, CHECK_
 
 /// A request that brought no usable reply.
 #[derive(Debug, Clone)]
-pub(in crate::commands) struct Failure {
-    pub(super) event: Event,
+pub struct Failure {
+    pub(crate) event: Event,
     /// What the endpoint did, to follow its name: `answers 500`.
     pub description: String,
     /// The whole error in lower case, in which the table looks for its words.
-    pub(super) details: String,
-    pub(super) retry_after: Option<Duration>,
+    pub(crate) details: String,
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Failure {
-    pub(super) fn new(event: Event, description: impl Into<String>) -> Self {
+    pub(crate) fn new(event: Event, description: impl Into<String>) -> Self {
         let description = description.into();
         Self { event, details: description.to_lowercase(), description, retry_after: None }
     }
 
-    pub(super) fn mentions(&self, words: &[&str]) -> bool {
+    pub(crate) fn mentions(&self, words: &[&str]) -> bool {
         words.iter().any(|word| self.details.contains(word))
     }
 
@@ -175,11 +175,11 @@ impl Failure {
         self.rule().action
     }
 
-    pub(super) fn retries(&self) -> u32 {
+    pub(crate) fn retries(&self) -> u32 {
         self.rule().retries
     }
 
-    pub(super) fn remedy(&self) -> &'static str {
+    pub(crate) fn remedy(&self) -> &'static str {
         self.rule().remedy
     }
 

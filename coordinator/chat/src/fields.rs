@@ -16,7 +16,7 @@ const TOO_LARGE: &[&str] =
 
 /// The fields that a request has beside the model and the messages.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::commands) struct Fields {
+pub struct Fields {
     /// Whether to send `temperature: 0`, which reasoning models refuse.
     is_greedy: bool,
     /// Whether to send a question's JSON Schema as `response_format`.
@@ -50,7 +50,7 @@ impl Fields {
         LIMIT_NAMES[usize::from(self.is_renamed)]
     }
 
-    pub(super) fn add_to(&self, body: &mut Value, schema: Option<&Value>) {
+    pub(crate) fn add_to(&self, body: &mut Value, schema: Option<&Value>) {
         if self.is_greedy {
             body["temperature"] = 0.into();
         }
@@ -67,7 +67,7 @@ impl Fields {
     }
 
     /// The fields to try next, if the error names one that can be changed. Each change can be made only a few times.
-    pub(super) fn adapt(&self, failure: &Failure, has_schema: bool) -> Option<Self> {
+    pub(crate) fn adapt(&self, failure: &Failure, has_schema: bool) -> Option<Self> {
         if !may_be_about_fields(failure) {
             return None;
         }
@@ -88,14 +88,14 @@ impl Fields {
     }
 
     /// The fields without the schema, if that may be the cause of an error that does not say what is wrong.
-    pub(super) fn drop_schema(&self, failure: &Failure) -> Option<Self> {
+    pub(crate) fn drop_schema(&self, failure: &Failure) -> Option<Self> {
         let is_vague =
             may_be_about_fields(failure) && failure.action() == Action::Skip && !failure.mentions(&["image"]);
         (self.uses_schema && is_vague).then(|| Self { uses_schema: false, ..self.clone() })
     }
 
     /// Whether the server refuses one of the user's own fields.
-    pub(super) fn is_extra_refused(&self, failure: &Failure) -> bool {
+    pub(crate) fn is_extra_refused(&self, failure: &Failure) -> bool {
         let words = Vec::from_iter(failure.details.split(|c: char| !c.is_alphanumeric() && c != '_'));
         let is_named = |(name, value): (&String, &Value)| !value.is_null() && words.contains(&&*name.to_lowercase());
         let is_rejection = matches!(failure.event, Event::Status(400 | 422)) && failure.action() == Action::Skip;
@@ -104,7 +104,7 @@ impl Fields {
 
     /// Takes over the changes with which a request has succeeded, and returns a note on each that the user may notice.
     /// A lower limit is taken over only from the first reply, because later it is one long prompt that needs it.
-    pub(super) fn learn(&mut self, working: &Self, is_first: bool) -> Vec<String> {
+    pub(crate) fn learn(&mut self, working: &Self, is_first: bool) -> Vec<String> {
         let mut notes = Vec::new();
         if self.is_greedy && !working.is_greedy {
             self.is_greedy = false;

@@ -1,6 +1,9 @@
 //! A client of OpenAI-compatible chat completions, for voters and judges. It adapts its requests to what the server
 //! takes, and retries as the table in `failure.rs` says.
 
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod completion;
 mod failure;
 mod fields;
@@ -8,10 +11,10 @@ mod http;
 #[cfg(test)]
 mod tests;
 
-pub(super) use completion::{Completion, Usage};
-pub(super) use failure::{Action, Failure};
-pub(super) use fields::Fields;
-pub(super) use http::is_loopback;
+pub use completion::{Completion, Usage};
+pub use failure::{Action, Failure};
+pub use fields::Fields;
+pub use http::is_loopback;
 
 use completion::{parse_body, read_completion};
 use failure::Event;
@@ -23,12 +26,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// As many retries as the table of failures allows.
-pub(super) const RETRIES: u32 = u32::MAX;
+pub const RETRIES: u32 = u32::MAX;
 /// The longest `Retry-After` that is waited for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// How a voter or a judge uses its endpoint.
-pub(super) struct ChatSettings {
+pub struct ChatSettings {
     /// The name of the environment variable that holds the API key.
     pub key_variable: String,
     pub timeout: Duration,
@@ -40,14 +43,14 @@ pub(super) struct ChatSettings {
 }
 
 /// What is asked.
-pub(super) struct ChatRequest {
+pub struct ChatRequest {
     pub messages: Value,
     /// A JSON Schema for the reply. It is left out if the server refuses it.
     pub schema: Option<Value>,
 }
 
 /// One model at one endpoint.
-pub(super) struct Chat {
+pub struct Chat {
     connection: Connection,
     model: String,
     settings: ChatSettings,
