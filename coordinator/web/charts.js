@@ -36,6 +36,7 @@ const ratio = { range: (_, lo, hi) => [Math.max(0, Math.floor((lo - 0.02) * 20) 
 const CHARTS = [
   ['Reward', [['reward_mean', 'mean']], 'Mean reward in a step. It measures how much the model agrees with itself, not accuracy. Near 1 with few distinct answers, little is left to learn.', ratio],
   ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
+  ['Agreement by field', 'fields', 'Share of a group that gives a field’s majority value or, in training on voters’ labels, the confidence in them. A field that stays low is one that the model cannot read.', ratio],
   ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
   ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
   ['KL to the initial model', [['kl', 'nats per token']], 'KL divergence from the initial model. It should grow slowly; if it rises steeply, lower the learning rate or raise objective.beta. With distillation, it is the divergence from the teacher and should fall.'],
@@ -54,7 +55,10 @@ const CHARTS = [
 Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ratio', 'kl', 'vote_entropy_mean', 'entropy_sampled', 'response_length_mean', 'votes_used',
   'votes_zero_variance', 'votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie', 'grad_norm', 'tokens_per_second',
   'learner_tokens_per_second', 'step_seconds', 'sample_seconds', 'wait_seconds', 'train_seconds', 'run_seconds', 'loss', 'policy_loss', 'kl_loss',
-  'learning_rate', 'clip_high', 'clip_low', 'truncated_ratio', 'common_answer_ratio', 'samples'];
+  'learning_rate', 'clip_high', 'clip_low', 'truncated_ratio', 'common_answer_ratio', 'samples', 'agreement_by_field'];
+// With a schema, a run has a column for each field.
+const BY_FIELD = 'agreement_by_field/';
+const fields = (run) => Object.keys(run.columns).filter((key) => key.startsWith(BY_FIELD)).map((key) => [key, key.slice(BY_FIELD.length)]);
 // What a run without rollouts shows of them.
 const WITHOUT_ROLLOUTS = ['Held-out accuracy', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
 const ONLY_OF_ROLLOUTS = ['policy_loss', 'kl_loss', 'sample_seconds', 'wait_seconds', 'train_seconds'];
@@ -112,7 +116,7 @@ function curves(run, series) {
     return [x, versions.length ? [['greedy', get('greedy')], ['mean of samples', get('mean')], ['vote', get('vote')]] : []];
   }
   const applies = (key) => (Q.samples ? Q.regularised || key !== 'kl_loss' : !ONLY_OF_ROLLOUTS.includes(key));
-  const there = series.filter(([key]) => applies(key) && (run.columns[key] || []).some((v) => v !== null));
+  const there = (series === 'fields' ? fields(run) : series).filter(([key]) => applies(key) && (run.columns[key] || []).some((v) => v !== null));
   return [at || run.columns.step, there.map(([key, label]) => [label, run.columns[key]])];
 }
 
@@ -208,7 +212,8 @@ Q.curves = (again) => {
   if (!root.children.length) root.append(...CHARTS.map(card));
   CHARTS.forEach(([title, series, , scale, hint], i) => {
     const isOff = series === 'evaluations' ? !Q.live && Q.runs.every((run) => !Object.keys(run.evaluations).length) : title.startsWith('KL') && !Q.regularised;
-    root.children[i].hidden = isOff || !Q.samples && !WITHOUT_ROLLOUTS.includes(title);
+    const lacksFields = series === 'fields' && Q.runs.every((run) => !fields(run).length);
+    root.children[i].hidden = isOff || lacksFields || !Q.samples && !WITHOUT_ROLLOUTS.includes(title);
     if (root.children[i].hidden) return;
     const [values, lines] = data(series), plot = drawn[i];
     if (!again && plot && plot.series.length === lines.length + 1 && (values[0].length < 60) === plot.few) {

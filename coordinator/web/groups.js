@@ -68,6 +68,8 @@
       h('span', { class: 'b' }, h('i', { style: { width: (100 * n) / pool(g) + '%', background: k } })), h('span', { class: 'n' }, n + ' of ' + pool(g))]));
   };
 
+  const fieldVote = (f) => [h('h3', null, f.name + ' ', h('span', { class: 'quiet' }, Q.percent(f.agreement) + (f.majority === null ? ', not trained on' : ''))), votes(f)];
+
   const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Math.round(100 * t.agreement) + ' % of its answers; '
     + (!t.pays ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
 
@@ -120,7 +122,7 @@
         g.note ? notice(g.note) : h('p', { class: 'question' }, plain(g.question)),
         images.length ? h('div', { class: 'images' }, ...images) : null,
         g.teacher && g.teacher.reason ? pseudoLabel(g.teacher) : null,
-        ...(g.teacher && g.teacher.scores && g.teacher.imitated ? [] : [h('h3', null, 'Vote'), votes(g)]),
+        ...(g.fields ? g.fields.flatMap(fieldVote) : g.teacher && g.teacher.scores && g.teacher.imitated ? [] : [h('h3', null, 'Vote'), votes(g)]),
         g.teacher && !g.teacher.reason ? taught(g.teacher) : null,
         g.label === null || g.label === undefined ? null : h('p', { class: 'quiet' }, 'Label: ' + g.label + ' (not seen by training unless rollout.reward says so)'),
         h('h3', null, Q.samples ? 'Responses' : 'Response'),

@@ -50,13 +50,16 @@ pub struct Completion {
     /// Spans sampled by versions newer than the group's (`rollout.partial`), ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spans: Vec<Span>,
+    /// Indices of the tokens that supervised training leaves out of the loss, ascending: a schema's doubtful fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub masked: Vec<u32>,
 }
 
 impl Completion {
     /// An empty completion with the given sample index.
     pub fn blank(sample: u32) -> Self {
         let (tokens, logprobs, text, spans) = Default::default();
-        Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None, spans }
+        Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None, spans, masked: Vec::new() }
     }
 
     /// Log-prob of the whole response, nats.

@@ -7,6 +7,7 @@ pub use cluster::Cluster;
 use crate::answer::{ExtractRule, Grader, Notation, RULES, closes_thought, extract_by};
 use crate::types::{Completion, Finish};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// What a response that hit the length limit counts for in training.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,6 +175,9 @@ pub struct VoteRecord {
     /// Number of clusters.
     pub distinct: u32,
     pub outcome: Outcome,
+    /// With a schema, the vote on each field or tag, by name. `agreement` and `outcome` then summarise them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, VoteRecord>,
 }
 
 impl VoteRecord {
@@ -281,6 +285,7 @@ fn tally(clusters: Vec<Cluster>, pool: u32, rule: &VoteRule) -> VoteRecord {
         distinct: clusters.len() as u32,
         outcome,
         clusters,
+        fields: BTreeMap::new(),
     }
 }
 

@@ -10,6 +10,8 @@ pub enum DataError {
     Missing { path: PathBuf, hint: String },
     #[error("data.schema (--schema): {reason}")]
     Schema { reason: String },
+    #[error("{reason}")]
+    FieldLabels { reason: String },
     #[error("data set {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(

@@ -74,12 +74,14 @@ pub struct Sequence {
     pub sampler: Vec<f32>,
     pub advantage: f32,
     pub truncated: bool,
+    /// Indices of the tokens that supervised training leaves out of the loss.
+    pub masked: Vec<u32>,
 }
 
 impl Sequence {
     fn of(c: Completion, advantage: f32) -> Self {
         let truncated = c.finish == Finish::Length;
-        Self { view: c.view, tokens: c.tokens, sampler: c.logprobs, advantage, truncated }
+        Self { view: c.view, tokens: c.tokens, sampler: c.logprobs, advantage, truncated, masked: c.masked }
     }
 }
 

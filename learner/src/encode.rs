@@ -142,8 +142,14 @@ mod tests {
 
     #[test]
     fn a_pack_is_estimated_by_its_images_its_text_and_its_own_responses() {
-        let sequence =
-            |view, n| Sequence { view, tokens: vec![0; n], sampler: Vec::new(), advantage: 1.0, truncated: false };
+        let sequence = |view, n| Sequence {
+            view,
+            tokens: vec![0; n],
+            sampler: Vec::new(),
+            advantage: 1.0,
+            truncated: false,
+            masked: Vec::new(),
+        };
         let item = Item {
             prompt: PromptSpec { text: "x".repeat(40), images: vec![String::new(); 2], ..PromptSpec::default() },
             usage: Usage::Train,

@@ -57,7 +57,12 @@ impl Rule {
         normaliser: f64,
     ) -> Result<SequenceLoss, ObjectiveError> {
         match self {
-            Self::Sft(aggregation) => Ok(objective::sft(logp, *aggregation, normaliser)),
+            Self::Sft(aggregation) => {
+                let masked = pack.sequences.get(k).map_or(&[][..], |sequence| &sequence.masked);
+                let mut loss = objective::sft(&zero_at(logp, masked), *aggregation, normaliser);
+                loss.grad = zero_at(&loss.grad, masked);
+                Ok(loss)
+            }
             // DPO's loss needs two sequences; see `pair`.
             Self::Dpo(rule) => Err(ObjectiveError::NoReference(rule.beta)),
             Self::Grpo(rule) | Self::Distillation(rule) => {
@@ -70,6 +75,17 @@ impl Rule {
             }
         }
     }
+}
+
+/// A copy of `values` with 0 at these indices. Masked tokens still count in the mean, so the others weigh no more for it.
+fn zero_at(values: &[f32], indices: &[u32]) -> Vec<f32> {
+    let mut values = values.to_vec();
+    for &index in indices {
+        if let Some(value) = values.get_mut(index as usize) {
+            *value = 0.0;
+        }
+    }
+    values
 }
 
 /// One gradient batch with everything its loss needs.
@@ -137,5 +153,33 @@ impl GradientBatch<'_> {
             })
         };
         scores.iter().enumerate().map(one).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::Sequence;
+    use quorum_model::EncodedPrompt;
+    use std::sync::Arc;
+
+    #[test]
+    fn masked_tokens_have_neither_loss_nor_gradient() {
+        let prompt =
+            EncodedPrompt { ids: Vec::new(), positions: Default::default(), next_position: 0, images: Vec::new() };
+        let prompt = Arc::new(prompt);
+        let sequence = Sequence {
+            view: 0,
+            tokens: vec![7; 4],
+            sampler: Vec::new(),
+            advantage: 1.0,
+            truncated: false,
+            masked: vec![1, 2],
+        };
+        let pack = TrainPack { slot: 0, prompt: prompt.clone(), reference: prompt, sequences: vec![sequence] };
+        let loss =
+            Rule::Sft(Aggregation::Sequence).loss(&pack, 0, &[-1.0, -50.0, -70.0, -3.0], None, None, 1.0).unwrap();
+        assert_eq!(loss.policy, 1.0);
+        assert_eq!(loss.grad, [-0.25, 0.0, 0.0, -0.25]);
     }
 }

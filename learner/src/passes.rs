@@ -39,6 +39,7 @@ mod tests {
             sampler: vec![0.0; tokens],
             advantage: 1.0,
             truncated: false,
+            masked: Vec::new(),
         }
     }
 

@@ -242,6 +242,14 @@ impl Processor {
         self.tokenizer.encode(text)
     }
 
+    /// The bytes of `text` that each token of [`Self::encode_text`] stands for.
+    ///
+    /// # Errors
+    /// The tokenizer cannot represent the text.
+    pub fn token_ranges(&self, text: &str) -> Result<Vec<std::ops::Range<usize>>, ModelError> {
+        self.tokenizer.token_ranges(text)
+    }
+
     /// Text of `ids`; invalid UTF-8 becomes U+FFFD.
     ///
     /// # Errors

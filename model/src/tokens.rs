@@ -105,6 +105,12 @@ impl TextTokenizer {
         self.checked(encoding.get_ids().to_vec())
     }
 
+    /// The bytes of `text` that each token of [`Self::encode`] stands for.
+    pub(crate) fn token_ranges(&self, text: &str) -> Result<Vec<std::ops::Range<usize>>, ModelError> {
+        let encoding = self.inner.encode(text, false).map_err(|e| ModelError::Tokenizer(e.to_string()))?;
+        Ok(encoding.get_offsets().iter().map(|&(start, end)| start..end).collect())
+    }
+
     /// Ids of a conversation that `render` turns into text. Special tokens spelled out in the messages stay ordinary text; those that
     /// `render` itself writes are special.
     ///

@@ -54,6 +54,7 @@ impl From<&Completion> for v1::CompletionMsg {
             text: c.text.clone(),
             judged: c.judged,
             spans: c.spans.iter().map(|&Span { start, version }| v1::SpanMsg { start, version }).collect(),
+            masked: c.masked.clone(),
         }
     }
 }
@@ -90,6 +91,7 @@ impl TryFrom<v1::CompletionMsg> for Completion {
             text: c.text,
             judged: c.judged,
             spans: c.spans.into_iter().map(|v1::SpanMsg { start, version }| Span { start, version }).collect(),
+            masked: c.masked,
         })
     }
 }

@@ -274,6 +274,7 @@ impl Generator {
                 text,
                 judged: None,
                 spans,
+                masked: Vec::new(),
             });
         }
         completions.sort_by_key(|c| c.sample);

@@ -31,6 +31,7 @@ pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> an
             text: if bytes[1] < 50 { NO_ANSWER.into() } else { format!("\\boxed{{{}}}", bytes[1] % 2) },
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         }
     };
     let completions: Vec<Completion> = lease.samples.iter().map(complete).collect();

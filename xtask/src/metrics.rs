@@ -24,6 +24,7 @@ const ON_NO_DASHBOARD: &[(&str, &str)] = &[
         "quorum_vote_blind_agreement_ratio",
         "off by default (`rollout.blind_share`); metrics.jsonl has it as `blind_agreement_ratio`",
     ),
+    ("quorum_vote_field_agreement_ratio", "only with `--schema`; the run's own page charts it"),
 ];
 
 #[derive(clap::Args)]

@@ -28,7 +28,9 @@ impl Ballot {
 
     /// The ballot of a response that the token limit cut off.
     pub fn cut_off() -> Self {
-        Self::abstention("its response was cut off by the token limit; raise rollout.max_new_tokens")
+        Self::abstention(
+            "its response was cut off by the token limit; raise rollout.max_new_tokens, or teacher.max_new_tokens if that is set",
+        )
     }
 
     /// Builds a ballot from raw answers. Sums the spellings of one answer under the likeliest of them and, if there

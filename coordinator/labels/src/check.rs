@@ -2,6 +2,7 @@
 
 use crate::evaluate::Graded;
 use crate::inputs::{NoSuchTask, RunInputs};
+use crate::objects;
 use crate::reward::{Due, group_rewards, teacher_rewards};
 use crate::sample_only::SampleOnly;
 use crate::scores::Scores;
@@ -103,6 +104,9 @@ pub fn voted(
 /// There is no such task.
 pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
     let record = inputs.record(task)?;
+    if let Some(schema) = inputs.schema().filter(|_| record.field.is_none()) {
+        return Ok(objects::settle(inputs, schema, task, record, group, &answers));
+    }
     let grader = inputs.grader(Some(record));
     let answers = match inputs.sample_only.is_some_and(SampleOnly::votes) {
         // A response that was cut off must not become a label.
@@ -139,12 +143,7 @@ pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<
         TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let graded = Graded::by(&grader, &group, answers, label);
-            if task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
-                let whole = group.completions.first().map(|c| c.text.clone());
-                return Ok(Checked::Eval(Graded { tail: whole, ..graded }));
-            }
-            let for_a_judge = task.purpose == TaskKind::EvalGreedy && inputs.config.run.steps == 0;
-            return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
+            return Ok(Checked::Eval(keep_response(inputs, task, &group, graded)));
         }
     }
     let teacher_vote = inputs.teacher.of(task.step, record.row);
@@ -153,6 +152,17 @@ pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<
         &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)),
     );
     Ok(Checked::Train(Group { rewards, ..group }))
+}
+
+/// Adds the greedy response where it is needed: all of it for a table of answers, and its end for a judge.
+pub(crate) fn keep_response(inputs: &RunInputs, task: Task, group: &Group, graded: Graded) -> Graded {
+    if task.purpose != TaskKind::EvalGreedy {
+        return graded;
+    }
+    if inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
+        return Graded { tail: group.completions.first().map(|c| c.text.clone()), ..graded };
+    }
+    if inputs.config.run.steps == 0 { graded.with_tail(group) } else { graded }
 }
 
 /// Turns the scores of a question's choices into a task result. An evaluation draws its responses from the scores.

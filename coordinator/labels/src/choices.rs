@@ -62,7 +62,7 @@ fn with_spoken_names(list: &[Vec<String>], data: &DataSection) -> Choices {
 /// The options of the row itself, from a column or from the question's text.
 fn own(record: &Record, data: &DataSection) -> Choices {
     match &record.choices[..] {
-        _ if record.field.is_some() => Choices::default(),
+        _ if !data.schema.is_empty() => Choices::default(),
         [] => Choices::in_question(&record.question),
         all if data.speaks_choices() => Choices::lettered(all),
         all => Choices::lettered(&all[..all.len().min(26)]),
@@ -124,6 +124,10 @@ impl Scoring {
         if config.imitates() && (config.teacher.has_voters() || config.teacher.has_known_labels() && all.is_empty()) {
             // Any answer of a voter or a person may have to be spelled.
             all = (0..train.len()).map(|i| (false, i)).collect();
+        }
+        if train.schema().is_some() {
+            // Only voters answer its cells, in runs of their own, and an object has one spelling.
+            all.clear();
         }
         let groups = questions.len().max(1);
         let mut by_group = vec![Vec::new(); groups];

@@ -9,6 +9,7 @@ use quorum_core::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use quorum_core::task::TaskKind;
+use quorum_data::schema::Schema;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SkippedRow};
 use quorum_model::{FrozenSource, Processor};
 use quorum_proto::v1;
@@ -54,6 +55,7 @@ pub struct RunInputs {
     pub within: Option<PathBuf>,
     train: Dataset,
     test: Option<Dataset>,
+    schema: Option<Schema>,
     model: Model,
     model_files: Vec<v1::SideFile>,
     /// Images and side files by BLAKE3.
@@ -97,8 +99,11 @@ fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
 }
 
 /// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill prompts.
-fn questions_by_teacher(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
+/// With a schema, they are the cells of those prompts.
+fn questions_by_teacher(config: &RunConfig, data: &Dataset) -> BTreeMap<u64, Vec<usize>> {
     let rollout = &config.rollout;
+    let train = data.input_rows().len();
+    let cells = data.schema().map_or(1, |schema| schema.questions.len());
     let of = |steps: Range<u64>| {
         let (version, per_step) = (steps.start, rollout.prompts_per_step as usize);
         let mut rows = quorum_data::prompts_of_steps(config.run.seed, steps.clone(), per_step, train, rollout.repeats);
@@ -106,7 +111,7 @@ fn questions_by_teacher(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<u
         rows.extend(last.flat_map(|step| further(config, train, step)));
         let mut seen = HashSet::new();
         rows.retain(|row| seen.insert(*row));
-        (version, rows)
+        (version, rows.into_iter().flat_map(|row| row * cells..(row + 1) * cells).collect())
     };
     config.teacher_rounds().into_iter().map(of).collect()
 }
@@ -138,16 +143,18 @@ impl RunInputs {
             model_files.push(v1::SideFile { name: name.clone(), hash, bytes: bytes.len() as u64 });
         }
         let config_digest = quorum_core::config::digest(&config);
-        let teacher_questions = questions_by_teacher(&config, train.len());
-        let anchors = Anchors::of(&config, train.len());
+        let prompts = train.input_rows().len();
+        let teacher_questions = questions_by_teacher(&config, &train);
+        let anchors = Anchors::of(&config, prompts);
         // Anchors are the rows that are trained on last, if at all.
         let anchor_indices = match anchors.all as usize {
             0 => Vec::new(),
-            all => quorum_data::order(config.run.seed, 0, train.len()).into_iter().rev().take(all).collect(),
+            all => quorum_data::order(config.run.seed, 0, prompts).into_iter().rev().take(all).collect(),
         };
         let (orders, teacher, greys) = Default::default();
         Self {
             scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
+            schema: Schema::from_section(&config.data),
             config,
             config_toml,
             config_digest,
@@ -226,13 +233,18 @@ impl RunInputs {
         self.model.processor.as_ref()
     }
 
+    /// The rows that are labelled. With a schema they are cells, and steps draw from their [`Dataset::input_rows`].
     pub fn train(&self) -> &Dataset {
         &self.train
     }
 
-    /// Usable training questions.
+    pub fn schema(&self) -> Option<&Schema> {
+        self.schema.as_ref()
+    }
+
+    /// Usable training prompts.
     pub fn train_len(&self) -> usize {
-        self.train.len()
+        self.train.input_rows().len()
     }
 
     /// Digest of the training data that the model sees: [`Dataset::shown_digest`].
@@ -288,7 +300,7 @@ impl RunInputs {
 
     /// Maximum number of extra prompts per step that replace groups without a reward signal.
     pub fn refill(&self) -> u32 {
-        u32::try_from(refill(&self.config, self.train.len())).unwrap_or(u32::MAX)
+        u32::try_from(refill(&self.config, self.train_len())).unwrap_or(u32::MAX)
     }
 
     /// How many of a step's first prompts are also sampled without their images.
@@ -308,8 +320,8 @@ impl RunInputs {
         }
         let (seed, rollout) = (self.config.run.seed, &self.config.rollout);
         let per_step = rollout.prompts_per_step as usize;
-        let mut order = quorum_data::prompts_of_step(seed, step, per_step, self.train.len(), rollout.repeats);
-        order.extend(further(&self.config, self.train.len(), step));
+        let mut order = quorum_data::prompts_of_step(seed, step, per_step, self.train_len(), rollout.repeats);
+        order.extend(further(&self.config, self.train_len(), step));
         let order: Arc<[usize]> = order.into();
         if orders.len() >= CACHED_ORDERS {
             orders.remove(0);
@@ -324,11 +336,12 @@ impl RunInputs {
     /// There is no such task.
     pub fn record(&self, task: Task) -> Result<&Record, NoSuchTask> {
         let index = task.slot as usize;
+        let prompts = self.train.input_rows();
         let found = match task.purpose {
-            TaskKind::Train | TaskKind::Blind => self.order(task.step).get(index).and_then(|&i| self.train.get(i)),
+            TaskKind::Train | TaskKind::Blind => self.order(task.step).get(index).and_then(|&i| prompts.get(i)),
             TaskKind::Anchor => {
                 let anchor = self.anchors.at_index(task.step, task.slot);
-                anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
+                anchor.and_then(|anchor| prompts.get(*self.anchor_indices.get(anchor)?))
             }
             TaskKind::Teach => {
                 self.questions_by_teacher.get(&task.step).and_then(|l| l.get(index)).and_then(|&i| self.train.get(i))
@@ -347,9 +360,14 @@ impl RunInputs {
         self.train.by_row(row)
     }
 
+    /// The prompt of a step's group by row number. It differs from [`Self::training_record`] only with a schema.
+    pub fn prompt_record(&self, row: u64) -> Option<&Record> {
+        self.train.input_rows().by_row(row)
+    }
+
     /// Whether this training row has images but no question text.
     pub fn asks_nothing(&self, row: u64) -> bool {
-        self.training_record(row).is_some_and(Record::asks_nothing)
+        self.prompt_record(row).is_some_and(Record::asks_nothing)
     }
 
     /// A task's prompt in wire format.

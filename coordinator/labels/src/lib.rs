@@ -17,6 +17,7 @@ pub mod inputs;
 pub(crate) mod inquiry;
 pub mod interval;
 pub mod known;
+mod objects;
 pub mod outcome;
 pub mod pool;
 pub mod program;

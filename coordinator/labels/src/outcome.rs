@@ -7,6 +7,10 @@ use serde_json::Value;
 use std::fmt;
 use std::path::Path;
 
+/// Said if there is no image for which both models write a valid object.
+pub const ONLY_FORMAT: &str = "as the two never both write it, this does not show which reads better; `coordinator label` \
+                               asks the start model field by field";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -58,13 +62,18 @@ impl Default for Outcome {
 impl Outcome {
     /// The outcome after `steps` steps, given the gains on `n` questions.
     pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
-        let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
+        let Some((gains, n)) = gains.zip(n) else { return Self::default() };
+        let greedy = gains.greedy;
         let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
         let mut outcome =
             Self::measured(greedy, &questions, &format!("{:.0} more labelled questions", shortfall(greedy, n).0));
         outcome.line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
         if outcome.level == Level::CannotTell {
             outcome.line += &format!("; {}", more_labels(greedy, n));
+        }
+        if let Some(format) = describe_format(&gains) {
+            outcome.line += &format!("; {format}");
+            outcome.evidence += &format!("; {format}");
         }
         outcome
     }
@@ -143,6 +152,16 @@ impl Outcome {
         };
         evaluations.as_object().into_iter().flatten().find_map(of).unwrap_or_default()
     }
+}
+
+/// With a schema, tells the gain in format from that in content, if the share of valid objects has changed.
+fn describe_format(gains: &Gains) -> Option<String> {
+    let valid = gains.valid.filter(|valid| valid.change != 0.0)?;
+    let content = match gains.where_valid {
+        Some(gain) => format!("where both models write it, accuracy changed by {gain} points"),
+        None => ONLY_FORMAT.to_owned(),
+    };
+    Some(format!("the share of valid JSON changed by {:+.1} points, and {content}", 100.0 * valid.change))
 }
 
 fn more_labels(gain: Gain, n: u64) -> String {

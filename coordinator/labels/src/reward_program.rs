@@ -98,6 +98,7 @@ mod tests {
             text: format!("it is {answer:?}"),
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         };
         let answers: Vec<_> = extracted.iter().map(|a| a.map(str::to_owned)).collect();
         Group {

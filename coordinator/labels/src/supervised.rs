@@ -8,7 +8,7 @@ use quorum_core::{Task, vote};
 use quorum_model::{ModelError, Processor};
 
 /// The tokens of `text`, followed by the stop token.
-fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
+pub(super) fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
     let mut tokens = processor.encode_text(text)?;
     tokens.extend(processor.stop_tokens().first());
     Ok(tokens)
@@ -16,7 +16,7 @@ fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
 
 impl RunInputs {
     /// Rotates augmentations over prompts and steps, so that a record is seen both unchanged and augmented.
-    fn supervised_augmentation(&self, task: Task) -> u32 {
+    pub(super) fn supervised_augmentation(&self, task: Task) -> u32 {
         let count = u64::from(self.config.view.count.max(1));
         ((task.step + u64::from(task.slot)) % count) as u32
     }
@@ -27,6 +27,9 @@ impl RunInputs {
     /// The task, its response or the tokenizer is missing.
     pub fn supervised_group(&self, task: Task) -> Result<Group, NoSuchTask> {
         let record = self.record(task)?;
+        if let Some(schema) = self.schema() {
+            return self.object_group(schema, task, record);
+        }
         if self.config.imitates() {
             return Ok(self.imitated_group(task, record.row));
         }
@@ -49,6 +52,7 @@ impl RunInputs {
                 text,
                 judged: None,
                 spans: Vec::new(),
+                masked: Vec::new(),
             }],
             vote: vote::vote(&answers, &self.config.vote),
             rewards: vec![1.0],
@@ -85,6 +89,7 @@ impl RunInputs {
             text: response.text,
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         };
         let rewarded = teacher_answer.response.as_ref().is_some_and(|response| response.paid);
         let completions: Vec<Completion> = teacher_answer.response.map(completion).into_iter().collect();

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// One version's teacher answers, by row.
 pub type Generation = Vec<(u64, Arc<TeacherAnswer>)>;
 
-/// The votes of all generations.
+/// The votes of all generations. With a schema, their rows are cells.
 #[derive(Debug, Default)]
 pub struct Votes {
     /// By the version that answered, then by row of the training data.

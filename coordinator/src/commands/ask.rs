@@ -82,7 +82,8 @@ fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) 
     }
     let (file, row) = (dir.join("question.jsonl"), serde_json::json!({"problem": question, "images": names}));
     fs::write(&file, format!("{row}\n")).with_context(unwritable)?;
-    Ok(written(given, &file, !images.is_empty()))
+    // A schema would replace the question.
+    Ok(DataSection { schema: String::new(), ..written(given, &file, !images.is_empty()) })
 }
 
 /// Reads an image file and checks that it decodes.

@@ -67,7 +67,8 @@ pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -
     let config = hub::fetched(config, Part::Shapes)?;
     let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
     let (config, _) = fit_positions(config, processor.max_positions());
-    let mut train = (!config.data.train.is_empty()).then(|| training_data(&config)).transpose()?;
+    let mut train =
+        (!config.data.train.is_empty()).then(|| training_data(&config)).transpose()?.map(Dataset::into_input_rows);
     let mut test = (!config.data.test.is_empty()).then(|| test_data(&config)).transpose()?;
     if let Some(train) = train.as_mut().filter(|_| !config.data.train_labels.is_empty()) {
         train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;

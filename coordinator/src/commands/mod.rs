@@ -33,6 +33,7 @@ pub mod rewind;
 mod run;
 mod running;
 mod sample;
+mod schema;
 mod scratch;
 mod sheet;
 mod status;
@@ -71,6 +72,9 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     if cli.ignored.has("voter") {
         // Voters would imply a recipe.
         (cli.run.voter, cli.run.voter_weight, cli.run.known_labels) = Default::default();
+    }
+    if !cli.ignored.has("schema") {
+        cli.run.read_schema()?;
     }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))

@@ -1,10 +1,12 @@
 //! The flags of a run, which other sub-commands take, too.
 
+use super::schema::SchemaFile;
 use crate::show::Style;
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_cluster::logging::{LogSpec, notify};
 use quorum_core::config::{RunConfig, SHORT_ANSWERS, load_resolved};
+use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::ChoiceList;
 use quorum_data::template::Template;
@@ -38,6 +40,13 @@ pub struct RunOptions {
     /// folder of class sub-folders. They are scored instead of sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
     #[arg(long, value_name = "FILE", value_parser = ChoiceFile::read)]
     pub choices: Option<ChoiceFile>,
+    /// Read several fields from each image: a flat JSON Schema, as Pydantic writes it (data.schema). Each field's
+    /// description is its question. Fields are voted, rewarded and graded one by one.
+    #[arg(long, value_name = "FILE")]
+    pub schema: Option<PathBuf>,
+    /// What [`Self::read_schema`] found in that file.
+    #[arg(skip)]
+    pub(super) schema_file: Option<SchemaFile>,
     /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible endpoint as
     /// URL#MODEL (key: QUORUM_VOTER_KEY), a file of answers, or an earlier run. Repeatable (teacher.voters). Implies --recipe
     /// ensemble unless another is named.
@@ -204,6 +213,13 @@ pub fn values_of(flag: &str, line: impl IntoIterator<Item = String>) -> Vec<Stri
 }
 
 impl RunOptions {
+    /// Reads the file of `--schema`, which requests then include.
+    pub(super) fn read_schema(&mut self) -> anyhow::Result<()> {
+        let read = |file: &PathBuf| SchemaFile::read(file).with_context(|| format!("--schema {}", shell::path(file)));
+        self.schema_file = self.schema.as_ref().map(read).transpose()?;
+        Ok(())
+    }
+
     /// Checks that the inference server flags fit the local workers and the configuration.
     ///
     /// # Errors
@@ -289,12 +305,24 @@ impl RunOptions {
 
     /// Like `request`, but `--choices` enables `key`.
     pub(super) fn request_scoring(&self, key: &str) -> RunRequest {
+        let of_schema = self.schema_file.as_ref().map(|file| file.settings(!self.voter.is_empty(), true));
+        self.build_request(key, of_schema.unwrap_or_default())
+    }
+
+    /// Like `request`, for a command in which only voters answer.
+    pub(super) fn request_of_voters(&self) -> RunRequest {
+        let of_schema = self.schema_file.as_ref().map(|file| file.settings(true, false));
+        self.build_request("teacher.scores", of_schema.unwrap_or_default())
+    }
+
+    fn build_request(&self, key: &str, of_schema: Vec<String>) -> RunRequest {
         let environment = std::env::var("QUORUM_SET").unwrap_or_default();
         let mut set: Vec<String> =
             environment.split(';').map(str::trim).filter(|s| !s.is_empty()).map(str::to_owned).collect();
         let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
         // Insert these first, so that every other setting overrides them.
-        set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)).chain(self.short_answer_settings()));
+        let implied = self.short_answer_settings().chain(of_schema);
+        set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)).chain(implied));
         set.extend(self.preset.iter().map(|name| text("preset", name)));
         for (key, path) in
             [("model.path", &self.model), ("data.train", &self.data), ("data.test", &self.test), ("run.dir", &self.out)]

@@ -83,6 +83,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         tracing::warn!("{}", quorum_preflight::prepare::BIASED);
     }
     check_flags(options, &config)?;
+    quorum_preflight::prepare::schema::check(&config)?;
     let bucket = mirror::configured_bucket(&config.run.mirror).context("run.mirror")?;
     let config = options.fetched(config, true)?;
     let mut sockets = bind(&config.cluster)?;
@@ -164,7 +165,7 @@ fn better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs)
     let shapes = ModelConfig::from_json(&json).ok().filter(|model| model.family.arithmetic > Arithmetic::Library)?;
     let (model, test_questions) = (&Model::new(shapes, false), inputs.questions().into());
     let on_cpus = options.engine_url.is_empty() && options.devices().are_cpus() && !inputs.config.learner.uses_torch();
-    Job { model, processor: inputs.processor()?, train: inputs.train(), test_questions }.better_recipe(
+    Job { model, processor: inputs.processor()?, train: inputs.train().input_rows(), test_questions }.better_recipe(
         request,
         &inputs.config,
         on_cpus,

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Subject {
     request: RunRequest,
     choices: Option<PathBuf>,
+    schema: Option<PathBuf>,
     run_dir: Option<PathBuf>,
     /// The step of the run's checkpoint; `None` for the newest.
     step: Option<u64>,
@@ -31,10 +32,15 @@ impl Subject {
             "RUN_DIR supplies the model and settings: remove --model and --config, or RUN_DIR"
         );
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
+        if let Some(trained) = run_dir.as_ref().and_then(|dir| load_resolved(&dir.join(CONFIG), &[]).ok()) {
+            // The run's own schema implies nothing again, so that its tiles and token limit stay as they were trained.
+            options.schema_file.take_if(|file| file.compact == trained.data.schema);
+        }
         Ok(Self {
             audience: if options.engine_url.is_empty() { Audience::OwnEngine } else { Audience::Server },
             request: options.request_scoring("eval.scores"),
             choices: options.choices.map(|file| file.path),
+            schema: options.schema,
             run_dir,
             step,
         })
@@ -59,9 +65,8 @@ impl Subject {
 
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
-        self.run_dir
-            .iter()
-            .fold(Inputs::of(config).files(&self.request.config).files(&self.choices), |inputs, dir| inputs.run(dir))
+        let files = Inputs::of(config).files(&self.request.config).files(&self.choices).files(&self.schema);
+        self.run_dir.iter().fold(files, |inputs, dir| inputs.run(dir))
     }
 
     fn sets(&self, prefix: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The model card of an exported model: its origin, data, training method and results, and the source of any gain.
 
+pub(crate) mod fields;
 mod method;
 mod usage;
 mod voters;
@@ -111,6 +112,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
          No further rights are granted.\n"
     );
     usage(&mut out, config, facts);
+    fields::section(&mut out, config, facts.served.is_some());
     data(&mut out, config, facts);
     facts.fusion.iter().for_each(|fusion| voters::section(&mut out, fusion));
     facts.known_labels.iter().for_each(|known| voters::known_labels(&mut out, known));
@@ -208,6 +210,9 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     for (name, get, gain) in MEASURES {
         let difference = facts.gain.as_ref().map_or_else(|| "–".to_owned(), |g| gain(g).to_string());
         let _ = writeln!(out, "| {name} | {} | {} | {difference} |", cell(before, get).trim(), cell(after, get).trim());
+    }
+    for row in fields::rows_by_field(before, after) {
+        let _ = writeln!(out, "{}", row.to_markdown());
     }
     let (samples, t, cool) = (config.eval.samples, config.eval.temperature, config.eval.cool_temperature);
     let _ = writeln!(
@@ -352,7 +357,7 @@ mod tests {
         let of = |change, low, high| Gain { change, interval: [low, high] };
         let g = of(greedy[0], greedy[1], greedy[2]);
         let m = of(mean, mean - 0.01, mean + 0.01);
-        Gains { greedy: g, mean: m, mean_cool: m, vote: m }
+        Gains { greedy: g, mean: m, mean_cool: m, vote: m, valid: None, where_valid: None }
     }
 
     #[test]

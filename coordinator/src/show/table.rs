@@ -1,5 +1,6 @@
 //! The table at the end of a run: held-out accuracy before and after with 95 % intervals, and the paths of the outputs.
 
+use super::card::fields::rows_by_field;
 use super::line::wrapped;
 use super::report::Report;
 use quorum_core::text::{count, duration};
@@ -39,6 +40,10 @@ pub fn table(report: &Report) -> String {
                 None => format!("{:+.1}", 100.0 * (get(after).0 - get(before).0)),
             };
             let _ = writeln!(out, "{name:<21} {:>17}  {:>17}  {change:>17}", cell(before, get), cell(after, get));
+        }
+        for row in rows_by_field(before, after) {
+            let [before, after, change] = row.cells();
+            let _ = writeln!(out, "{:<21} {before:>5}{:12}  {after:>5}{:12}  {change:>17}", row.name, "", "");
         }
         let _ = writeln!(out);
     }
@@ -123,6 +128,8 @@ mod tests {
             mean_cool_interval: [0.1, 0.9],
             vote_interval: [0.1, 0.9],
             truncated: 0.0,
+            valid: None,
+            fields: Vec::new(),
         };
         let report = Report {
             known_labels: None,

@@ -66,6 +66,7 @@ fn group(m: &RunInputs, answers: [&str; 3], rule: &VoteRule) -> Group {
             text: if answer.is_empty() { "no idea".into() } else { format!("\\boxed{{{answer}}}") },
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         }
     };
     let completions: Vec<Completion> = answers.iter().enumerate().map(completion).collect();

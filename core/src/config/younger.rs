@@ -102,6 +102,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.timeout_seconds", "600.0"), ("teacher.extra_body", "''")],
     &[("data.schema", "''")],
     &[("data.max_tiles", "0")],
+    &[("teacher.max_new_tokens", "0")],
 ];
 
 /// Parses a legacy value.

@@ -18,6 +18,10 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
         let why = "the program in vote.extract_command finds none in them: try it on one of them";
         return (&["vote.extract_command", "data.suffix"], why.to_owned());
     }
+    if !c.data.schema.is_empty() {
+        let why = "they are no JSON object with the schema's fields: teach the model that form first, with --voter";
+        return (&["model.path", "rollout.temperature"], why.to_owned());
+    }
     let extract = &c.vote.extract;
     let off = [("vote.extract.phrase", extract.phrase), ("vote.extract.last_number", extract.last_number)];
     let off: Vec<String> = off.iter().filter(|(_, on)| !on).map(|(key, _)| format!("{key} = true")).collect();

@@ -27,6 +27,7 @@ fn response(sample: usize, text: &str, logprobs: &[f32]) -> Completion {
         text: text.into(),
         judged: None,
         spans: Vec::new(),
+        masked: Vec::new(),
     }
 }
 
@@ -331,6 +332,7 @@ fn a_truncated_response_votes_unless_it_is_punished() {
         text: "\\boxed{7} and so on".into(),
         judged: None,
         spans: Vec::new(),
+        masked: Vec::new(),
     };
     let both = [of(Finish::Length), of(Finish::Stop)];
     let seven = || Some("7".to_owned());

@@ -6,8 +6,8 @@ use crate::record::Record;
 use crate::schema::Schema;
 use std::path::Path;
 
-/// The question of a whole image, which an endpoint is asked.
-const READ_FIELDS: &str = "Read these fields from the image.";
+/// The question with which the images are read. The schema's own may hold anything, such as a list of options.
+const PLACEHOLDER: &str = "Read these fields from the image.";
 
 #[derive(Debug, Clone)]
 pub(super) struct CellSource {
@@ -19,7 +19,7 @@ impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
     pub(super) fn open_cells(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
         let schema = Schema::parse(&options.schema).map_err(|reason| DataError::Schema { reason })?;
-        let mut plain = OpenOptions { template: READ_FIELDS.to_owned(), schema: String::new(), ..options.clone() };
+        let mut plain = OpenOptions { template: PLACEHOLDER.to_owned(), schema: String::new(), ..options.clone() };
         plain.columns.answer = "none".to_owned();
         plain.columns.response = "none".to_owned();
         let mut images = Self::open(path, &plain)?;
@@ -31,24 +31,50 @@ impl Dataset {
                 first: first.to_string(),
             });
         }
+        let prompt = schema.prompt();
+        for record in &mut images.records {
+            record.question = record.question.replacen(PLACEHOLDER, &prompt, 1);
+            record.choices.clear();
+        }
+        Ok(Self::from_images(images, schema))
+    }
+
+    fn from_images(mut images: Self, schema: Schema) -> Self {
+        images.digests.take();
         let records = std::mem::take(&mut images.records);
+        let prompt = schema.prompt();
         let mut cells = images.clone();
-        cells.records = records.iter().flat_map(|record| split_into_cells(record, &schema)).collect();
+        cells.records = records.iter().flat_map(|record| split_into_cells(record, &schema, &prompt)).collect();
         for skipped in &mut cells.skipped {
             skipped.row = schema.first_cell(skipped.row);
         }
         images.records = records;
         cells.source = Some(Box::new(CellSource { schema, images }));
-        Ok(cells)
+        cells
     }
 
     pub fn schema(&self) -> Option<&Schema> {
         self.source.as_ref().map(|source| &source.schema)
     }
 
-    /// The rows as the user's files have them. With a schema, each of them is several cells of this data set.
+    /// The rows as the user's files have them. With a schema, each of them is several cells of this data set. It then
+    /// asks for the object of all fields, and its answer is that object.
     pub fn input_rows(&self) -> &Self {
         self.source.as_ref().map_or(self, |source| &source.images)
+    }
+
+    /// [`Self::input_rows`], without the cells.
+    #[must_use]
+    pub fn into_input_rows(mut self) -> Self {
+        self.source.take().map_or(self, |source| source.images)
+    }
+
+    /// Changes [`Self::input_rows`], and the cells with them.
+    pub fn edit_input_rows<R>(&mut self, edit: impl FnOnce(&mut Self) -> R) -> R {
+        let Some(mut source) = self.source.take() else { return edit(self) };
+        let result = edit(&mut source.images);
+        *self = Self::from_images(source.images, source.schema);
+        result
     }
 
     /// The cells of a row of [`Self::input_rows`], in the schema's order. Without a schema, the row itself.
@@ -65,12 +91,14 @@ impl Dataset {
     }
 }
 
-fn split_into_cells(image: &Record, schema: &Schema) -> impl Iterator<Item = Record> {
-    schema.questions.iter().map(|question| Record {
+fn split_into_cells(image: &Record, schema: &Schema, prompt: &str) -> Vec<Record> {
+    let labels = image.answer.as_deref().map(|object| schema.read_labels(object)).unwrap_or_default();
+    let cells = schema.questions.iter().map(|question| Record {
         row: schema.first_cell(image.row) + question.index as u64,
-        question: image.question.replacen(READ_FIELDS, &question.text(), 1),
-        choices: Vec::new(),
+        question: image.question.replacen(prompt, &question.text(), 1),
+        answer: labels.get(question.index).cloned().flatten(),
         field: Some(question.clone()),
         ..image.clone()
-    })
+    });
+    cells.collect()
 }

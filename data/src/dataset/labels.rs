@@ -24,6 +24,10 @@ impl Dataset {
     /// # Errors
     /// The first row that lacks these; nothing is changed then.
     pub fn attach_labels(&mut self, path: &Path) -> Result<usize, DataError> {
+        if self.schema().is_some() {
+            let reason = "with a schema, the labels are columns of the data itself; remove this file".to_owned();
+            return Err(DataError::FieldLabels { reason });
+        }
         let found = read(path, &OpenOptions { rules: self.options.rules, ..OpenOptions::default() })?;
         let labelled = self.records.iter().enumerate().filter_map(|(at, record)| {
             let labels = found.get(&Key::Row(record.row)).or_else(|| found.get(&Key::Id(record.id.clone()?)))?;

@@ -15,6 +15,7 @@ mod choices;
 mod classes;
 mod columns;
 mod digest;
+mod field_labels;
 mod fields;
 mod folder;
 mod formats;

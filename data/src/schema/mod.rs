@@ -5,13 +5,16 @@
 
 mod date;
 mod number;
+mod object;
 mod parse;
 #[cfg(test)]
 mod tests;
 mod value;
 
+pub use object::{CellLabels, ObjectText};
 pub use value::{ColumnFormat, is_ambiguous, text_key};
 
+use quorum_core::config::DataSection;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -84,6 +87,11 @@ impl Schema {
             }
         }
         Self { fields, questions }
+    }
+
+    /// The schema of these settings, if they have a valid one.
+    pub fn from_section(data: &DataSection) -> Option<Self> {
+        Self::parse(&data.schema).ok()
     }
 
     /// The row of an image's first cell. Its other cells follow.

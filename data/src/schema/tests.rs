@@ -183,3 +183,45 @@ fn texts_are_the_same_apart_from_case_spaces_and_punctuation() {
         assert_ne!(text_key(a), text_key(b));
     }
 }
+
+#[test]
+fn an_object_is_written_in_the_schemas_order_and_read_back() {
+    let schema = Schema::parse(PYDANTIC).unwrap();
+    let reply = r#"{"stars": 2, "marks": ["tear"], "Company": "Acme", "date": "25 Dec 2018", "total": 1.234,
+        "item_count": null, "paid": "yes", "payment": "Credit card", "tip": 3}"#;
+    let labels = schema.read_labels(reply);
+    let written = schema.write_object(&schema.to_values(&labels));
+    let expected = r#"{"company": "Acme", "date": "2018-12-25", "total": 1.234, "item_count": null, "paid": true, "#;
+    assert_eq!(written.text, format!(r#"{expected}"payment": "credit_card", "marks": ["tear"], "stars": 2}}"#));
+    assert_eq!(&written.text[written.values[2].clone()], "1.234");
+    assert_eq!(schema.read_labels(&written.text), labels);
+    assert!(written.text.len() < schema.max_object_tokens());
+
+    let misfits = r#"{"company": null, "date": "03/04/18", "total": "a lot", "marks": ["fold"], "stars": 4}"#;
+    assert_eq!(schema.to_object(&schema.read_labels(misfits)), None);
+}
+
+#[test]
+fn labels_are_read_from_the_columns_of_the_fields() {
+    let dir = tempfile::tempdir().unwrap();
+    image::RgbImage::new(1, 1).save(dir.path().join("a.png")).unwrap();
+    let read = |header: &str, lines: &[&str]| {
+        let path = dir.path().join("test.csv");
+        let lines = String::from_iter(lines.iter().map(|line| format!("a.png;{line}\n")));
+        std::fs::write(&path, format!("image;{header}\n{lines}")).unwrap();
+        let options = crate::OpenOptions { schema: PYDANTIC.to_owned(), ..Default::default() };
+        let mut data = crate::Dataset::open(&path, &options).unwrap();
+        data.find_labels().map_err(|error| error.to_string())?;
+        assert!(data.notes().iter().any(|note| note.contains("no column `stars`")));
+        let answers = data.input_rows().records().iter().map(|record| record.answer.clone().unwrap_or_default());
+        Ok::<_, String>(Vec::from_iter(answers))
+    };
+    let typed = read("date;total", &["03/04/18;1.234,50", "25/12/18;1.200", ";"]).unwrap();
+    assert_eq!(
+        typed,
+        [r#"{"date":"2018-04-03","total":1234.5}"#, r#"{"date":"2018-12-25","total":1200.0}"#, r#"{"date":null}"#]
+    );
+    assert_eq!(read("date;date_confidence", &[";0.9", ";"]).unwrap(), [r#"{"date":null}"#, ""]);
+    let ambiguous = read("date", &["2018-12-25", "03/04/18"]).unwrap_err();
+    assert!(ambiguous.contains("line 3") && ambiguous.contains("YYYY-MM-DD"), "{ambiguous}");
+}

@@ -483,6 +483,9 @@ pub struct CompletionMsg {
     /// Tokens that newer weights than the group's drew (rollout.partial), ascending.
     #[prost(message, repeated, tag = "8")]
     pub spans: ::prost::alloc::vec::Vec<SpanMsg>,
+    /// Indices of the tokens that supervised training leaves out of the loss, ascending.
+    #[prost(uint32, repeated, tag = "9")]
+    pub masked: ::prost::alloc::vec::Vec<u32>,
 }
 /// The tokens of a response from this one on, counted from 0, up to the next span.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

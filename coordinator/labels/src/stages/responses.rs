@@ -23,7 +23,8 @@ pub(super) fn training_response(
     vote: &VoteRecord,
     target: &Target,
 ) -> Result<Option<Response>, NoSuchTask> {
-    if !table.config.imitates() {
+    // The cells of an image are taught together, as one object.
+    if !table.config.imitates() || row.record.field.is_some() {
         return Ok(None);
     }
     let response = match row.is_voted() && row.stored.vote.pool() > 0 {

@@ -132,7 +132,7 @@ fn declares_bf16(config: &[u8]) -> bool {
 
 fn data(found: &mut Found, plan: &mut Plan) {
     match prepare::training_data(&found.config) {
-        Ok(train) => found.train = Some(train),
+        Ok(train) => found.train = Some(train.into_input_rows()),
         Err(e) => plan.mistakes.push(e.to_string()),
     }
     if found.config.eval.enabled && !found.config.data.test.is_empty() {

@@ -119,6 +119,13 @@ impl Job<'_> {
         if !is_default || config.objective.kind != ObjectiveKind::Grpo || config.train.lora.rank > 0 {
             return None;
         }
+        if !config.data.schema.is_empty() {
+            return Some(
+                "this is MM-UPT's full training, which needs a model that writes the JSON object already; add --voter to \
+                 learn from other models, or --recipe mm_upt_lora for a small budget"
+                    .to_owned(),
+            );
+        }
         let mut rows = HashMap::<&str, usize>::new();
         self.train.records().iter().for_each(|record| *rows.entry(&record.question).or_default() += 1);
         let recurring: usize = rows.values().filter(|&&same| same >= MIN_ROWS.min(self.train.len()).max(2)).sum();

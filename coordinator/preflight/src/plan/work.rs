@@ -4,10 +4,14 @@ use super::batch::batch;
 use super::prompts::Prompts;
 use super::shapes::{Blocks, Shapes};
 use quorum_core::RunConfig;
+use quorum_data::schema::Schema;
 use quorum_labels::speller::SPELLED;
 
 /// Tokens of a short answer, and the most of a response that counts as one.
 pub(super) const SHORT_ANSWER: u64 = 4;
+/// Usual tokens of the question about one field of a schema, and of its answer.
+const FIELD_QUESTION: f64 = 25.0;
+const FIELD_ANSWER: u64 = 10;
 const SHORT_LIMIT: u32 = 32;
 /// Tokens that are scored for each name of a list, over its variants, and those of a contrastive model's caption.
 const SCORED: f64 = 3.0;
@@ -63,6 +67,14 @@ impl<'a> Asked<'a> {
 
     /// A teacher's or a voter's answers to `rows` questions, of which `unseen` have images that are not cached.
     pub fn labelling(&self, c: &RunConfig, [rows, unseen]: [f64; 2], length: u64) -> Vec<Load> {
+        if let Some(schema) = Schema::from_section(&c.data) {
+            // An image's questions share its prefill, and each gets a greedy answer beside the samples.
+            let cells = rows * schema.questions.len() as f64;
+            let samples = if schema.has_open_fields() { u64::from(c.teacher.samples) + 1 } else { 1 };
+            let prefill = self.decoder(cells * FIELD_QUESTION, 0.0, self.tokens);
+            let sampling = self.sampling(rows, cells * samples as f64, FIELD_ANSWER, together(c, samples));
+            return [&[self.tower(unseen), prefill], &sampling[..]].concat();
+        }
         let names = if c.teacher.scores { c.data.choices.iter().map(Vec::len).sum() } else { 0 } as f64;
         if names > 0.0 {
             let scored = SCORED * names;
@@ -142,6 +154,10 @@ fn together(c: &RunConfig, each: u64) -> u64 {
 /// The fewest and the most tokens that a response is likely to have.
 pub(super) fn lengths(c: &RunConfig) -> [u64; 2] {
     let limit = c.rollout.max_new_tokens;
+    if !c.data.schema.is_empty() {
+        // The limit allows for long texts, and for a token a character.
+        return [4, 2].map(|part| u64::from(limit).div_ceil(part));
+    }
     [SHORT_ANSWER, if limit <= SHORT_LIMIT && c.vote.extract.whole { SHORT_ANSWER } else { limit.into() }]
 }
 

@@ -15,6 +15,9 @@ pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         return Ok(());
     }
+    if let Some(why) = inputs.describe_overlong_objects() {
+        return unfit(format!("data.train: {why}"));
+    }
     let without = |data: &Dataset| {
         let record = data.records().iter().find(|record| inputs.choices(record).is_empty())?;
         Some(data.describe_row(record.row, "no options to score"))

@@ -3,6 +3,7 @@
 use super::error::PrepareError;
 use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
+use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_data::{DataError, Dataset, OpenOptions};
 use quorum_labels::sample_only::SampleOnly;
@@ -34,7 +35,8 @@ pub fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError>
     let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(config)?.processor;
     let (config, _) = fit_positions(config.clone(), processor.max_positions());
     let mut train = training_data(&config)?;
-    usable("data.train", &Ruler::new(&config, &processor), &mut train, Followed::of_training(&config))?;
+    let ruler = Ruler::new(&config, &processor);
+    train.edit_input_rows(|prompts| usable("data.train", &ruler, prompts, Followed::of_training(&config)))?;
     Ok(train)
 }
 
@@ -44,17 +46,19 @@ pub(super) fn usable_datasets(
     ruler: &Ruler<'_>,
     sample_only: Option<SampleOnly>,
 ) -> Result<(Dataset, Option<Dataset>), PrepareError> {
-    if !config.data.schema.is_empty() && !sample_only.is_some_and(SampleOnly::votes) {
-        return Err(PrepareError::Unfit("data.schema works only with `coordinator label`; remove it".into()));
+    if !config.data.schema.is_empty() && matches!(sample_only, Some(SampleOnly::Rollouts | SampleOnly::Probe)) {
+        return Err(PrepareError::Unfit("this command does not work with data.schema; remove it".into()));
     }
     let none = || Dataset::absent(Path::new(""));
     let (train, mut test, key) = match sample_only {
         Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
-        Some(SampleOnly::Greedy | SampleOnly::Vote) => (none(), Some(unlabelled_data(config)?), QUESTIONS),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => {
+            (none(), Some(unlabelled_data(config)?.into_input_rows()), QUESTIONS)
+        }
         Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(voter_questions(config)?), QUESTIONS),
         Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
             let (mut train, test) = datasets(config)?;
-            usable("data.train", ruler, &mut train, Followed::of_training(config))?;
+            train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, Followed::of_training(config)))?;
             (train, test, "data.test")
         }
     };
@@ -81,6 +85,7 @@ fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
 }
 
 pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    schema::check(config)?;
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
     open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
 }
@@ -97,6 +102,7 @@ pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>),
 
 pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.train";
+    schema::check(config)?;
     // Answers are for the evaluation: training data may have none.
     let column = &config.data.answer_column;
     let answer_column = if column.ends_with("none") { column.clone() } else { format!("{column}|none") };
@@ -117,7 +123,10 @@ pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
             )));
         }
     }
-    if config.objective.kind.needs_responses()
+    if config.objective.kind.needs_responses() && train.schema().is_some() {
+        train.find_labels().map_err(|e| PrepareError::data(key, e))?;
+        train.edit_input_rows(|images| skip_unlabelled(key, images))?;
+    } else if config.objective.kind.needs_responses()
         && let Some(r) = train.records().iter().find(|r| r.response.is_none())
     {
         return Err(PrepareError::Unfit(format!(
@@ -128,12 +137,24 @@ pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     Ok(train)
 }
 
+/// With a schema, skips the images that have a label for none of its fields. Fails if none remain.
+fn skip_unlabelled(key: &str, images: &mut Dataset) -> Result<(), PrepareError> {
+    images.skip_where(|record| record.answer.is_none().then(|| "none of its fields has a label".to_owned()));
+    any_left(key, images)
+}
+
+/// With a schema, its rows are images, not cells.
 pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.test";
+    schema::check(config)?;
     // Held-out questions need no reference responses.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
     let mut test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
-    test.label_by_folders().map_err(|e| PrepareError::data(key, e))?;
+    test.find_labels().map_err(|e| PrepareError::data(key, e))?;
+    if test.schema().is_some() {
+        test = test.into_input_rows();
+        skip_unlabelled(key, &mut test)?;
+    }
     match test.records().iter().find(|r| r.answer.is_none()) {
         Some(r) => Err(PrepareError::Unfit(format!(
             "data.test {}; name the column that has them with data.answer_column, or set eval.enabled=false",

@@ -13,6 +13,7 @@ pub mod matching;
 mod model;
 pub mod resume;
 mod sample;
+pub mod schema;
 pub mod stored_run;
 mod teacher_run;
 mod thought;
@@ -319,7 +320,7 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
         early.map_or_else(|| weights(&config, &checkpoint, sample_only.is_none()), Ok)?;
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
-    let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
+    let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.input_rows().len() as u64) };
     fitted.extend(by_data);
     let questions = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
     fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, questions));
@@ -338,7 +339,7 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
     }
     let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
     let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
-    let known = Known { parameters, processor, train: &train, test: test.as_ref() };
+    let known = Known { parameters, processor, train: train.input_rows(), test: test.as_ref() };
     let unusual = if begun || !about_training { Vec::new() } else { unusual(&config, &known) };
     let vocabulary = Vocabulary {
         size: checkpoint.config.text.vocab_size,

@@ -7,7 +7,6 @@ use super::leases::{group_row, reply_of};
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;
 use quorum_core::vote::vote;
-use quorum_labels::evaluate::Graded;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Failure, Task};
@@ -106,7 +105,7 @@ impl Actor {
             }
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 let samples = task.purpose.samples(&self.inputs.config).len();
-                self.eval_write(task, Graded::failed(samples))?
+                self.eval_write(task, self.inputs.grade_failure(task, samples))?
             }
         };
         let skipped_row = skipped::of_row(&self.inputs, task.purpose, task.step, row, reasons);

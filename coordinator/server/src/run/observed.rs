@@ -14,7 +14,7 @@ use quorum_scheduler::complaints::Complaints;
 use quorum_scheduler::{Expired, Grant, MISSED_HEARTBEATS, OVERTAKEN, Phase, RunState, Seconds, Terms, Waiting};
 use quorum_store::ledger::{CheckpointRow, Recovery};
 use quorum_store::record::lines::Lines;
-use quorum_store::record::{Event, Observer, tensorboard};
+use quorum_store::record::{Event, Observer, step_metrics, tensorboard};
 use quorum_store::rundir::{RunDir, RunDirError};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -176,6 +176,11 @@ impl Observed {
         ] {
             if let Some(share) = metrics.get(key).and_then(serde_json::Value::as_f64) {
                 gauge.with(["train"]).set(share);
+            }
+        }
+        for (key, value) in metrics.as_object().into_iter().flatten() {
+            if let Some((field, share)) = step_metrics::field_of(key).zip(value.as_f64()) {
+                metric::VOTE_FIELD_AGREEMENT_RATIO.with(["train", field]).set(share);
             }
         }
         self.tally.last_step = Some(metrics.clone());

@@ -36,6 +36,9 @@ impl Actor {
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));
             answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
+            if let Some(note) = self.inputs.describe_overlong_objects() {
+                self.observed.note(format!("warning: {note}, or they are not trained on"));
+            }
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ impl Actor {
     /// Indices of the step's prompts on which the teacher's agreement is below `objective.negative_below`.
     pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
         let below = self.inputs.config.objective.negative_below;
-        let doubts = |row| self.inputs.teacher.of(step, row).is_some_and(|answer| answer.vote.agreement < below);
+        let doubts = |row| self.inputs.teacher_answer(step, row).is_some_and(|answer| answer.vote.agreement < below);
         groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
     }
 

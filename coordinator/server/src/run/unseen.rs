@@ -33,7 +33,7 @@ impl Actor {
             return Ok(Unseen::default());
         }
         let mut blind = self.side_votes(step, TaskKind::Blind).await?;
-        blind.retain(|row, _| self.inputs.training_record(*row).is_some_and(|record| !record.images.is_empty()));
+        blind.retain(|row, _| self.inputs.prompt_record(*row).is_some_and(|record| !record.images.is_empty()));
         let mut same = BTreeMap::new();
         for group in groups.iter().filter(|group| !group.completions.is_empty()) {
             let Some(blind) = blind.get(&group.prompt) else { continue };

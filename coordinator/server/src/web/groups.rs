@@ -128,7 +128,7 @@ fn pick(
     let earlier = if filter.order == Order::Change { changes(source, rows)? } else { BTreeMap::new() };
     for (row, vote) in rows {
         let change = earlier.get(&(row.step, row.slot)).copied();
-        let record = source.inputs.training_record(row.prompt);
+        let record = source.inputs.prompt_record(row.prompt);
         let passes = filter.outcome.is_none_or(|o| o == vote.outcome)
             && (!filter.missing || vote.missing > 0)
             && filter.max_agreement.is_none_or(|most| f64::from(vote.agreement) <= most)
@@ -182,7 +182,7 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
             })
         })
         .collect();
-    let record = source.inputs.training_record(row.prompt);
+    let record = source.inputs.prompt_record(row.prompt);
     let images: Vec<String> = record.map(|r| r.images.iter().map(|i| i.hash()).collect()).unwrap_or_default();
     let mut group = summary(source, &row, &vote, record.map(|r| r.question.as_str()), None);
     if let Some(object) = group.as_object_mut() {
@@ -194,14 +194,33 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
         object.insert("label".into(), record.and_then(|r| r.answer.clone()).into());
         object.insert("note".into(), record.is_none().then(|| absent(source, row.prompt)).into());
         object.insert("responses".into(), responses.into());
+        if let Some(schema) = source.inputs.schema() {
+            let names = schema.questions.iter().map(|question| question.name());
+            let fields = names.filter_map(|name| Some(field_vote(vote.fields.get(&name)?, &name)));
+            object.insert("fields".into(), fields.collect());
+        }
         object.insert("visits".into(), history(source, row.prompt)?);
-        let teacher_answer = source.inputs.teacher.of(row.step, row.prompt);
+        let teacher_answer = source.inputs.teacher_answer(row.step, row.prompt);
         object.insert(
             "teacher".into(),
             teacher_answer.map(|answer| teacher_json(source, row.step, row.prompt, &answer)).into(),
         );
     }
     Ok(group)
+}
+
+/// The vote on one field, in the form of a group's.
+fn field_vote(vote: &VoteRecord, name: &str) -> Value {
+    let clusters =
+        vote.clusters.iter().map(|c| json!({ "answer": c.example, "votes": c.samples.len(), "right": null }));
+    json!({
+        "name": name,
+        "clusters": Vec::from_iter(clusters),
+        "majority": vote.winner().map(|c| c.example.as_str()),
+        "agreement": vote.agreement,
+        "answered": vote.answered,
+        "missing": vote.missing,
+    })
 }
 
 /// The groups of one question, one per version that answered it, oldest first.
@@ -257,7 +276,7 @@ fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<
         "version": row.version,
         "worker": row.worker,
         "question": question,
-        "name": source.inputs.training_record(row.prompt).and_then(|r| r.id.as_ref().or(r.images.first()?.path.as_ref())),
+        "name": source.inputs.prompt_record(row.prompt).and_then(|r| r.id.as_ref().or(r.images.first()?.path.as_ref())),
         "outcome": vote.outcome.label(),
         "agreement": vote.agreement,
         "margin": vote.margin,

@@ -15,6 +15,7 @@ use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind};
+use quorum_data::schema::Schema;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
@@ -57,12 +58,22 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     let config = run.fetched(config, false)?;
     let work = options.to.with_added_extension("work");
     let lock = work_dir::claim(&work, "answer", |_| false)?;
+    let schema = Schema::from_section(&config.data);
+    let write = |rows: &[Row]| match &schema {
+        Some(schema) => output.write(rows, &rows::field_columns(schema, options.samples > 0)),
+        None => output.write(rows, &rows::columns(rows, options.samples > 0)),
+    };
     let rows = subject
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
-        .and_then(|rows| output.write(&rows, &rows::columns(&rows, options.samples > 0)).map(|()| rows));
+        .and_then(|rows| write(&rows).map(|()| rows));
     work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN).join(LEDGER)));
-    summarize(&rows?, &options.to, run.short_answers)
+    let advice = match schema {
+        Some(_) => Some("no JSON object; `coordinator label --voter MODEL` asks a model field by field"),
+        None if run.short_answers => None,
+        None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
+    };
+    summarize(&rows?, &options.to, advice)
 }
 
 /// A run that only checked its choices would stand in the way of a corrected list.
@@ -83,7 +94,8 @@ pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: 
     rows::load(&dir)
 }
 
-fn summarize(rows: &[Row], to: &Path, short_answers: bool) -> anyhow::Result<()> {
+/// `advice` says what most responses have, and what to do, if they have no answer.
+fn summarize(rows: &[Row], to: &Path, advice: Option<&str>) -> anyhow::Result<()> {
     let number = |is: fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
     print(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
     if let Some((row, error)) = rows.iter().find_map(|row| Some((row.row, row.error.as_ref()?))) {
@@ -99,11 +111,8 @@ fn summarize(rows: &[Row], to: &Path, short_answers: bool) -> anyhow::Result<()>
             count(cut_off, "response")
         ));
     }
-    if 2 * answers < responses && !short_answers {
-        let missing = responses - answers;
-        logging::notify(&format!(
-            "{missing} of {responses} responses have no boxed answer; if the model answers in a few words, pass --short-answers"
-        ));
+    if let Some(advice) = advice.filter(|_| 2 * answers < responses) {
+        logging::notify(&format!("{} of {responses} responses have {advice}", responses - answers));
     }
     Ok(())
 }

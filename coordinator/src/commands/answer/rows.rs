@@ -7,6 +7,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::TaskKind;
 use quorum_core::spelling::names::natural;
 use quorum_core::vote::vote_with;
+use quorum_data::schema::Schema;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
 use quorum_labels::evaluate::Graded;
 use quorum_labels::inputs::RunInputs;
@@ -16,6 +17,7 @@ use quorum_store::record::images::{joined, relative};
 use quorum_store::record::skipped;
 use quorum_store::rundir::RunDir;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -81,6 +83,24 @@ pub(super) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'s
     columns
 }
 
+/// The same with a schema: a typed column for each field instead of `question` and `answer`.
+pub(super) fn field_columns<'a>(schema: &'a Schema, votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
+    let mut all: Vec<(&str, Column<Row>)> = columns(&[], votes);
+    // A field takes the place of a column with its name.
+    let is_field = |name: &str| schema.fields.iter().any(|field| field.name == name);
+    all.retain(|(name, _)| !["question", "answer"].contains(name) && !is_field(name));
+    let typed = schema.fields.iter().map(|field| {
+        let value = |row: &Row| {
+            let object: Option<Value> = row.answer.as_deref().and_then(|json| serde_json::from_str(json).ok());
+            object.map(|object| object[&field.name].clone()).unwrap_or_default()
+        };
+        (field.name.as_str(), Column::Typed(field.column_type(), Box::new(value)))
+    });
+    let after_image = all.iter().position(|(name, _)| *name == "image").map_or(0, |at| at + 1);
+    all.splice(after_image..after_image, typed);
+    all
+}
+
 /// Converts to `f64` via the decimal text, to avoid spurious digits.
 pub(crate) fn wide(p: f32) -> Option<f64> {
     p.to_string().parse().ok()
@@ -107,7 +127,15 @@ pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> a
             row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
             row.answer = graded.answers.into_iter().next().flatten();
             name_as_listed(run_inputs, row);
+            if let Some(schema) = run_inputs.schema().filter(|_| graded.valid == Some(0)) {
+                row.error = Some(describe_gaps(schema, row.answer.as_deref()));
+            }
         } else {
+            if let Some(agreement) = run_inputs.agreement_on_fields(&graded.answers) {
+                row.vote = graded.vote;
+                row.agreement = wide(agreement);
+                continue;
+            }
             let grader = run_inputs.grader(run_inputs.test().and_then(|data| data.by_row(answered.row)));
             let most = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
             (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
@@ -115,6 +143,15 @@ pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> a
     }
     low_coverage(coverage).into_iter().for_each(|warning| notify(&format!("warning: {warning}")));
     Ok(dir.write(FILE, &serde_json::to_string(&Vec::from_iter(rows.into_values()))?)?)
+}
+
+/// Why a response is no valid object, so that a field without a value is not taken for an absent one.
+fn describe_gaps(schema: &Schema, answer: Option<&str>) -> String {
+    let Some(answer) = answer else { return "the response is no JSON object with the schema's fields".to_owned() };
+    let values = schema.to_values(&schema.read_labels(answer));
+    let missing = schema.fields.iter().zip(values).filter(|(_, value)| value.is_none());
+    let names = Vec::from_iter(missing.map(|(field, _)| field.name.as_str()));
+    format!("the response has no fitting value for {}", names.join(", "))
 }
 
 /// Gives a listed answer its id and, if the model says it in other words than `red_apple`, the user's name.

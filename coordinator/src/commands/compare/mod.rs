@@ -2,6 +2,7 @@
 //! which they differ. The statistics are in [`quorum_labels::comparison`].
 
 mod answers;
+mod fields;
 mod files;
 mod model;
 mod overlap;

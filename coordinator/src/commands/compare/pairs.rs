@@ -1,5 +1,6 @@
 //! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
+use super::fields::{FieldCells, ValidObjects, field_name};
 use crate::commands::answer::rows::Row;
 use crate::commands::sheet::LETTERS;
 use anyhow::ensure;
@@ -107,6 +108,9 @@ pub(super) struct Comparison {
     pub labelled: Vec<Judgement>,
     /// The rows that differ, in order.
     pub pairs: Vec<Pair>,
+    /// With a schema, whose cells are then the rows.
+    pub fields: Vec<FieldCells>,
+    pub valid: Option<ValidObjects>,
 }
 
 impl Comparison {
@@ -133,10 +137,21 @@ impl Comparison {
             self.trained_on += usize::from(trained_on.contains(&record.row));
             self.labelled.extend(labelled);
             unanswered += usize::from(answers.contains(&None));
-            if differ(&grader, start.as_deref(), candidate.as_deref()) {
+            if let Some(field) = self.fields.iter_mut().find(|field| field_name(&record) == Some(&field.name)) {
+                field.cells += 1;
+                field.labelled.extend(labelled);
+            }
+            let differs = match &record.field {
+                Some(question) => {
+                    start.as_ref().map(|a| question.key(a)) != candidate.as_ref().map(|a| question.key(a))
+                }
+                None => differ(&grader, start.as_deref(), candidate.as_deref()),
+            };
+            if differs {
                 self.pairs.push(Pair::new(record, answers, labelled));
             }
         }
+        self.fields.retain(|field| field.cells > 0);
         ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.files[0].display());
         self.skipped = answers[1].len().saturating_sub(self.rows + self.repeated);
         if self.skipped > 0 {
@@ -145,7 +160,8 @@ impl Comparison {
                 "warning: leaving out {rows} that could not be asked; see `error` in the files of answers"
             ));
         }
-        if 2 * unanswered > self.rows {
+        // With a schema, the outcome says how many responses are valid.
+        if 2 * unanswered > self.rows && self.valid.is_none() {
             notify(&format!(
                 "warning: in {unanswered} of {} rows a response has no answer, which counts as wrong; see {}",
                 self.rows,
@@ -157,8 +173,12 @@ impl Comparison {
 }
 
 fn by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<Judgement> {
-    let label = grader.label(record.answer.as_deref()?);
+    let written = record.answer.as_deref()?;
+    let label = grader.label(written);
     let [start_right, candidate_right] = answers.each_ref().map(|answer| {
+        if let Some(question) = &record.field {
+            return answer.as_ref().is_some_and(|answer| question.key(answer) == question.key(written));
+        }
         let answer = answer.as_deref().and_then(|answer| grader.read(answer));
         label.as_ref().zip(answer).is_some_and(|(label, answer)| label.accepts_answer(&answer))
     });

@@ -1,5 +1,6 @@
 //! The result of a sample, as text and JSON. A finished sample's result becomes the outcome of its checkpoint.
 
+use super::fields::{self, FieldResult, ValidObjects};
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
 use crate::commands::eval::results::{Mean, mean_of};
@@ -47,6 +48,19 @@ pub(super) struct Found {
     start_answers: PathBuf,
     candidate_answers: PathBuf,
     judgements: PathBuf,
+    /// With a schema, once the sample is finished.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    fields: Vec<FieldResult>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    valid_json: Option<ValidObjects>,
+}
+
+/// The start model's and the candidate's share of right answers.
+pub(super) fn accuracies(labelled: &[Judgement]) -> [Mean; 2] {
+    let accuracy = |right: fn(&Judgement) -> bool| {
+        mean_of(&Vec::from_iter(labelled.iter().map(|judgement| f64::from(u8::from(right(judgement))))), SCORE)
+    };
+    [accuracy(|judgement| judgement.start_right), accuracy(|judgement| judgement.candidate_right)]
 }
 
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
@@ -64,10 +78,8 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
             next,
         }
     };
-    let accuracy = |right: fn(&Judgement) -> bool| {
-        let scores = Vec::from_iter(of.labelled.iter().map(|judgement| f64::from(u8::from(right(judgement)))));
-        (sample.judged == Judged::Labels).then(|| mean_of(&scores, SCORE))
-    };
+    let [start_accuracy, candidate_accuracy] =
+        accuracies(&of.labelled).map(|mean| (sample.judged == Judged::Labels).then_some(mean));
     let (judge, judge_model) = match &sample.judged {
         Judged::Person => ("person", None),
         Judged::Model(model) => ("model", Some(model.clone())),
@@ -92,11 +104,13 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
         trained_on: of.trained_on,
         skipped: of.skipped,
         repeated: of.repeated,
-        start_accuracy: accuracy(|judgement| judgement.start_right),
-        candidate_accuracy: accuracy(|judgement| judgement.candidate_right),
+        start_accuracy,
+        candidate_accuracy,
         start_answers,
         candidate_answers,
         judgements: sample.file.clone(),
+        fields: look.map(|_| fields::conclude(of, sample)).unwrap_or_default(),
+        valid_json: of.valid,
     })
 }
 
@@ -171,6 +185,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     parts.extend((of.trained_on > 0).then(|| format!("the training data holds {} of the questions", of.trained_on)));
     let repeated = count(of.repeated as u64, "repeated row");
     parts.extend((of.repeated > 0).then(|| format!("identical rows count once, which leaves out {repeated}")));
+    parts.extend(of.valid.as_ref().map(ValidObjects::describe));
     parts.extend((look > 1).then(|| format!("the interval is widened, because this is look {look} at these models")));
     let questions = count(tally.rows, if of.checkpoint.is_some() { "held-out question" } else { "training question" });
     let mut outcome = Outcome::measured(gain, &questions, &tally.more(look));
@@ -193,6 +208,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
 impl Found {
     pub fn text(&self) -> String {
         let mut out = String::from_iter(self.outcome.lines().iter().map(|line| hanging("", line, 4, WIDTH))) + "\n";
+        out += &fields::table(&self.fields);
         let candidate = if self.step.is_some() { "trained model" } else { "pseudo-labels" };
         // Writing to a String cannot fail.
         for (name, accuracy) in [("start model", self.start_accuracy), (candidate, self.candidate_accuracy)] {

@@ -174,7 +174,11 @@ impl Sample {
 
     /// The judgements of the rows in the sample.
     pub fn judgements(&self) -> impl Iterator<Item = Judgement> {
-        self.pairs().iter().filter_map(|pair| self.by_item.get(&pair.item).copied())
+        self.pairs().iter().filter_map(|pair| self.judgement(pair))
+    }
+
+    pub fn judgement(&self, pair: &Pair) -> Option<Judgement> {
+        self.by_item.get(&pair.item).copied()
     }
 
     /// Saves judgements, replacing earlier ones for the same rows.

@@ -43,6 +43,8 @@ pub(super) struct Sides {
     /// The run's settings, with the compared data as `data.train`.
     config: RunConfig,
     data: Dataset,
+    /// With a schema, the cells of `data` that are compared.
+    cells: Option<Dataset>,
     /// The rows of `data` that are compared.
     records: Vec<Record>,
     trained_on: HashSet<u64>,
@@ -63,6 +65,10 @@ impl Sides {
             "run {run_path} has no start model to compare with; check its labels with `coordinator review {run_path}`"
         );
         let candidate = candidate(options, &history, trained.pools())?;
+        ensure!(
+            trained.data.schema.is_empty() || matches!(candidate, Candidate::Checkpoint(_)),
+            "with a schema, only a checkpoint can be compared; check the labels with `coordinator review {run_path}`"
+        );
         let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
         if step.is_none() && run.data.is_some() {
             notify("note: --data is not read, because pseudo-labels are compared on the training data");
@@ -80,6 +86,12 @@ impl Sides {
         }
         let config = run.fetched(config, false)?;
         let data = questions(&config, &history, &candidate, options.by_labels)?;
+        let mut cells = data.schema().map(|_| data.clone());
+        if let Some(cells) = cells.as_mut().filter(|_| options.by_labels) {
+            cells.retain(|cell| cell.answer.is_some());
+            ensure!(!cells.is_empty(), "--by-labels: no field of {} has a label", config.data.train);
+        }
+        let data = data.into_input_rows();
         let mut records = data.records().to_vec();
         let mut trained_on = HashSet::new();
         match &candidate {
@@ -97,6 +109,7 @@ impl Sides {
             subruns,
             config,
             data,
+            cells,
             records,
             trained_on,
             candidate,
@@ -110,7 +123,8 @@ impl Sides {
     }
 
     pub fn check_labels(&self) -> anyhow::Result<()> {
-        let Some(record) = self.records.iter().find(|record| record.answer.is_none()) else { return Ok(()) };
+        let compared = self.cells.as_ref().map_or(&self.records[..], Dataset::records);
+        let Some(record) = compared.iter().find(|record| record.answer.is_none()) else { return Ok(()) };
         let fix = match self.candidate {
             Candidate::Checkpoint(_) => "name their column with --set data.answer_column=NAME",
             Candidate::PseudoLabels(_) => "name their file with --set data.train_labels=FILE",
@@ -155,7 +169,12 @@ impl Sides {
             ..Comparison::default()
         };
         let inputs = RunInputs::new(eval_config, String::new(), self.data, None, Model::default());
-        comparison.paired(&inputs, self.records, [&start, &candidate], &self.trained_on)
+        match self.cells.as_ref().and_then(|cells| Some((cells, cells.schema()?))) {
+            Some((cells, schema)) => {
+                comparison.pair_cells(&inputs, schema, cells, [&start, &candidate], &self.trained_on)
+            }
+            None => comparison.paired(&inputs, self.records, [&start, &candidate], &self.trained_on),
+        }
     }
 
     fn start_answers(&self, known: HashMap<u64, Row>, work: &Path) -> anyhow::Result<Vec<Row>> {
@@ -233,7 +252,7 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
     if let Candidate::Checkpoint(_) = candidate {
         let mut data = opened.context("the held-out questions (--data)")?;
         if by_labels {
-            data.label_by_folders().context("--by-labels")?;
+            data.find_labels().context("--by-labels")?;
         }
         return Ok(data);
     }

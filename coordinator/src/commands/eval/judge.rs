@@ -36,6 +36,12 @@ pub struct JudgeOptions {
     judge_calls: u8,
 }
 
+impl JudgeOptions {
+    pub(super) fn is_given(&self) -> bool {
+        self.judge_url.is_some()
+    }
+}
+
 /// The judge's prompt, as published in docs/evaluation.md. Changing it makes metrics incomparable across Quorum versions.
 pub(in crate::commands) fn prompt(question: &str, label: &str, tail: &str) -> String {
     format!(

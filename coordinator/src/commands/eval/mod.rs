@@ -66,6 +66,10 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
         "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
     );
     ensure!(!config.data.test.is_empty(), "give labelled questions: --test PATH");
+    ensure!(
+        config.data.schema.is_empty() || options.metric.is_empty() && !options.judge.is_given(),
+        "with a schema, each field is graded by its type; remove --metric and the judge"
+    );
     let config = run.fetched(config, false)?;
     // Validate everything before sampling.
     let inputs = subject.inputs(&config).data(&train).files(&options.against);
@@ -92,9 +96,10 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     }
     let judged = judge.map(|judge| judge.grade(test.records(), &mut answers));
     keep(&answers)?;
-    let change = other.map(|other| results::change(&answers, &other)).transpose();
+    let change = other.as_ref().map(|other| results::change(&answers, other)).transpose();
     let paired = change.as_ref().ok().cloned().flatten();
-    let seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
+    let mut seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
+    seen.field_changes = other.map(|other| results::changes_by_field(&answers, &other)).unwrap_or_default();
     super::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {

@@ -39,6 +39,12 @@ pub(in crate::commands) struct Answered {
     /// Scores of the greedy answer by the requested metrics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<Metric, f64>,
+    /// With a schema, an image has a line for each labelled field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
+    /// With a schema: whether the image's greedy response is a JSON object with a fitting value for every field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<bool>,
 }
 
 impl Answered {
@@ -60,6 +66,9 @@ pub(in crate::commands) const BASE_METRICS: [NamedMetric; 5] = [
 
 /// The additional metric when a judge is used.
 const JUDGED: NamedMetric = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
+
+/// The additional metric with a schema.
+const VALID: NamedMetric = ("valid", |a| f64::from(u8::from(a.valid == Some(true))));
 
 /// The additional metric for each `--metric`.
 const METRICS: [(Metric, NamedMetric); 3] = [
@@ -97,6 +106,12 @@ pub(in crate::commands) struct Seen {
     pub categories: BTreeMap<String, Part>,
     /// Paired difference: this evaluation minus the `--against` one.
     pub change: Option<Part>,
+    /// With a schema, the metrics of each field. All others are then means over each image's fields.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, Part>,
+    /// The same for `change`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub field_changes: BTreeMap<String, Part>,
 }
 
 /// A mean with its interval.
@@ -105,22 +120,36 @@ pub(in crate::commands) fn mean_of(values: &[f64], range: [f64; 2]) -> Mean {
 }
 
 fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
-    let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>(), range);
+    // The fields of one image are right or wrong together, so an image counts once in an interval.
+    let rows = Vec::from_iter(questions.chunk_by(|a, b| a.row == b.row));
+    let mean = |of: fn(&Answered) -> f64| {
+        let of_row = |fields: &&[&Answered]| average(&Vec::from_iter(fields.iter().map(|a| value(a, of))));
+        mean_of(&Vec::from_iter(rows.iter().map(of_row)), range)
+    };
+    let valid = questions.iter().any(|a| a.valid.is_some()).then_some(&VALID);
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
     let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
-    let metrics = BASE_METRICS.iter().chain(judged).chain(scored.map(|(_, named)| named));
-    Part { n: questions.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
+    let metrics = BASE_METRICS.iter().chain(judged).chain(valid).chain(scored.map(|(_, named)| named));
+    Part { n: rows.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
+}
+
+/// The answers that have a key, by that key.
+fn group_by(answers: &[Answered], key: fn(&Answered) -> Option<&String>) -> BTreeMap<String, Vec<&Answered>> {
+    let mut groups: BTreeMap<String, Vec<&Answered>> = BTreeMap::new();
+    for answered in answers {
+        if let Some(name) = key(answered) {
+            groups.entry(name.clone()).or_default().push(answered);
+        }
+    }
+    groups
 }
 
 impl Seen {
     pub fn of(model: String, test: String, eval: &EvalSection, answers: &[Answered], change: Option<Part>) -> Self {
-        let mut by: BTreeMap<String, Vec<&Answered>> = BTreeMap::new();
-        for answered in answers {
-            if let Some(category) = &answered.category {
-                by.entry(category.clone()).or_default().push(answered);
-            }
-        }
         let alone = |a: &Answered, of: fn(&Answered) -> f64| of(a);
+        let parts = |key: fn(&Answered) -> Option<&String>| {
+            group_by(answers, key).into_iter().map(|(name, of)| (name, part(&of, SCORE, alone))).collect()
+        };
         Self {
             model,
             test,
@@ -129,8 +158,10 @@ impl Seen {
             cool_temperature: eval.cool_temperature,
             judge: answers.first().and_then(|a| a.judge.clone()),
             all: part(&answers.iter().collect::<Vec<_>>(), SCORE, alone),
-            categories: by.into_iter().map(|(category, of)| (category, part(&of, SCORE, alone))).collect(),
+            categories: parts(|a| a.category.as_ref()),
             change,
+            fields: parts(|a| a.field.as_ref()),
+            field_changes: BTreeMap::new(),
         }
     }
 }
@@ -140,20 +171,31 @@ impl Seen {
 /// # Errors
 /// Fails if the other evaluation has different questions.
 pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<Part> {
-    let before: HashMap<u64, &Answered> = other.iter().map(|a| (a.row, a)).collect();
+    let before: HashMap<_, &Answered> = other.iter().map(|a| ((a.row, &a.field), a)).collect();
     ensure!(
-        before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&a.row)),
+        before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&(a.row, &a.field))),
         "--against has {} questions, this evaluation {}, and not in the same rows: evaluate both on the same data",
         before.len(),
         answers.len()
     );
     let all: Vec<&Answered> = answers.iter().collect();
-    let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b)));
+    let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&(a.row, &a.field)).map_or(0.0, |b| of(b)));
     // Scores from different judges are not comparable: judges differ by more than most models do.
     if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
         change.figures.remove(JUDGED.0);
     }
     Ok(change)
+}
+
+/// [`change`] for each field of a schema whose questions are the same in both.
+pub(super) fn changes_by_field(answers: &[Answered], other: &[Answered]) -> BTreeMap<String, Part> {
+    let of_field = |all: &[Answered], name: &String| {
+        Vec::from_iter(all.iter().filter(|a| a.field.as_ref() == Some(name)).cloned())
+    };
+    let names = group_by(answers, |a| a.field.as_ref()).into_keys();
+    names
+        .filter_map(|name| Some((name.clone(), change(&of_field(answers, &name), &of_field(other, &name)).ok()?)))
+        .collect()
 }
 
 pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
@@ -186,6 +228,8 @@ mod tests {
             question_digest: None,
             judge: None,
             metrics: BTreeMap::new(),
+            field: None,
+            valid: None,
         }
     }
 

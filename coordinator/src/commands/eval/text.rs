@@ -3,6 +3,7 @@
 use super::results::{Mean, Part, Seen};
 use console::{Alignment, measure_text_width, pad_str};
 use quorum_cluster::foreign::printable;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Minimum width of the category name column.
@@ -10,6 +11,8 @@ const NAME: usize = 28;
 /// Widths of the question count column and of an accuracy cell with its interval.
 const COUNT: usize = 5;
 const CELL: usize = 19;
+/// The title of a table of differences.
+const CHANGE: &str = "change, paired";
 
 /// The table, with the categories below it.
 pub(super) fn text(seen: &Seen, columns: usize) -> String {
@@ -24,6 +27,7 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
         ("mean_cool", format!("mean of {n}, temperature {}", seen.cool_temperature)),
         ("vote", format!("vote of {n}")),
         ("pass", format!("any of {n} is right")),
+        ("valid", "greedy is valid JSON".to_owned()),
     ];
     let mut out = String::new();
     // Writing to a String cannot fail.
@@ -35,32 +39,36 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
         let change = seen.change.as_ref().map_or_else(String::new, |change| format!("  {:>16}", signed(change, key)));
         let _ = writeln!(out, "{name:<30}  {:>19}{change}", value(&seen.all, key));
     }
-    if seen.categories.is_empty() { out } else { out + &categories(seen, columns) }
+    let tables = [("", &seen.fields), (CHANGE, &seen.field_changes), ("", &seen.categories)];
+    for (title, parts) in tables.into_iter().filter(|(_, parts)| !parts.is_empty()) {
+        out += &categories(seen, title, parts, columns);
+    }
+    out
 }
 
-/// The metrics by category, split into several tables if the terminal is too narrow.
-fn categories(seen: &Seen, columns: usize) -> String {
+/// The metrics by category or by field, split into several tables if the terminal is too narrow.
+fn categories(seen: &Seen, title: &str, parts: &BTreeMap<String, Part>, columns: usize) -> String {
     let mut keys = vec!["greedy", "vote", "pass", "judged", "vqa", "anls", "relaxed"];
     keys.retain(|key| seen.all.figures.contains_key(key));
     let side_by_side = (columns.saturating_sub(NAME + 2 + COUNT) / (2 + CELL)).max(1);
-    keys.chunks(side_by_side).map(|keys| table(seen, keys, columns)).collect()
+    keys.chunks(side_by_side).map(|keys| table(title, parts, keys, columns)).collect()
 }
 
 /// One row per category. Names are never cut: one that does not fit gets a line of its own.
-fn table(seen: &Seen, keys: &[&str], columns: usize) -> String {
+fn table(title: &str, parts: &BTreeMap<String, Part>, keys: &[&str], columns: usize) -> String {
     let cells = |n: &str, cell: &dyn Fn(&str) -> String| {
         keys.iter().fold(format!("  {n:>COUNT$}"), |row, key| format!("{row}  {:>CELL$}", cell(key)))
     };
     let header = cells("n", &|key| key.to_owned());
-    let widths = seen.categories.keys().map(|category| measure_text_width(&shown(category)));
+    let widths = parts.keys().map(|category| measure_text_width(&shown(category)));
     let width = widths.filter(|width| width + header.len() <= columns).fold(NAME, usize::max);
-    let mut out = format!("\n{:width$}{header}\n", "");
-    for (category, part) in &seen.categories {
+    let mut out = format!("\n{title:width$}{header}\n");
+    for (category, part) in parts {
         let mut name = shown(category);
         if measure_text_width(&name) > width {
             let _ = writeln!(out, "{}", std::mem::take(&mut name));
         }
-        let row = cells(&part.n.to_string(), &|key| value(part, key));
+        let row = cells(&part.n.to_string(), &|key| if title == CHANGE { signed(part, key) } else { value(part, key) });
         let _ = writeln!(out, "{}{row}", pad_str(&name, width, Alignment::Left, None));
     }
     out

@@ -3,6 +3,7 @@
 mod gguf;
 mod prompt;
 
+use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card, rounding};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
@@ -181,7 +182,7 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
         // With a config.json, the directory would pass for a whole model.
         let processor = files.iter().filter(|(name, _)| *name != "config.json");
         let texts = processor.map(|(name, bytes)| (name.as_str(), String::from_utf8_lossy(bytes).into_owned()));
-        let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).collect();
+        let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).chain(schema_files(&config)).collect();
         let base = quorum_hub::named(&config.model.path).or_else(|| history.meta.get(MODEL_AS_GIVEN).cloned());
         let base = base.as_ref().unwrap_or(&config.model.path);
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, base, &extra)?;
@@ -194,7 +195,7 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
         if audience == Audience::Converter {
             checkpoint.layout = gguf::source::rename_tensors(&checkpoint).into();
         }
-        let extra = vec![("README.md", card(&config, &facts))];
+        let extra = [vec![("README.md", card(&config, &facts))], schema_files(&config)].concat();
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
     }
     if let Some(worse) = facts.worse().filter(|_| as_trained) {

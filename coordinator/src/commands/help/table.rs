@@ -27,7 +27,7 @@ pub const FIRST_EXAMPLE: &str = "  coordinator train --model HuggingFaceTB/SmolV
 
 /// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [
-    ("Model and data", &[INPUTS, VOTERS]),
+    ("Model and data", &[INPUTS, "schema", VOTERS]),
     ("Configuration", &[SETTINGS]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
@@ -67,21 +67,21 @@ pub fn names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static st
 const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "train",
-        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
+        &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
         &["resume run-dir"],
         "train --recipe adapt --model my-model --data photos --question 'Which fruit is this?' --out runs/mine",
     ),
     (
         "resume",
         &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, VOTERS, SETTINGS, "resume int8"],
+        &[INPUTS, VOTERS, SETTINGS, "resume int8 schema"],
         "resume runs/mine",
     ),
-    ("data", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
-    ("data show", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl --limit 3"),
+    ("data", &[INPUTS, "schema", SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
+    ("data show", &[INPUTS, "schema", SETTINGS], &[], "data show --model my-model --data questions.jsonl --limit 3"),
     (
         "plan",
-        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
+        &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
         &["out resume answers-only insecure engine-launch"],
         "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     ),
@@ -99,26 +99,26 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ),
     (
         "answer",
-        &["model data question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],
+        &["model data question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
         &["test"],
         "answer runs/mine --data questions.jsonl --to answers.csv",
     ),
     (
         "label",
-        &["model data question short-answers choices insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
+        &["model data question short-answers choices schema insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
         &["test"],
         "label --voter google/siglip2-base-patch16-224 --data photos --question 'What is this?' --choices choices.txt --to labels.csv",
     ),
     ("review", &["data"], &[], "review labels.csv.run"),
     (
         "eval",
-        &["model test question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],
+        &["model test question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
         &[],
         "eval runs/mine --test test.jsonl",
     ),
     (
         "compare",
-        &["data question set progress", SAMPLING, SERVERS],
+        &["data question schema set progress", SAMPLING, SERVERS],
         &["model config test short-answers"],
         "compare runs/mine --data held-out.jsonl",
     ),
@@ -155,7 +155,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "chaos",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        &[VOTERS, "out resume answers-only engine-url"],
+        &[VOTERS, "schema out resume answers-only engine-url"],
         "chaos --workers 2 --set run.steps=20 --kills 10",
     ),
     ("certs", &[], &[], "certs certs --host coordinator.example"),
@@ -163,7 +163,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("report", &["data"], &[], "report runs/mine --to report.html"),
     (
         "config",
-        &[INPUTS, VOTERS, SETTINGS],
+        &[INPUTS, "schema", VOTERS, SETTINGS],
         &["out ranks resume answers-only insecure int8"],
         "config --explain rollout.group_size",
     ),

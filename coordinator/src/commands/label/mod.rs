@@ -3,7 +3,6 @@
 //! steps, for `coordinator review`.
 
 mod rows;
-mod schema;
 mod update;
 
 pub(super) use update::{Update, update_file};
@@ -27,7 +26,7 @@ use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
 use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_preflight::prepare::stored_run::StoredRun;
 use quorum_preflight::prepare::unusual::{of_choices, of_data};
-use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, unlabelled_data};
+use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, schema, unlabelled_data};
 use quorum_store::ledger::Write;
 use quorum_store::record::voters;
 use quorum_store::rundir::LEDGER;
@@ -43,10 +42,6 @@ pub struct LabelOptions {
     /// and your review are kept in FILE.run.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
-    /// Read several fields from each image: a flat JSON Schema, as Pydantic writes it (data.schema). Each field's
-    /// description is its question, and the output has a typed column for each.
-    #[arg(long, value_name = "FILE")]
-    pub schema: Option<PathBuf>,
     /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start
     /// yourself.
     #[arg(long, default_value_t = 1, value_name = "N")]
@@ -107,7 +102,7 @@ impl Job {
         continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
         let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
         let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
-        let read = read.files(&options.schema);
+        let read = read.files(&run.schema);
         let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
         let output = TableFile::new(&options.to, &read)?;
         let config = run.fetched(config, false)?;
@@ -171,7 +166,7 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
 
 fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
-    let mut request = RunOptions { resume: None, ..run.clone() }.request();
+    let mut request = RunOptions { resume: None, ..run.clone() }.request_of_voters();
     if request.config.is_none() && run.preset.is_none() {
         // No bundled model and data by default.
         request.set.insert(0, "data.train=".to_owned());
@@ -180,11 +175,6 @@ fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Re
         for interrupted in std::fs::read_dir(work).into_iter().flatten().flatten() {
             file.keep_for(&interrupted.path(), &mut request);
         }
-    }
-    if let Some(file) = &options.schema {
-        let settings = schema::read_settings(file).with_context(|| format!("--schema {}", shell::path(file)))?;
-        // First, so that the user's own settings override them.
-        request.set.splice(0..0, settings);
     }
     let mut config = configuration(&request)?;
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");

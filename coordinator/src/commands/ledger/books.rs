@@ -49,6 +49,6 @@ impl Books {
 
     /// The reference answer of a question, where one is known.
     pub fn label(&self, row: u64) -> Option<&str> {
-        self.inputs.training_record(row)?.answer.as_deref()
+        self.inputs.prompt_record(row)?.answer.as_deref()
     }
 }

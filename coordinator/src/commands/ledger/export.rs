@@ -70,7 +70,7 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
 
 /// The responses of a group.
 fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<Item = Row<'a>> {
-    let record = books.inputs.training_record(entry.row);
+    let record = books.inputs.prompt_record(entry.row);
     let image = record.and_then(|record| books.images(record));
     let sampled = in_step && !books.inputs.config.imitates();
     entry.vote.answers().into_iter().enumerate().map(move |(sample, answer)| {

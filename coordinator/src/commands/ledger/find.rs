@@ -69,7 +69,7 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
     );
     for Found { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
-        let image = books.inputs.training_record(row).and_then(|record| books.images(record));
+        let image = books.inputs.prompt_record(row).and_then(|record| books.images(record));
         let question = image.map_or_else(String::new, |name| excerpt(&name) + "  ")
             + &excerpt(question.unwrap_or("(question unavailable)"));
         writeln!(
@@ -93,7 +93,7 @@ fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Fo
     for step in steps.rev() {
         for row in books.browser.groups(step, step + 1)? {
             let vote: VoteRecord = serde_json::from_str(&row.vote)?;
-            let record = books.inputs.training_record(row.prompt);
+            let record = books.inputs.prompt_record(row.prompt);
             let meant = needle.as_ref().is_none_or(|needle| needle.is_in(row.prompt, &vote, record));
             if !meant || options.outcome.is_some_and(|outcome| outcome != vote.outcome) {
                 continue;

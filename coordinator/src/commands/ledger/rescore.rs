@@ -127,6 +127,10 @@ fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
 
 pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOptions) -> anyhow::Result<String> {
     let own = &books.inputs.config;
+    ensure!(
+        own.data.schema.is_empty(),
+        "a run with a schema cannot be rescored; `show` and `export` give its recorded rewards"
+    );
     let reads_anew = answerable(own, requested)?;
     let reward = requested.rollout.reward.rule();
     let needs_texts = reads_anew || reward.reads_responses || requested.rollout.overlong_buffer > 0;

@@ -31,7 +31,7 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
         },
         if entry.worker.is_empty() { String::new() } else { format!(", sampled by {}", entry.worker) }
     );
-    match books.inputs.training_record(entry.row) {
+    match books.inputs.prompt_record(entry.row) {
         Some(record) => {
             lines(&mut out, "system: ", record.system.as_deref().unwrap_or_default());
             lines(&mut out, "", &record.question);
@@ -46,7 +46,10 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
         line!(out, "\nthe prompt was skipped: it has no responses and was not trained on");
         return Ok(out);
     }
-    votes(&mut out, books, &entry);
+    match entry.vote.fields.is_empty() {
+        true => votes(&mut out, books, &entry),
+        false => field_votes(&mut out, books, &entry),
+    }
     if books.inputs.config.imitates() {
         for taught in entry.responses.iter().flatten().filter(|_| !entry.rewards.is_empty()) {
             lines(&mut out, "\ntrained on: ", &taught.text);
@@ -65,6 +68,25 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
         response(&mut out, (i, answer), entry.reward(i), completion, logprob);
     }
     Ok(out)
+}
+
+/// Writes the vote on each field of a schema, and the voters' label where that decides the rewards.
+fn field_votes(out: &mut String, books: &Books, entry: &Entry) {
+    let imitates = books.inputs.config.imitates();
+    let teacher_answer = books.inputs.teacher_answer(entry.step, entry.row).filter(|_| !imitates);
+    for (name, vote) in &entry.vote.fields {
+        let left_out = if imitates && !vote.outcome.has_winner() { ", left out of the loss" } else { "" };
+        line!(out, "\n{}: agreement {:.0} %{left_out}", excerpt(name), 100.0 * vote.agreement);
+        for cluster in &vote.clusters {
+            line!(out, "{:>5}  {}", cluster.samples.len(), excerpt(&cluster.example));
+        }
+        if vote.missing > 0 {
+            line!(out, "{:>5}  (no answer)", vote.missing);
+        }
+        if let Some(label) = teacher_answer.as_ref().and_then(|answer| answer.vote.fields.get(name)?.winner()) {
+            line!(out, "the voters' label: {}", excerpt(&label.example));
+        }
+    }
 }
 
 /// Writes the answer clusters, and which vote or rule determined the rewards.

@@ -53,6 +53,18 @@ impl Turn<'_> {
     }
 }
 
+/// With a schema, sizes leases so that all tasks about an image reach the engine together and share its prefill.
+fn with_whole_images_a_lease(config: &RunConfig, inputs: &RunInputs, kind: SampleOnly) -> RunConfig {
+    let mut config = config.clone();
+    let lease = &mut config.cluster.prompts_per_lease;
+    let tasks = inputs.schema().map(|schema| (schema.questions.len() * kind.task_kinds().len()) as u32);
+    // A lease stays within the memory that was asked for.
+    if let Some(tasks) = tasks.filter(|tasks| tasks <= lease) {
+        *lease -= *lease % tasks;
+    }
+    config
+}
+
 /// A model that is on this machine. Only its own run loads its weights.
 pub(super) struct Local {
     voter: Voter,
@@ -81,7 +93,8 @@ impl Local {
         );
         let contrastive = processor.is_contrastive();
         let mut caption_bytes = 0;
-        for list in captions::lists(config).iter().filter(|_| contrastive) {
+        let lists = if contrastive { captions::lists(config) } else { Vec::new() };
+        for list in &lists {
             for name in list.iter().flatten() {
                 let tokens = caption(&config.teacher.caption, name, processor).with_context(about)?;
                 caption_bytes += size_of_val(&tokens[..]);
@@ -210,6 +223,7 @@ impl Local {
             && turn.inputs.config.teacher.samples > 0
             && records.iter().any(|record| !config.eval.scores || turn.is_open(record));
         let kind = if samples { SampleOnly::SampledBallots } else { SampleOnly::Ballots };
+        let config = &with_whole_images_a_lease(config, turn.inputs, kind);
         let run = VoterRun { dir: Path::new(&config.run.dir), kind, inputs: turn.inputs };
         let voter = digest(&(&self.files.digest, self.settings(&turn.inputs.config), &config.data.choices));
         let mut ballots = run.salvage(voter, records)?;
@@ -248,6 +262,9 @@ impl Local {
         (c.eval.scores, c.eval.max_new_tokens) = (teacher.scores || self.is_contrastive(), 0);
         // So that runs of several seeds can share the ballots.
         c.run.seed = RunConfig::default().run.seed;
+        if teacher.max_new_tokens > 0 {
+            c.rollout.max_new_tokens = teacher.max_new_tokens;
+        }
         if self.fixed_size {
             (c.data.min_pixels, c.data.max_pixels) = (0, 0);
         }

@@ -126,7 +126,7 @@ impl Panel {
         }
         quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {
-            ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
+            ballots: all.iter_mut().map(|ballots| take_ballot(ballots, record)).collect(),
             ..TeacherAnswer::of(vote::vote(&[], &inputs.config.vote))
         };
         Ok(Votes { answers: records.iter().map(teacher_answer).collect(), voter_keys: json_write(VOTER_KEYS, &keys)? })
@@ -136,6 +136,16 @@ impl Panel {
 /// The digest of plain data, which JSON can always hold.
 fn digest(value: &impl serde::Serialize) -> String {
     blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_hex().to_string()
+}
+
+/// A voter's ballot on a record. On a field that is read from the image it has no image features: a voter that misreads
+/// one logo the same way each time would look consistent, and get all the weight.
+fn take_ballot(ballots: &mut Ballots, record: &Record) -> Ballot {
+    let mut ballot = ballots.remove(&record.row).unwrap_or_else(unasked);
+    if record.field.as_ref().is_some_and(|question| question.field.is_open()) {
+        ballot.features = None;
+    }
+    ballot
 }
 
 fn unasked() -> Ballot {

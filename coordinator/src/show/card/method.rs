@@ -4,6 +4,15 @@ use quorum_core::config::{ObjectiveKind, RunConfig};
 
 /// Describes the training method in one paragraph. `pool_steps` says which of the pool's steps applied, if that is known.
 pub(super) fn method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
+    let by_field = match (config.data.schema.is_empty(), config.objective.kind.samples()) {
+        (true, _) => "",
+        (false, true) => " Each field was voted on separately, and a response got the mean of its fields' rewards.",
+        (false, false) => " Fields without a label were left out of the loss.",
+    };
+    describe_objective(config, pool_steps) + by_field
+}
+
+fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
     if config.objective.kind.needs_responses() {
         return "Supervised fine-tuning on worked responses.".into();
     }

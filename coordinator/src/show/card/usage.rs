@@ -2,6 +2,7 @@
 
 use super::{Facts, quoted};
 use quorum_core::RunConfig;
+use quorum_data::schema::Schema;
 use quorum_data::template::Template;
 use quorum_store::record::escape::fenced;
 
@@ -45,6 +46,9 @@ fn gguf_usage(out: &mut String, config: &RunConfig, facts: &Facts) {
 }
 
 fn question(config: &RunConfig) -> String {
+    if let Some(schema) = Schema::from_section(&config.data) {
+        return schema.prompt();
+    }
     let template = Template::parse(&config.data.template, |_| false);
     if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() }
 }

@@ -79,6 +79,14 @@ pub const TIMINGS: [&str; 16] = [
     "wait_seconds",
 ];
 
+/// With a schema, metrics.jsonl has the mean agreement on each field as `agreement_by_field/NAME`.
+pub const AGREEMENT_BY_FIELD: &str = "agreement_by_field";
+
+/// The field whose agreement a metric is.
+pub fn field_of(metric: &str) -> Option<&str> {
+    metric.strip_prefix(AGREEMENT_BY_FIELD)?.strip_prefix('/')
+}
+
 /// Where the responses of a step are from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Responses {
@@ -139,6 +147,10 @@ fn votes(full: &[&Group], put: &mut dyn FnMut(&str, f64)) {
     // A group without an answer has no distribution of answers.
     let voting = full.iter().filter(|g| g.vote.answered > 0).count() as f64;
     put("agreement_mean", mean(sum(&|g| f64::from(g.vote.agreement)), n));
+    for name in BTreeSet::from_iter(full.iter().flat_map(|g| g.vote.fields.keys())) {
+        let agreement = |g: &Group| g.vote.fields.get(name).map_or(0.0, |vote| f64::from(vote.agreement));
+        put(&format!("{AGREEMENT_BY_FIELD}/{name}"), mean(sum(&agreement), n));
+    }
     put("vote_entropy_mean", mean(sum(&|g| f64::from(g.vote.entropy_nats)), voting));
     put("distinct_answers_mean", mean(sum(&|g| f64::from(g.vote.distinct)), n));
     put("answered_ratio", mean(sum(&|g| f64::from(g.vote.answered)), sum(&|g| f64::from(g.vote.pool()))));
@@ -231,6 +243,7 @@ mod tests {
             text: text.into(),
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         };
         Group {
             step: 0,

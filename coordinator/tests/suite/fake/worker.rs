@@ -167,5 +167,6 @@ fn completion(weights: &[u8], lease: &v1::LeaseGrant, row: u64, sample: v1::Samp
         text: format!("so \\boxed{{{answer}}}"),
         judged: None,
         spans: Vec::new(),
+        masked: Vec::new(),
     }
 }

@@ -77,7 +77,7 @@ pub struct DataSection {
     pub choices: Vec<Vec<String>>,
     /// The ids of `data.choices`, in its order, if the list has any. A label may be an id, and outputs get a column with it.
     pub choice_ids: Vec<String>,
-    /// A flat JSON Schema of the fields to read from each image, as text (`label --schema`; docs/fields.md).
+    /// A flat JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
     pub schema: String,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,

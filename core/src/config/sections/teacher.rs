@@ -26,6 +26,8 @@ pub struct TeacherSection {
     pub known_labels: Vec<String>,
     /// What a contrastive voter compares an image with; {} stands for each answer.
     pub caption: String,
+    /// Maximum response length of a local model among the voters, in tokens. 0 = `rollout.max_new_tokens`.
+    pub max_new_tokens: u32,
     /// Requests that an endpoint among the voters gets at once.
     pub requests: u32,
     /// How long an endpoint among the voters may take for one reply.
@@ -57,6 +59,7 @@ impl Default for TeacherSection {
             weights: Vec::new(),
             known_labels: Vec::new(),
             caption: "a photo of a {}.".into(),
+            max_new_tokens: 0,
             requests: 4,
             timeout_seconds: 600.0,
             extra_body: String::new(),

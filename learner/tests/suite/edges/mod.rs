@@ -31,6 +31,7 @@ fn item(answers: &str, rewards: &[f32]) -> v1::BatchItem {
         finish: v1::Finish::Stop.into(),
         judged: Some(0.5),
         spans: Vec::new(),
+        masked: Vec::new(),
         ..Default::default()
     };
     let group = v1::GroupMsg {

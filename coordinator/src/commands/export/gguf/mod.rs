@@ -10,6 +10,7 @@ use super::prompt::Pieces;
 use super::{Audience, Dtype, ExportOptions, Written, written};
 use crate::commands::output;
 use crate::commands::scratch::unless_stopped;
+use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card};
 use crate::show::print;
 use anyhow::{Context, ensure};
@@ -89,6 +90,9 @@ fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyho
     };
     durable::write(&out.join("Modelfile"), modelfile.as_bytes())?;
     durable::write(&out.join("README.md"), card(&config, &facts).as_bytes())?;
+    for (name, text) in schema_files(&config) {
+        durable::write(&out.join(name), text.as_bytes())?;
+    }
     Ok(facts)
 }
 

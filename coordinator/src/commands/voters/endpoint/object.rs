@@ -8,26 +8,13 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::reply::{find_object, strip_markup};
 use serde_json::Value;
 
-/// What follows the question. Changing it changes the keys of stored replies.
-pub(super) fn describe_fields(schema: &Schema) -> String {
-    let mut text = "\nReply with one JSON object that has these keys, and with nothing else:".to_owned();
-    for field in &schema.fields {
-        let or_null = if field.is_nullable { ", or null if the image does not show it" } else { "" };
-        text += &format!("\n\"{}\": {} ({}{or_null})", field.name, field.question, field.describe_type());
-    }
-    text
-}
-
 /// A ballot on the whole image, whose answer is the object without any keys that the schema lacks.
 pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
     let object = match find_object(reply) {
         Ok(object) => object,
         Err(why) => return Ballot::abstention(why),
     };
-    let voting = schema.fields.iter().filter_map(|field| {
-        let loosely = || object.iter().find(|(name, _)| name.eq_ignore_ascii_case(&field.name)).map(|(_, value)| value);
-        Some((field.name.clone(), object.get(&field.name).or_else(loosely)?.clone()))
-    });
+    let voting = schema.fields.iter().filter_map(|field| Some((field.name.clone(), field.find_in(&object)?.clone())));
     let whole = Ballot { answers: vec![(Value::from_iter(voting).to_string(), 1.0)], ..Ballot::default() };
     if split(inputs, schema, image, &whole).values().all(|ballot| ballot.answer().is_none()) {
         return Ballot::abstention(format!(

@@ -72,7 +72,7 @@ impl Prompt<'_> {
 
     fn instruction(&self) -> String {
         match self.inputs.train().schema() {
-            Some(schema) => object::describe_fields(schema),
+            Some(schema) => schema.describe_fields(),
             None if self.is_short() => ANSWER_ALONE.to_owned(),
             None => String::new(),
         }
@@ -107,7 +107,10 @@ impl Prompt<'_> {
 
     fn messages(&self, instruction: &str, image_urls: Vec<String>) -> Value {
         let config = &self.inputs.config;
-        let mut text = quorum_data::prompt(&self.record.question, &config.data.suffix) + instruction;
+        // A schema's question ends with the instruction already.
+        let question = self.record.question.as_str();
+        let bare = question.strip_suffix(instruction).filter(|_| self.inputs.schema().is_some());
+        let mut text = quorum_data::prompt(bare.unwrap_or(question), &config.data.suffix) + instruction;
         let lines = Vec::from_iter(self.listed_names().iter().map(|names| names.join(" / ")));
         if !lines.is_empty() {
             text += &format!("\nThe answer is one of these names:\n{}", lines.join("\n"));

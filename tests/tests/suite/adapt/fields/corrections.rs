@@ -107,3 +107,26 @@ fn reviewed_cells_tell_field_by_field_which_voter_to_trust() {
     assert_eq!(column(&desk, "out.jsonl", "net"), Value::from_iter(100..124));
     assert_eq!(column(&desk, "out.jsonl", "tax"), Value::from_iter(200..224));
 }
+
+#[test]
+fn a_spreadsheet_corrects_single_cells() {
+    let desk = labelled("jsonl");
+    let review = "review out.jsonl --csv sheet.csv";
+    desk.output_of(review);
+    let mut reader = csv::Reader::from_path(desk.at("sheet.csv")).unwrap();
+    let header = reader.headers().unwrap().clone();
+    let at = |name: &str| header.iter().position(|column| column == name).unwrap();
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    writer.write_record(&header).unwrap();
+    for line in reader.records().map(Result::unwrap) {
+        let mut cells = Vec::from_iter(&line);
+        if cells[at("question")].contains("total") && cells[at("file_name")] == "01.png" {
+            cells[at("answer")] = "1.234,5";
+        }
+        writer.write_record(cells).unwrap();
+    }
+    fs::write(desk.at("sheet.csv"), writer.into_inner().unwrap()).unwrap();
+    desk.output_of(review);
+    assert_eq!(column(&desk, "out.jsonl", "total"), json!([9.0, 1234.5, 7.0]));
+    assert_eq!(column(&desk, "out.jsonl", "shop"), json!(["Acme", "Bolt", "Cove"]));
+}

@@ -1,6 +1,7 @@
-//! `label --schema`: several fields an image, from every kind of voter.
+//! `--schema`: several fields an image, from every kind of voter.
 
 mod corrections;
+mod student;
 
 use super::Desk;
 use quorum_tests::chat::{message, serve};
@@ -165,6 +166,18 @@ fn fields_that_are_read_keep_tiles_and_a_setting_limits_them() {
 }
 
 #[test]
+fn voters_on_a_field_that_is_read_are_not_weighed_by_similar_images() {
+    let colours = ["red", "green", "blue"];
+    let desk = desk_with(24, json!({"shop": {"type": "string"}, "colour": {"enum": colours}}));
+    // It gives similar images the same answers.
+    let lines = colours.map(|colour| format!("{colour};{colour}"));
+    write_table(&desk, "a.csv", "shop;colour", &lines.each_ref().map(String::as_str).repeat(8));
+    let output = desk.output_of(&format!("{LABEL} --model model --voter a.csv --set data.tiles=false --to out.jsonl"));
+    assert!(output.contains("field `colour`, weighed by their consistency"), "{output}");
+    assert!(output.contains("field `shop`:"), "{output}");
+}
+
+#[test]
 fn what_does_not_go_with_a_schema_is_refused() {
     let desk = desk_with(2, receipt_fields());
     write_table(&desk, "a.csv", "total", &["1", "2"]);
@@ -182,5 +195,8 @@ fn what_does_not_go_with_a_schema_is_refused() {
         desk.refuses(&format!("{LABEL} {more} --to out.csv"), expected);
     }
     desk.refuses("label --data photos --schema nested.json --voter a.csv --to out.csv", "`shop` is a nested object");
-    desk.refuses("train --model model --data photos --set data.schema={} --out run", "only with `coordinator label`");
+    desk.refuses(
+        "train --model model --data photos --set data.schema={} --out run",
+        "give the schema as --schema FILE",
+    );
 }

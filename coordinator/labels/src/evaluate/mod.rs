@@ -1,102 +1,18 @@
-//! Held-out accuracy: grades single questions and aggregates them into metrics with intervals. Pure.
+//! Held-out accuracy: aggregates the grades of single questions into metrics with intervals. Pure.
+
+mod graded;
+
+pub use graded::{FieldGrade, Graded};
 
 use super::aliases::with_aliases;
 use super::interval::{DIFFERENCE, SCORE, interval};
 pub use crate::deprecated::evaluate::*;
-use quorum_core::answer::{Grader, Notation};
-use quorum_core::group::Group;
 use quorum_core::health::Probe;
 use quorum_core::task::TaskKind;
-use quorum_core::types::Finish;
-use quorum_core::vote::{VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-
-/// Characters at the end of a response that a judge sees.
-const TAIL: usize = 1000;
-
-/// The graded result of one evaluation task.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Graded {
-    /// One entry per sample.
-    pub correct: Vec<bool>,
-    pub answers: Vec<Option<String>>,
-    /// The majority answer as written. `None` for a tie or if there are no answers.
-    pub vote: Option<String>,
-    /// A tie, or no answer at all, is wrong.
-    pub vote_correct: bool,
-    /// Samples that hit the length limit.
-    pub truncated: u32,
-    pub tokens: u64,
-    /// End of the greedy response, for a judge. Stored only by evaluation-only runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tail: Option<String>,
-    /// The probabilities of the choices, where they were scored for `answer`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scores: Option<super::scores::Scores>,
-    /// The image's features as base64 of bf16, in a voter's run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub features: Option<String>,
-}
-
-impl Graded {
-    /// Grades a group against the label. The vote of an evaluation needs no quorum and no band; a tie is wrong.
-    pub fn grade(group: &Group, answers: Vec<Option<String>>, label: &str, notation: Notation) -> Self {
-        Self::by(&notation.into(), group, answers, label)
-    }
-
-    /// As [`Self::grade`], with a run's rules and the question's choices.
-    pub fn by(grader: &Grader, group: &Group, answers: Vec<Option<String>>, label: &str) -> Self {
-        let label = grader.label(label);
-        let accepts = |answer| label.as_ref().is_some_and(|label| label.accepts_answer(&answer));
-        let rule = VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() };
-        let record = vote_with(&answers, &rule, grader);
-        let winner = record.winner();
-        Self {
-            correct: answers.iter().map(|a| a.as_deref().and_then(|a| grader.read(a)).is_some_and(accepts)).collect(),
-            vote_correct: winner.is_some_and(|w| accepts(w.answer())),
-            vote: winner.map(|w| w.example.clone()),
-            truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
-            tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
-            answers,
-            tail: None,
-            scores: None,
-            features: None,
-        }
-    }
-
-    /// Stores the end of the group's first response.
-    pub fn with_tail(self, group: &Group) -> Self {
-        let tail = |text: &str| text.chars().skip(text.chars().count().saturating_sub(TAIL)).collect();
-        Self { tail: group.completions.first().map(|c| tail(&c.text)), ..self }
-    }
-
-    /// Fraction of correct samples.
-    fn share(&self) -> f64 {
-        ratio(self.right(), self.correct.len())
-    }
-
-    fn right(&self) -> usize {
-        self.correct.iter().filter(|c| **c).count()
-    }
-
-    /// The result of a question that could not be sampled: every answer is missing and wrong.
-    pub fn failed(samples: usize) -> Self {
-        Self {
-            correct: vec![false; samples],
-            answers: vec![None; samples],
-            vote: None,
-            vote_correct: false,
-            truncated: 0,
-            tokens: 0,
-            tail: None,
-            scores: None,
-            features: None,
-        }
-    }
-}
 
 /// All results for one question under one version.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -109,6 +25,39 @@ impl Question {
     /// The result for one task kind.
     fn of(&self, kind: TaskKind) -> Option<&Graded> {
         self.outcomes.get(&kind)
+    }
+
+    /// The names of its labelled fields, or one `None` without a schema.
+    fn parts(&self) -> Vec<Option<&str>> {
+        let fields = self.of(TaskKind::EvalGreedy).map_or(&[][..], |graded| &graded.fields);
+        if fields.is_empty() { vec![None] } else { fields.iter().map(|field| Some(field.name.as_str())).collect() }
+    }
+
+    /// With a schema: 1 if the greedy response is a valid object, and otherwise 0.
+    fn valid(&self) -> Option<f64> {
+        self.of(TaskKind::EvalGreedy)?.valid.map(f64::from)
+    }
+
+    /// Its line in a file of results, or that of one of its fields.
+    fn line(&self, field: Option<&str>) -> Value {
+        let of = |kind| self.of(kind)?.part(field);
+        let greedy = of(TaskKind::EvalGreedy);
+        let sampled = of(TaskKind::EvalSampled);
+        let mut line = serde_json::json!({
+            "row": self.row,
+            "greedy": greedy.is_some_and(|o| o.correct.first() == Some(&true)),
+            "greedy_answer": greedy.and_then(|o| o.answers.first().cloned().flatten()),
+            "correct": sampled.map(Graded::right),
+            "correct_cool": of(TaskKind::EvalCool).map(Graded::right),
+            "samples": sampled.map(|o| o.correct.len()),
+            "vote": sampled.is_some_and(|o| o.vote_correct),
+            "vote_answer": sampled.and_then(|o| o.vote.clone()),
+        });
+        if let Some(field) = field {
+            line["field"] = field.into();
+            line["valid"] = (self.valid() == Some(1.0)).into();
+        }
+        with_aliases(line)
     }
 }
 
@@ -135,6 +84,21 @@ pub struct EvalMetrics {
     pub vote_interval: [f64; 2],
     /// Share of sampled responses cut off by the length limit.
     pub truncated: f64,
+    /// With a schema: the share of greedy responses that are a JSON object with a fitting value for every field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<f64>,
+    /// With a schema: each field's greedy accuracy. The other metrics are then means over each image's fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldAccuracy>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FieldAccuracy {
+    pub name: String,
+    /// Images that have a label for it.
+    pub n: u64,
+    pub greedy: f64,
+    pub greedy_interval: [f64; 2],
 }
 
 impl EvalMetrics {
@@ -167,6 +131,20 @@ pub struct Gains {
     pub mean: Gain,
     pub mean_cool: Gain,
     pub vote: Gain,
+    /// With a schema, the gain in format: the change in [`EvalMetrics::valid`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<Gain>,
+    /// With a schema, the gain in content: that of `greedy` on the images for which both versions wrote a valid object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub where_valid: Option<Gain>,
+}
+
+impl Gain {
+    /// The mean of paired differences; `None` if there are none.
+    fn from_differences(differences: &[f64]) -> Option<Self> {
+        let gain = Self { change: average(differences), interval: interval(differences, DIFFERENCE) };
+        (!differences.is_empty()).then_some(gain)
+    }
 }
 
 impl Evaluation {
@@ -200,9 +178,10 @@ impl Evaluation {
         let greedy = of(&|q| share(q.of(TaskKind::EvalGreedy)));
         let mean = of(&|q| share(q.of(TaskKind::EvalSampled)));
         let cool = of(&|q| share(q.of(TaskKind::EvalCool)));
-        let vote = of(&|q| f64::from(u8::from(q.of(TaskKind::EvalSampled).is_some_and(|o| o.vote_correct))));
+        let vote = of(&|q| q.of(TaskKind::EvalSampled).map_or(0.0, Graded::vote_share));
         let truncated =
             of(&|q| q.of(TaskKind::EvalSampled).map_or(0.0, |o| ratio(o.truncated as usize, o.correct.len())));
+        let valid = Vec::from_iter(self.questions.values().filter_map(Question::valid));
         EvalMetrics {
             greedy: average(&greedy),
             mean: average(&mean),
@@ -214,51 +193,60 @@ impl Evaluation {
             mean_cool_interval: interval(&cool, SCORE),
             vote_interval: interval(&vote, SCORE),
             truncated: average(&truncated),
+            valid: (!valid.is_empty()).then(|| average(&valid)),
+            fields: self.accuracy_by_field(),
         }
+    }
+
+    fn accuracy_by_field(&self) -> Vec<FieldAccuracy> {
+        let greedy = || self.questions.values().filter_map(|question| question.of(TaskKind::EvalGreedy));
+        let mut fields: Vec<FieldAccuracy> = Vec::new();
+        for FieldGrade { name, .. } in greedy().flat_map(|graded| &graded.fields) {
+            if fields.iter().any(|field| field.name == *name) {
+                continue;
+            }
+            let scores = Vec::from_iter(greedy().filter_map(|graded| graded.part(Some(name))).map(Graded::share));
+            fields.push(FieldAccuracy {
+                name: name.clone(),
+                n: scores.len() as u64,
+                greedy: average(&scores),
+                greedy_interval: interval(&scores, SCORE),
+            });
+        }
+        fields
     }
 
     /// The gains of `after` on the shared questions. `None` if there are none, or one of them lacks a result.
     pub fn gain(&self, after: &Evaluation) -> Option<Gains> {
         let share = |o: Option<&Graded>| o.map(Graded::share);
-        let vote = |q: &Question| q.of(TaskKind::EvalSampled).map(|o| f64::from(u8::from(o.vote_correct)));
+        let vote = |q: &Question| q.of(TaskKind::EvalSampled).map(Graded::vote_share);
+        let pairs = || self.questions.iter().filter_map(|(index, q)| Some((q, after.questions.get(index)?)));
         let of = |f: &dyn Fn(&Question) -> Option<f64>| {
-            let pairs = self.questions.iter().filter_map(|(index, q)| Some((q, after.questions.get(index)?)));
-            let differences: Option<Vec<f64>> = pairs.map(|(b, a)| Some(f(a)? - f(b)?)).collect();
-            differences
-                .filter(|d| !d.is_empty())
-                .map(|d| Gain { change: average(&d), interval: interval(&d, DIFFERENCE) })
+            let differences: Option<Vec<f64>> = pairs().map(|(b, a)| Some(f(a)? - f(b)?)).collect();
+            Gain::from_differences(&differences?)
         };
+        let greedy_if_valid = |q: &Question| share(q.of(TaskKind::EvalGreedy)).filter(|_| q.valid() == Some(1.0));
+        let where_valid = pairs().filter_map(|(b, a)| Some(greedy_if_valid(a)? - greedy_if_valid(b)?));
         Some(Gains {
             greedy: of(&|q| share(q.of(TaskKind::EvalGreedy)))?,
             mean: of(&|q| share(q.of(TaskKind::EvalSampled)))?,
             mean_cool: of(&|q| share(q.of(TaskKind::EvalCool)))?,
             vote: of(&vote)?,
+            valid: of(&Question::valid),
+            where_valid: Gain::from_differences(&Vec::from_iter(where_valid)),
         })
     }
 
-    /// The end of each greedy response, if stored, in prompt order.
+    /// The end of the greedy response, if stored, for each of [`Self::lines`].
     pub fn tails(&self) -> impl Iterator<Item = Option<String>> {
-        self.questions.values().map(|q| q.of(TaskKind::EvalGreedy)?.tail.clone())
+        let tail = |q: &Question| q.of(TaskKind::EvalGreedy)?.tail.clone();
+        self.questions.values().flat_map(move |q| vec![tail(q); q.parts().len()])
     }
 
-    /// One JSON line per question, in prompt order.
+    /// One JSON line per question, in prompt order; with a schema, one for each of its labelled fields.
     pub fn lines(&self) -> String {
-        let count = |o: Option<&Graded>| o.map(Graded::right);
-        self.questions.values().fold(String::new(), |mut out, q| {
-            let line = serde_json::json!({
-                "row": q.row,
-                "greedy": q.of(TaskKind::EvalGreedy).is_some_and(|o| o.correct.first() == Some(&true)),
-                "greedy_answer": q.of(TaskKind::EvalGreedy).and_then(|o| o.answers.first().cloned().flatten()),
-                "correct": count(q.of(TaskKind::EvalSampled)),
-                "correct_cool": count(q.of(TaskKind::EvalCool)),
-                "samples": q.of(TaskKind::EvalSampled).map(|o| o.correct.len()),
-                "vote": q.of(TaskKind::EvalSampled).is_some_and(|o| o.vote_correct),
-                "vote_answer": q.of(TaskKind::EvalSampled).and_then(|o| o.vote.clone()),
-            });
-            out.push_str(&with_aliases(line).to_string());
-            out.push('\n');
-            out
-        })
+        let lines = self.questions.values().flat_map(|q| q.parts().into_iter().map(move |field| q.line(field)));
+        lines.map(|line| format!("{line}\n")).collect()
     }
 }
 
@@ -290,14 +278,17 @@ pub fn mean_with_interval(values: &[f64]) -> (f64, [f64; 2]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::answer::Label;
-    use quorum_core::vote::vote;
+    use quorum_core::answer::{Label, Notation};
+    use quorum_core::group::Group;
+    use quorum_core::vote::{VoteRule, vote};
 
     fn outcome(correct: &[bool], vote_correct: bool) -> Graded {
         Graded {
             tail: None,
             scores: None,
             features: None,
+            fields: Vec::new(),
+            valid: None,
             correct: correct.to_vec(),
             answers: vec![None; correct.len()],
             vote: None,

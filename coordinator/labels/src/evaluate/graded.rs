@@ -1,0 +1,128 @@
+//! The grades of the responses to one held-out question. Pure.
+
+use super::{average, ratio};
+use crate::scores::Scores;
+use quorum_core::answer::{Grader, Notation};
+use quorum_core::group::Group;
+use quorum_core::types::Finish;
+use quorum_core::vote::{VoteRule, vote_with};
+use serde::{Deserialize, Serialize};
+
+/// Characters at the end of a response that a judge sees.
+const TAIL: usize = 1000;
+
+/// The graded result of one evaluation task.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Graded {
+    /// One entry per sample.
+    pub correct: Vec<bool>,
+    pub answers: Vec<Option<String>>,
+    /// The majority answer as written. `None` for a tie or if there are no answers.
+    pub vote: Option<String>,
+    /// A tie, or no answer at all, is wrong.
+    pub vote_correct: bool,
+    /// Samples that hit the length limit.
+    pub truncated: u32,
+    pub tokens: u64,
+    /// End of the greedy response, for a judge. Stored only by evaluation-only runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<String>,
+    /// The probabilities of the choices, where they were scored for `answer`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scores: Option<Scores>,
+    /// The image's features as base64 of bf16, in a voter's run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<String>,
+    /// With a schema: the grades of the fields that have a label. `correct` then says whether all of them are right.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldGrade>,
+    /// With a schema: the samples that are a JSON object with a fitting value for every field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<u32>,
+}
+
+/// The graded answers to one field of an image.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FieldGrade {
+    pub name: String,
+    pub graded: Graded,
+}
+
+impl Graded {
+    /// Grades a group against the label. The vote of an evaluation needs no quorum and no band; a tie is wrong.
+    pub fn grade(group: &Group, answers: Vec<Option<String>>, label: &str, notation: Notation) -> Self {
+        Self::by(&notation.into(), group, answers, label)
+    }
+
+    /// As [`Self::grade`], with a run's rules and the question's choices.
+    pub fn by(grader: &Grader, group: &Group, answers: Vec<Option<String>>, label: &str) -> Self {
+        let label = grader.label(label);
+        let accepts = |answer| label.as_ref().is_some_and(|label| label.accepts_answer(&answer));
+        let rule = VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() };
+        let record = vote_with(&answers, &rule, grader);
+        let winner = record.winner();
+        Self {
+            correct: answers.iter().map(|a| a.as_deref().and_then(|a| grader.read(a)).is_some_and(accepts)).collect(),
+            vote_correct: winner.is_some_and(|w| accepts(w.answer())),
+            vote: winner.map(|w| w.example.clone()),
+            truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
+            tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
+            answers,
+            tail: None,
+            scores: None,
+            features: None,
+            fields: Vec::new(),
+            valid: None,
+        }
+    }
+
+    /// Stores the end of the group's first response.
+    pub fn with_tail(self, group: &Group) -> Self {
+        let tail = |text: &str| text.chars().skip(text.chars().count().saturating_sub(TAIL)).collect();
+        Self { tail: group.completions.first().map(|c| tail(&c.text)), ..self }
+    }
+
+    /// Fraction of correct samples; with a schema, its mean over the fields.
+    pub(super) fn share(&self) -> f64 {
+        self.mean_over_fields(|graded| ratio(graded.right(), graded.correct.len()))
+    }
+
+    /// 1 if the vote is right; with a schema, the share of the fields whose vote is.
+    pub(super) fn vote_share(&self) -> f64 {
+        self.mean_over_fields(|graded| f64::from(u8::from(graded.vote_correct)))
+    }
+
+    fn mean_over_fields(&self, score: impl Fn(&Self) -> f64) -> f64 {
+        match self.fields.is_empty() {
+            true => score(self),
+            false => average(&Vec::from_iter(self.fields.iter().map(|field| score(&field.graded)))),
+        }
+    }
+
+    /// The grade of one field, or without a name of the whole answer.
+    pub(super) fn part(&self, name: Option<&str>) -> Option<&Self> {
+        let Some(name) = name else { return Some(self) };
+        self.fields.iter().find(|field| field.name == name).map(|field| &field.graded)
+    }
+
+    pub(super) fn right(&self) -> usize {
+        self.correct.iter().filter(|c| **c).count()
+    }
+
+    /// The result of a question that could not be sampled: every answer is missing and wrong.
+    pub fn failed(samples: usize) -> Self {
+        Self {
+            correct: vec![false; samples],
+            answers: vec![None; samples],
+            vote: None,
+            vote_correct: false,
+            truncated: 0,
+            tokens: 0,
+            tail: None,
+            scores: None,
+            features: None,
+            fields: Vec::new(),
+            valid: None,
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! With a schema, the model that is trained or evaluated writes all fields as one JSON object. Its responses are split
+//! into cells, which are voted, rewarded and graded one by one. Pure.
+
+mod grade;
+mod teach;
+#[cfg(test)]
+mod tests;
+mod vote;
+
+use crate::check::{Checked, keep_response};
+use crate::evaluate::{Graded, average};
+use crate::inputs::RunInputs;
+use crate::reply::find_object;
+use crate::reward::{Due, group_rewards};
+use crate::teacher_answer::TeacherAnswer;
+use quorum_core::group::Group;
+use quorum_core::types::Finish;
+use quorum_core::{RunConfig, Task, TaskKind};
+use quorum_data::Record;
+use quorum_data::schema::{CellLabels, Schema};
+use vote::vote_by_field;
+
+/// The labels that each answer gives. One without a JSON object gives none.
+fn read_answers(schema: &Schema, answers: &[Option<String>]) -> Vec<CellLabels> {
+    let read = |answer: &Option<String>| {
+        let object = answer.as_deref().and_then(|text| find_object(text).ok());
+        schema.read_object(&object.unwrap_or_default())
+    };
+    answers.iter().map(read).collect()
+}
+
+/// Votes on each field of a group's objects, and then rewards or grades them by task kind.
+pub(crate) fn settle(
+    inputs: &RunInputs,
+    schema: &Schema,
+    task: Task,
+    record: &Record,
+    mut group: Group,
+    answers: &[Option<String>],
+) -> Checked {
+    let samples = read_answers(schema, answers);
+    let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
+    if task.purpose.grades() {
+        let truncated = group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32;
+        let graded = Graded { tokens, truncated, ..grade::grade(schema, &samples, record.answer.as_deref()) };
+        return Checked::Eval(keep_response(inputs, task, &group, graded));
+    }
+    group.vote = vote_by_field(schema, &samples, &inputs.config.vote);
+    if task.purpose != TaskKind::Train {
+        return Checked::Taught(TeacherAnswer::of(group.vote), tokens);
+    }
+    let teacher_answer = inputs.teacher_answer(task.step, record.row);
+    let due = Due {
+        step: task.step,
+        row: record.row,
+        responses: &group.completions,
+        vote: &group.vote,
+        taught: teacher_answer.as_ref().map(|answer| &answer.vote),
+        label: None,
+    };
+    group.rewards = reward_by_field(&inputs.config, schema, &due);
+    Checked::Train(group)
+}
+
+/// Each response's mean reward over the fields, of which a list of tags is one. A cell that the voters gave no label is
+/// left out. If all are, there are no rewards, which drops the group.
+fn reward_by_field(config: &RunConfig, schema: &Schema, due: &Due) -> Vec<f32> {
+    let mut by_field = Vec::new();
+    for (_, questions) in schema.by_field(&schema.questions) {
+        let mut by_cell = Vec::new();
+        for name in questions.iter().map(|question| question.name()) {
+            let Some(vote) = due.vote.fields.get(&name) else { continue };
+            let taught = due.taught.and_then(|taught| taught.fields.get(&name));
+            by_cell.push(group_rewards(config, &Due { vote, taught, ..*due }));
+        }
+        by_field.push(average_each(&by_cell));
+    }
+    average_each(&by_field)
+}
+
+/// The mean of each place over the lists that are not empty.
+fn average_each(lists: &[Vec<f32>]) -> Vec<f32> {
+    let at = |place: usize| Vec::from_iter(lists.iter().filter_map(|list| list.get(place)).map(|&x| f64::from(x)));
+    let places = lists.iter().map(Vec::len).max().unwrap_or(0);
+    (0..places).map(|place| average(&at(place)) as f32).collect()
+}
+
+impl RunInputs {
+    /// The grade of a question that could not be sampled: every answer is missing and wrong.
+    pub fn grade_failure(&self, task: Task, samples: usize) -> Graded {
+        match self.schema().zip(self.record(task).ok().filter(|record| record.field.is_none())) {
+            Some((schema, record)) => {
+                grade::grade(schema, &read_answers(schema, &vec![None; samples]), record.answer.as_deref())
+            }
+            None => Graded::failed(samples),
+        }
+    }
+
+    /// With a schema: the share of these objects that agree with the majority, as a mean over the fields.
+    pub fn agreement_on_fields(&self, answers: &[Option<String>]) -> Option<f32> {
+        let schema = self.schema()?;
+        Some(vote_by_field(schema, &read_answers(schema, answers), &self.config.vote).agreement)
+    }
+}

@@ -1,0 +1,113 @@
+//! Joins the labels of an image's cells into the object that the model is taught or rewarded for.
+
+use super::vote::{summarise, vote_by_field};
+use crate::inputs::{NoSuchTask, RunInputs};
+use crate::supervised::ended;
+use crate::teacher_answer::TeacherAnswer;
+use quorum_core::Task;
+use quorum_core::group::Group;
+use quorum_core::text::count;
+use quorum_core::types::Completion;
+use quorum_core::vote::{Outcome, VoteRecord, VoteRule};
+use quorum_data::Record;
+use quorum_data::schema::Schema;
+use quorum_model::{ModelError, Processor};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The vote of one response that gives these labels. A cell without a label has no winner.
+fn vote_for(schema: &Schema, labels: Vec<Option<String>>) -> VoteRecord {
+    vote_by_field(schema, &[labels], &VoteRule { min_votes: 1, ..VoteRule::default() })
+}
+
+/// The object that the cells of `vote` give. A field with a cell that has no winner is doubtful: it is written, because
+/// the later fields follow it, but its tokens are masked.
+pub(super) fn write_response(schema: &Schema, vote: &VoteRecord, model: &Processor) -> Result<Completion, ModelError> {
+    let cells = Vec::from_iter(schema.questions.iter().map(|question| vote.fields.get(&question.name())));
+    let labels = Vec::from_iter(cells.iter().map(|&cell| Some(cell?.clusters.first()?.example.clone())));
+    let object = schema.write_object(&schema.to_values(&labels));
+    let mut doubtful: Vec<&Range<usize>> = Vec::new();
+    for ((_, cells), value) in schema.by_field(&cells).zip(&object.values) {
+        if !cells.iter().all(|cell| cell.is_some_and(|cell| cell.outcome.has_winner())) {
+            doubtful.push(value);
+        }
+    }
+    // The token after a value says that it ends there.
+    let is_doubtful =
+        |token: &Range<usize>| doubtful.iter().any(|value| token.start <= value.end && value.start < token.end);
+    let ranges = model.token_ranges(&object.text)?;
+    let masked = (0..).zip(&ranges).filter(|(_, range)| is_doubtful(range)).map(|(index, _)| index).collect();
+    let tokens = ended(model, &object.text)?;
+    Ok(Completion { logprobs: vec![0.0; tokens.len()], tokens, text: object.text, masked, ..Completion::blank(0) })
+}
+
+impl RunInputs {
+    /// The teacher's answer to the prompt of a step. With a schema, it joins the labels of the image's cells, and each
+    /// cell's agreement is the confidence in its label.
+    pub fn teacher_answer(&self, step: u64, row: u64) -> Option<Arc<TeacherAnswer>> {
+        let Some(schema) = self.schema() else { return self.teacher.of(step, row) };
+        let answer_to = |index: usize| self.teacher.of(step, schema.first_cell(row) + index as u64);
+        let answers: Vec<_> = (0..schema.questions.len()).map(answer_to).collect::<Option<_>>()?;
+        let mut labels = Vec::new();
+        for (question, answer) in schema.questions.iter().zip(&answers) {
+            labels.push(answer.answer().filter(|label| question.field.allows(label)).map(str::to_owned));
+        }
+        let mut whole = vote_for(schema, labels);
+        let mut cells = Vec::new();
+        for (question, answer) in schema.questions.iter().zip(&answers) {
+            let mut cell = whole.fields.remove(&question.name())?;
+            if cell.outcome.has_winner() {
+                cell.agreement = answer.confidence();
+                cell.outcome = if answer.is_trained_on() { Outcome::Used } else { Outcome::BelowThreshold };
+                cell.majority.take_if(|_| !answer.is_trained_on());
+            }
+            cells.push(cell);
+        }
+        Some(Arc::new(TeacherAnswer::of(summarise(schema, whole, cells))))
+    }
+
+    /// The vote whose object is taught for an image: from the voters, or else from the data's own labels.
+    fn find_target(&self, schema: &Schema, step: u64, image: &Record) -> Option<VoteRecord> {
+        match self.config.imitates() {
+            true => self.teacher_answer(step, image.row).map(|answer| answer.vote.clone()),
+            false => image.answer.as_deref().map(|object| vote_for(schema, schema.read_labels(object))),
+        }
+    }
+
+    /// The supervised group for an image. It has no reward if every field is doubtful, or if the object is longer than
+    /// a response may be.
+    pub(crate) fn object_group(&self, schema: &Schema, task: Task, image: &Record) -> Result<Group, NoSuchTask> {
+        let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", image.row));
+        let vote = self.find_target(schema, task.step, image).ok_or_else(|| missing("no labels"))?;
+        let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
+        let response = write_response(schema, &vote, processor).map_err(|error| missing(&error.to_string()))?;
+        let fits = response.tokens.len() <= self.config.rollout.max_new_tokens as usize;
+        Ok(Group {
+            step: task.step,
+            slot: task.slot,
+            prompt: image.row,
+            // Voters answer once, before the first step.
+            version: if self.config.imitates() { 0 } else { task.step },
+            completions: vec![Completion { view: self.supervised_augmentation(task), ..response }],
+            rewards: vec![1.0; usize::from(fits && vote.outcome.has_winner())],
+            vote,
+        })
+    }
+
+    /// Says how many of the objects that are to be taught exceed the response limit, and what to do.
+    pub fn describe_overlong_objects(&self) -> Option<String> {
+        let schema = self.schema().filter(|_| self.supervised())?;
+        let length = |image: &Record| {
+            let vote = self.find_target(schema, 0, image)?;
+            Some(write_response(schema, &vote, self.processor()?).ok()?.tokens.len())
+        };
+        let limit = self.config.rollout.max_new_tokens as usize;
+        let lengths = self.train().input_rows().records().iter().filter_map(length);
+        let overlong = Vec::from_iter(lengths.filter(|&length| length > limit));
+        let longest = overlong.iter().max()?;
+        Some(format!(
+            "the labels of {} take more than {limit} tokens; start the run with --set rollout.max_new_tokens={longest}",
+            count(overlong.len() as u64, "image")
+        ))
+    }
+}

@@ -1,0 +1,59 @@
+//! The votes on the cells of a group of objects, and their summary.
+
+use quorum_core::vote::{Cluster, Outcome, VoteRecord, VoteRule, vote};
+use quorum_data::schema::{CellLabels, Schema};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The vote on each cell, under the vote on the whole objects.
+pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &VoteRule) -> VoteRecord {
+    let vote_on_cell = |at: usize| {
+        let labels = Vec::from_iter(samples.iter().map(|labels| labels[at].clone()));
+        vote_by_key(&labels, |label| schema.questions[at].key(label), rule)
+    };
+    let objects = Vec::from_iter(samples.iter().map(|labels| schema.to_object(labels)));
+    let whole = vote_by_key(&objects, str::to_owned, rule);
+    summarise(schema, whole, (0..schema.questions.len()).map(vote_on_cell).collect())
+}
+
+/// Votes on answers that are the same if their keys are. The order of the answers does not matter.
+fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &VoteRule) -> VoteRecord {
+    let mut by_key: BTreeMap<String, Cluster> = BTreeMap::new();
+    for (sample, answer) in (0..).zip(answers) {
+        let Some(answer) = answer else { continue };
+        let cluster = by_key.entry(key(answer)).or_insert_with_key(|key| Cluster {
+            key: key.clone(),
+            example: answer.clone(),
+            samples: Vec::new(),
+            unit: String::new(),
+        });
+        cluster.samples.push(sample);
+        if (answer.len(), answer) < (cluster.example.len(), &cluster.example) {
+            cluster.example.clone_from(answer);
+        }
+    }
+    let mut clusters = Vec::from_iter(by_key.into_values());
+    clusters.sort_by_key(|cluster| Reverse(cluster.samples.len()));
+    let answered = answers.iter().flatten().count() as u32;
+    let missing = answers.len() as u32 - answered;
+    VoteRecord { clusters, answered, missing, ..vote(&[], rule) }.recounted(rule)
+}
+
+/// Adds the votes on the cells to that on the whole objects, which then has their mean agreement. It has a winner if
+/// any of them has, because long objects seldom agree as a whole.
+pub(super) fn summarise(schema: &Schema, whole: VoteRecord, cells: Vec<VoteRecord>) -> VoteRecord {
+    let outcome = match cells.first() {
+        _ if cells.iter().all(|cell| cell.outcome == Outcome::ZeroVariance) => Outcome::ZeroVariance,
+        _ if cells.iter().any(|cell| cell.outcome.has_winner()) => Outcome::Used,
+        first => first.map_or(Outcome::NoMajority, |cell| cell.outcome),
+    };
+    let mean = |values: Vec<f32>| values.iter().sum::<f32>() / values.len() as f32;
+    let by_field = schema.by_field(&cells).map(|(_, cells)| mean(cells.iter().map(|cell| cell.agreement).collect()));
+    VoteRecord {
+        outcome,
+        agreement: mean(by_field.collect()),
+        majority: whole.clusters.first().filter(|_| outcome.has_winner()).map(|cluster| cluster.key.clone()),
+        fields: schema.questions.iter().map(|question| question.name()).zip(cells).collect(),
+        ..whole
+    }
+}

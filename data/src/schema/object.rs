@@ -1,0 +1,139 @@
+//! The JSON object of all fields: the prompt that asks a model for it, and its text. Pure.
+
+use super::{ABSENT, ColumnFormat, FieldKind, FieldQuestion, Schema, SchemaField, is_ambiguous, text_key};
+use serde_json::{Map, Value};
+use std::ops::Range;
+
+/// The most tokens of a text that is read from an image, which is enough for an address.
+const TEXT_TOKENS: usize = 64;
+/// The same for a number, a date, a boolean or null, if each character is a token.
+const SCALAR_TOKENS: usize = 16;
+/// Quotation marks, a colon, a comma and white space around a name or a tag.
+const PUNCTUATION_TOKENS: usize = 6;
+/// The braces, a code fence and the stop token.
+const FRAME_TOKENS: usize = 8;
+
+/// A canonical label for each of a schema's questions, or `None` where there is none.
+pub type CellLabels = Vec<Option<String>>;
+
+/// An object as a model is taught to write it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectText {
+    pub text: String,
+    /// The bytes of each field's value, in the schema's order.
+    pub values: Vec<Range<usize>>,
+}
+
+impl Schema {
+    /// What follows the request to read the fields. Changing it changes trained models' prompts and the keys of stored
+    /// replies.
+    pub fn describe_fields(&self) -> String {
+        let mut text = "\nReply with one JSON object that has these keys, and with nothing else:".to_owned();
+        for field in &self.fields {
+            let or_null = if field.is_nullable { ", or null if the image does not show it" } else { "" };
+            text += &format!("\n\"{}\": {} ({}{or_null})", field.name, field.question, field.describe_type());
+        }
+        text
+    }
+
+    /// What a model that writes the whole object is asked.
+    pub fn prompt(&self) -> String {
+        format!("Read these fields from the image.{}", self.describe_fields())
+    }
+
+    /// A response limit that leaves room for the object with any tokenizer, as long as its texts are short.
+    pub fn max_object_tokens(&self) -> usize {
+        let field_tokens = |field: &SchemaField| field.name.len() + PUNCTUATION_TOKENS + field.max_value_tokens();
+        FRAME_TOKENS + self.fields.iter().map(|field| field_tokens(field)).sum::<usize>()
+    }
+
+    /// The response limit of a model that answers one field at a time.
+    pub fn max_field_tokens(&self) -> usize {
+        if self.has_open_fields() { TEXT_TOKENS } else { SCALAR_TOKENS }
+    }
+
+    /// The labels that an object gives. A value that does not fit its field, or can be read in two ways, gives none.
+    pub fn read_object(&self, object: &Map<String, Value>) -> CellLabels {
+        let mut labels = Vec::new();
+        for (field, questions) in self.by_field(&self.questions) {
+            let value = field.find_in(object).filter(|value| field.is_nullable || !value.is_null());
+            let texts = value.and_then(|value| field.split(value).ok()).unwrap_or_default();
+            for (at, question) in questions.iter().enumerate() {
+                let label = texts.get(at).and_then(|text| question.read(text, ColumnFormat::OWN));
+                labels.push(label.filter(|label| field.allows(label)));
+            }
+        }
+        labels
+    }
+
+    /// The labels of an object that [`Self::to_object`] gave, as text.
+    pub fn read_labels(&self, json: &str) -> CellLabels {
+        self.read_object(&serde_json::from_str(json).unwrap_or_default())
+    }
+
+    /// Each field's typed value; `None` where a label is missing.
+    pub fn to_values(&self, labels: &[Option<String>]) -> Vec<Option<Value>> {
+        let to_value = |(field, labels): (&SchemaField, &[Option<String>])| {
+            field.to_json(&Vec::from_iter(labels.iter().map(Option::as_deref)))
+        };
+        self.by_field(labels).map(to_value).collect()
+    }
+
+    /// The object of the fields that have a value, as compact JSON; `None` if none has.
+    pub fn to_object(&self, labels: &[Option<String>]) -> Option<String> {
+        let named = self.fields.iter().zip(self.to_values(labels));
+        let object = Map::from_iter(named.filter_map(|(field, value)| Some((field.name.clone(), value?))));
+        (!object.is_empty()).then(|| Value::Object(object).to_string())
+    }
+
+    /// Writes all fields in the schema's order, with the spaces that models write. A missing value is null.
+    pub fn write_object(&self, values: &[Option<Value>]) -> ObjectText {
+        let mut text = "{".to_owned();
+        let mut ranges = Vec::new();
+        for (field, value) in self.fields.iter().zip(values) {
+            let separator = if ranges.is_empty() { "" } else { ", " };
+            text += &format!("{separator}{}: ", Value::from(field.name.as_str()));
+            let start = text.len();
+            text += &match value.as_ref().unwrap_or(&Value::Null) {
+                Value::Array(tags) => format!("[{}]", Vec::from_iter(tags.iter().map(Value::to_string)).join(", ")),
+                value => value.to_string(),
+            };
+            ranges.push(start..text.len());
+        }
+        ObjectText { text: text + "}", values: ranges }
+    }
+}
+
+impl SchemaField {
+    /// Its value in an object, whose key may be in another case.
+    pub fn find_in<'a>(&self, object: &'a Map<String, Value>) -> Option<&'a Value> {
+        let loosely = || object.iter().find(|(name, _)| name.eq_ignore_ascii_case(&self.name)).map(|(_, value)| value);
+        object.get(&self.name).or_else(loosely)
+    }
+
+    /// Whether a canonical label stands for a value that the field may have.
+    pub fn allows(&self, label: &str) -> bool {
+        match label {
+            ABSENT => self.is_nullable,
+            _ => self.kind == FieldKind::Text || !is_ambiguous(label),
+        }
+    }
+
+    fn max_value_tokens(&self) -> usize {
+        match &self.kind {
+            FieldKind::Text => TEXT_TOKENS,
+            FieldKind::Enumeration(values) => {
+                values.iter().map(|value| value.to_string().len()).fold(ABSENT.len(), usize::max)
+            }
+            FieldKind::Tags(tags) => tags.iter().map(|tag| tag.len() + PUNCTUATION_TOKENS).sum(),
+            _ => SCALAR_TOKENS,
+        }
+    }
+}
+
+impl FieldQuestion {
+    /// What two of its canonical labels must share to be the same answer.
+    pub fn key(&self, label: &str) -> String {
+        if self.field.kind == FieldKind::Text { text_key(label) } else { label.to_owned() }
+    }
+}

@@ -1,0 +1,174 @@
+//! Training with a schema: a student of the voters, its evaluation and export, and MM-UPT by field.
+
+use super::super::{LIMIT, teacher_answers};
+use super::{Desk, column, desk_with, write_table};
+use quorum_tests::get;
+use serde_json::{Value, json};
+use std::fs;
+
+const IMAGES: usize = 12;
+const COLOURS: [&str; 3] = ["red", "green", "blue"];
+const TRAIN: &str = "train --model model --data photos --schema schema.json --workers 1 --set data.tiles=false";
+const VOTED: &str = "--voter a.csv --voter-weight a.csv=1";
+/// Enough for the tiny model to learn the object and the three colours.
+const THOROUGH: &str = "--set train.lora.rank=0 --set train.lora.projector_rank=0 --set optim.learning_rate=1e-2 \
+                        --set run.steps=60 --set checkpoint.every=60 --set eval.samples=2";
+
+/// `a.csv` has each image's colour, and a number of which the first image's is doubtful. In `test.jsonl`, the numbers
+/// of half the images are others.
+fn desk() -> Desk {
+    let desk = desk_with(IMAGES, json!({"c": {"enum": COLOURS}, "n": {"type": "integer"}}));
+    let line = |i: usize| format!("{};7;{}", COLOURS[i % 3], if i == 0 { 0.3 } else { 1.0 });
+    let lines = Vec::from_iter((0..IMAGES).map(line));
+    write_table(&desk, "a.csv", "c;n;n_confidence", &Vec::from_iter(lines.iter().map(String::as_str)));
+    let row = |i: usize| json!({"image": format!("photos/{i:02}.png"), "c": COLOURS[i % 3], "n": 7 + i % 2});
+    fs::write(desk.at("test.jsonl"), String::from_iter((0..6).map(|i| format!("{}\n", row(i))))).unwrap();
+    desk
+}
+
+/// What `ledger show` prints of each group of the first steps.
+fn show_groups(desk: &Desk, run: &str, steps: usize, prompts: usize) -> Vec<String> {
+    let show = |at: usize| desk.output_of(&format!("ledger {run} show {} {}", 1 + at / prompts, at % prompts));
+    (0..steps * prompts).map(show).collect()
+}
+
+#[test]
+fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_loss() {
+    let desk = desk();
+    let line = format!("{TRAIN} {VOTED} --set vote.band_low=0.5");
+    let whole = desk.train("whole", &line);
+    let voting = desk.start("killed", &line);
+    voting.wait_for("the voter", LIMIT, |dir| dir.join("voters/voter-1/ledger.db").exists().then_some(()));
+    voting.kill();
+    let training = desk.start("killed", &line);
+    training.wait_for_steps(3, LIMIT);
+    training.kill();
+    assert_eq!(desk.train("killed", &line), whole);
+    assert_eq!(teacher_answers(&desk.at("whole"), "pool").len(), 2 * IMAGES);
+
+    let groups = show_groups(&desk, "whole", 3, 4);
+    for (i, colour) in COLOURS.iter().cycle().take(IMAGES).enumerate() {
+        let group = groups.iter().find(|group| group.contains(&format!("{i:02}.png"))).unwrap();
+        assert!(group.contains(&format!("trained on: {{\"c\": \"{colour}\", \"n\": 7}}")), "{group}");
+        assert_eq!(group.contains("left out of the loss"), i == 0, "{group}");
+    }
+    assert_ne!(desk.train("unmasked", &format!("{TRAIN} {VOTED}")), whole);
+}
+
+#[test]
+fn a_student_is_evaluated_compared_and_exported_by_field() {
+    let desk = desk();
+    let report = desk.start("run", &format!("{TRAIN} {VOTED} {THOROUGH} --test test.jsonl")).finish(LIMIT);
+    let after = &report["eval"]["after"];
+    assert_eq!(json!([after["greedy"], after["valid"], after["n"]]), json!([0.75, 1.0, 6]));
+    assert_eq!(json!([after["fields"][0]["greedy"], after["fields"][1]["greedy"]]), json!([1.0, 0.5]));
+    assert!(report["outcome"]["evidence"].as_str().unwrap().contains("does not show which reads better"), "{report}");
+
+    desk.output_of("answer run --data photos --samples 2 --to answers.jsonl");
+    assert_eq!(column(&desk, "answers.jsonl", "c"), json!(COLOURS.repeat(4)));
+    assert_eq!(column(&desk, "answers.jsonl", "n"), json!(vec![7; IMAGES]));
+    let start = "--model model --schema schema.json --set data.tiles=false";
+    assert!(desk.output_of(&format!("answer {start} --data photos --to none.jsonl")).contains("field by field"));
+    assert!(desk.lines("none.jsonl").iter().all(|line| line["n"].is_null() && line["error"].is_string()));
+
+    desk.output_of(&format!("eval {start} --test test.jsonl --set eval.samples=2 --to start.jsonl"));
+    let seen = desk.json("eval run --schema schema.json --against start.jsonl --json");
+    let greedy = |part: &Value| json!([part["n"], part["figures"]["greedy"]["mean"]]);
+    let parts = [&seen["all"], &seen["change"], &seen["fields"]["c"], &seen["field_changes"]["n"]];
+    assert_eq!(parts.map(greedy), [json!([6, 0.75]), json!([6, 0.75]), json!([6, 1.0]), json!([6, 0.5])]);
+
+    let found = desk.json("compare run --by-labels --json");
+    let wins = |part: &Value| json!([part["rows"], part["wins"]]);
+    assert_eq!(
+        [&found, &found["fields"][0], &found["fields"][1]].map(wins),
+        [json!([12, 9]), json!([6, 6]), json!([6, 3])]
+    );
+    assert_eq!(found["valid_json"], json!({"images": 6, "start": 0, "candidate": 6, "both": 0}));
+
+    desk.output_of("export run --dtype f32 --to trained");
+    let prompt = desk.read("trained/prompt.txt");
+    assert!(desk.output_of("ledger run show 1 0").contains(&prompt));
+    assert!(desk.read("trained/README.md").contains(&Value::from(prompt.as_str()).to_string()));
+    assert_eq!(
+        serde_json::from_str::<Value>(&desk.read("trained/schema.json")).unwrap()["required"],
+        json!(["c", "n"])
+    );
+    // The prompt alone, without the schema, gives the object.
+    let mut ask = desk.command("ask --model trained --image photos/01.png --set eval.max_new_tokens=40");
+    assert_eq!(quorum_tests::stdout(ask.arg(prompt)).trim(), r#"{"c": "green", "n": 7}"#);
+}
+
+#[test]
+fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
+    let desk = desk();
+    desk.train("student", &format!("{TRAIN} {VOTED} {THOROUGH}"));
+    desk.output_of("export student --dtype f32 --to trained");
+    let line = "train --model trained --data photos --schema schema.json --recipe mm_upt_lora --workers 1 \
+                --set data.tiles=false --set run.steps=6 --set rollout.prompts_per_step=4 --set rollout.temperature=0.9";
+    let whole = desk.train("own", line);
+    let metrics = desk.lines("own/metrics.jsonl");
+    let sum = |key: &str| metrics.iter().map(|step| step[key].as_f64().unwrap()).sum::<f64>();
+    assert!((sum("agreement_by_field/c") + sum("agreement_by_field/n") - 2.0 * sum("agreement_mean")).abs() < 1e-4);
+    assert!(sum("groups_used") > 0.0 && sum("reward_mean") > 3.0, "{metrics:?}");
+
+    let killed = desk.start("killed", line);
+    killed.wait_for_steps(1, LIMIT);
+    killed.kill();
+    assert_eq!(desk.train("killed", line), whole);
+
+    // The model says 7, so against these labels only its colours earn a reward.
+    fs::write(desk.at("b.csv"), desk.read("a.csv").replace(";7;", ";8;")).unwrap();
+    let voted = desk.start("voted", &format!("{line} --voter b.csv --voter-weight b.csv=1 --stay"));
+    voted.wait_for_steps(6, LIMIT);
+    let rewards =
+        Vec::from_iter(desk.lines("voted/metrics.jsonl").iter().map(|step| step["reward_mean"].as_f64().unwrap()));
+    assert!(rewards.iter().all(|reward| (0.2..=0.5).contains(reward)), "{rewards:?}");
+    let endpoints: Value = serde_json::from_str(&desk.read("voted/endpoints.json")).unwrap();
+    let page = |path: &str| get(&format!("http://{}/{path}", endpoints["http"].as_str().unwrap())).text().unwrap();
+    assert!(page("metrics").contains(r#"quorum_vote_field_agreement_ratio{dataset="train",field="n"}"#));
+    assert!(page("api/v1/steps?keys=agreement_by_field").contains("agreement_by_field/c"));
+    voted.kill();
+}
+
+#[test]
+fn a_table_with_a_column_for_each_field_is_trained_on_as_it_is() {
+    let desk = desk();
+    let line = "train --model model --schema schema.json --recipe mm_upt_lora --set objective.kind=sft --workers 1 \
+                --set data.tiles=false --set run.steps=2";
+    let labelled = desk.train("labelled", &format!("{line} --data test.jsonl"));
+    fs::write(desk.at("other.jsonl"), desk.read("test.jsonl").replace("8}", "9}")).unwrap();
+    assert_ne!(desk.train("changed", &format!("{line} --data other.jsonl")), labelled);
+    desk.refuses(
+        &format!("{line} --data test.jsonl --set rollout.max_new_tokens=5 --out short"),
+        "the labels of 6 images",
+    );
+}
+
+#[test]
+fn what_cannot_be_trained_or_graded_with_a_schema_is_refused() {
+    let desk = desk();
+    fs::write(desk.at("wrong.jsonl"), desk.read("test.jsonl").replace("green", "grey")).unwrap();
+    let eval = "eval --model model --schema schema.json";
+    for (line, expected) in [
+        (format!("{TRAIN} --recipe adapt --out run"), "give --voter"),
+        (format!("{TRAIN} --question Why? --out run"), "remove --question"),
+        (format!("{TRAIN} --recipe grpo --set data.train_labels=a.csv --out run"), "labels are columns of the data"),
+        (format!("{eval} --test photos"), "a column for each field (c, n)"),
+        (format!("{eval} --test wrong.jsonl"), "line 2"),
+        (format!("{eval} --test test.jsonl --metric anls"), "remove --metric"),
+    ] {
+        desk.refuses(&line, expected);
+    }
+    let plan = desk.json("plan --model model --data photos --schema schema.json --voter a.csv --json");
+    assert_eq!(json!([plan["prompts"]["records"], plan["batch"]["steps"]]), json!([IMAGES, 9]));
+}
+
+#[test]
+fn a_voter_has_a_token_limit_of_its_own() {
+    let desk = desk_with(2, json!({"shop": {"type": "string"}}));
+    write_table(&desk, "a.csv", "shop", &["Acme", "Bolt"]);
+    // No response ends in time, so the run stops and leaves the voter's settings behind.
+    desk.refuses(&format!("{TRAIN} {VOTED} --set teacher.max_new_tokens=3 --out run"), "cut off by the token limit");
+    let limit = |file: &str| desk.read(file).parse::<toml::Table>().unwrap()["rollout"]["max_new_tokens"].as_integer();
+    assert_eq!(["run/voters/voter-1.toml", "run/config.resolved.toml"].map(limit), [Some(3), Some(82)]);
+}
