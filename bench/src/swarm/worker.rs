@@ -210,6 +210,7 @@ pub fn made_up(session: &Session, number: u32) -> v1::GroupMsg {
             text: text(i),
             judged: None,
             spans: Vec::new(),
+            masked: Vec::new(),
         })
         .collect();
     let answers: Vec<Option<String>> = completions.iter().map(|c| answer::extract(&c.text, &rule.extract)).collect();
