@@ -10,22 +10,36 @@ use quorum_core::text::count;
 use quorum_core::types::Completion;
 use quorum_core::vote::{Outcome, VoteRecord, VoteRule};
 use quorum_data::Record;
-use quorum_data::schema::Schema;
+use quorum_data::schema::{ObjectText, Schema};
 use quorum_model::{ModelError, Processor};
 use std::ops::Range;
 use std::sync::Arc;
+
+/// The stop token, and one that a tokenizer may put before a text.
+const EXTRA_TOKENS: usize = 2;
 
 /// The vote of one response that gives these labels. A cell without a label has no winner.
 fn vote_for(schema: &Schema, labels: Vec<Option<String>>) -> VoteRecord {
     vote_by_field(schema, &[labels], &VoteRule { min_votes: 1, ..VoteRule::default() })
 }
 
-/// The object that the cells of `vote` give. A field with a cell that has no winner is doubtful: it is written, because
-/// the later fields follow it, but its tokens are masked.
+/// The vote on each cell, in the schema's order.
+fn list_cells<'a>(schema: &Schema, vote: &'a VoteRecord) -> Vec<Option<&'a VoteRecord>> {
+    schema.questions.iter().map(|question| vote.fields.get(&question.name())).collect()
+}
+
+/// The object of each cell's leading answer.
+fn write_object(schema: &Schema, vote: &VoteRecord) -> ObjectText {
+    let leader = |cell: Option<&VoteRecord>| Some(cell?.clusters.first()?.example.clone());
+    let labels = Vec::from_iter(list_cells(schema, vote).into_iter().map(leader));
+    schema.write_object(&schema.to_values(&labels))
+}
+
+/// The object as a response. A field with a cell that has no winner is doubtful: it is written, because the later
+/// fields follow it, but its tokens are masked.
 pub(super) fn write_response(schema: &Schema, vote: &VoteRecord, model: &Processor) -> Result<Completion, ModelError> {
-    let cells = Vec::from_iter(schema.questions.iter().map(|question| vote.fields.get(&question.name())));
-    let labels = Vec::from_iter(cells.iter().map(|&cell| Some(cell?.clusters.first()?.example.clone())));
-    let object = schema.write_object(&schema.to_values(&labels));
+    let cells = list_cells(schema, vote);
+    let object = write_object(schema, vote);
     let mut doubtful: Vec<&Range<usize>> = Vec::new();
     for ((_, cells), value) in schema.by_field(&cells).zip(&object.values) {
         if !cells.iter().all(|cell| cell.is_some_and(|cell| cell.outcome.has_winner())) {
@@ -97,11 +111,13 @@ impl RunInputs {
     /// Says how many of the objects that are to be taught exceed the response limit, and what to do.
     pub fn describe_overlong_objects(&self) -> Option<String> {
         let schema = self.schema().filter(|_| self.supervised())?;
-        let length = |image: &Record| {
-            let vote = self.find_target(schema, 0, image)?;
-            Some(write_response(schema, &vote, self.processor()?).ok()?.tokens.len())
-        };
         let limit = self.config.rollout.max_new_tokens as usize;
+        let length = |image: &Record| {
+            let object = write_object(schema, &self.find_target(schema, 0, image)?);
+            // Most objects are so short that they fit even with a token for each byte.
+            let text = Some(object.text).filter(|text| text.len() + EXTRA_TOKENS > limit)?;
+            Some(ended(self.processor()?, &text).ok()?.len())
+        };
         let lengths = self.train().input_rows().records().iter().filter_map(length);
         let overlong = Vec::from_iter(lengths.filter(|&length| length > limit));
         let longest = overlong.iter().max()?;

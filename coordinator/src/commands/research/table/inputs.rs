@@ -28,6 +28,7 @@ impl Inputs {
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
             let arguments = if trains { training(spec, data) } else { evaluation(spec, data) };
             let config = hub::fetched(settings(spec, &arguments)?, Part::Whole)?;
+            anyhow::ensure!(config.data.schema.is_empty(), "a table does not work with data.schema; remove it");
             let mut questions = if trains { training_data(&config) } else { test_data(&config) }?;
             if trains && !config.data.train_labels.is_empty() {
                 questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
