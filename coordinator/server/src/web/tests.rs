@@ -84,7 +84,7 @@ async fn what_cannot_be_answered_is_said_in_json_with_its_status() {
         ("GET", "groups?missing=perhaps", 400, "`true`"),
         ("GET", "groups?colour=red", 400, "`outcome`"),
         ("GET", "steps?from=-3", 400, "from"),
-        ("GET", "steps?keys=reward_mean,rewards", 400, "\"rewards\"; there are agreement_mean, "),
+        ("GET", "steps?keys=reward_mean,rewards", 400, "\"rewards\"; there are agreement_by_field, agreement_mean, "),
         ("GET", "nothing", 404, "/api/v1/nothing"),
         ("POST", "run", 405, "GET"),
     ];

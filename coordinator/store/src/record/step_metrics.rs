@@ -323,7 +323,7 @@ mod tests {
         let page: Vec<&str> = page.split(',').map(|name| name.trim().trim_matches('\'')).collect();
         assert!(page.len() > 10, "{page:?}");
         for name in own.keys().map(String::as_str).chain(page) {
-            assert!(METRICS.contains(&name) || TIMINGS.contains(&name), "{name}");
+            assert!(METRICS.contains(&name) || TIMINGS.contains(&name) || name == AGREEMENT_BY_FIELD, "{name}");
         }
         for name in parts_of_step(0.0, None, None, 0.0).map(|(name, _)| name) {
             assert!(TIMINGS.contains(&name), "{name}");
