@@ -15,7 +15,7 @@
   const row = (r) => h('figure', null, r.image ? h('img', { src: Q.image(r.image, ''), alt: 'image of row ' + r.row, loading: 'lazy' }) : null,
     h('figcaption', null, h('strong', null, r.label === null ? 'no label' : r.label), ' ' + Math.round(100 * r.confidence) + ' %',
       ...r.answers.map((answer, i) => h('div', { class: 'quiet' }, 'voter ' + (i + 1) + ': ' + (answer === null ? 'no answer' : answer))),
-      h('div', { class: 'quiet' }, 'row ' + r.row)));
+      h('div', { class: 'quiet' }, 'row ' + r.row + (r.field ? ', ' + r.field : ''))));
 
   // Shows the section, once the voters have been weighed.
   Q.voters = async () => {

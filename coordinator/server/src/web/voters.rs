@@ -2,6 +2,7 @@
 
 use super::source::{ApiError, Source};
 use quorum_core::fusion::differ;
+use quorum_data::schema::{ColumnFormat, FieldQuestion};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::fusion::{Fusion, Weighed};
 use quorum_labels::teacher_answer::TeacherAnswer;
@@ -19,6 +20,12 @@ pub(super) struct Page {
     offset: usize,
 }
 
+/// Whether the voters on a cell differ in more than how they write its value.
+fn differ_in_value(question: &FieldQuestion, answer: &TeacherAnswer) -> bool {
+    let written = answer.ballots.iter().filter_map(Ballot::answer);
+    differ(written.filter_map(|text| question.read(text, ColumnFormat::default())).map(|label| question.key(&label)))
+}
+
 /// Returns null in a run without voters, and until their weights are computed.
 pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
     let stored = source.ledger.meta(FUSION)?.and_then(|json| serde_json::from_str::<Fusion>(&json).ok());
@@ -31,12 +38,17 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
         object
     };
     let inputs = &source.inputs;
-    let differing = inputs
+    let mut differing = inputs
         .teacher
         .those(0, |answer| answer.pool.is_some() && differ(answer.ballots.iter().filter_map(Ballot::answer)));
+    let schema = inputs.schema();
+    if let Some(schema) = schema {
+        differing.retain(|(cell, answer)| differ_in_value(schema.question_of(*cell), answer));
+    }
     let row = |(row, answer): &(u64, std::sync::Arc<TeacherAnswer>)| {
         json!({
-            "row": row,
+            "row": schema.map_or(*row, |schema| schema.image_row(*row)),
+            "field": schema.map(|schema| schema.question_of(*row).name()),
             "image": inputs.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),
             "answers": Vec::from_iter(answer.ballots.iter().map(Ballot::answer)),
             "label": answer.answer(),

@@ -53,6 +53,14 @@ impl Turn<'_> {
     }
 }
 
+/// The band of agreement only selects among the labels, so a ballot does not depend on it.
+fn without_band(config: &RunConfig) -> RunConfig {
+    let mut config = config.clone();
+    config.vote.band_low = 0.0;
+    config.vote.band_high = 1.0;
+    config
+}
+
 /// With a schema, sizes leases so that all tasks about an image reach the engine together and share its prefill.
 fn with_whole_images_a_lease(config: &RunConfig, inputs: &RunInputs, kind: SampleOnly) -> RunConfig {
     let mut config = config.clone();
@@ -197,7 +205,7 @@ impl Local {
                 }
                 continue;
             };
-            if self.settings(&run.config) != self.settings(&turn.inputs.config) {
+            if self.settings(&without_band(&run.config)) != self.settings(&without_band(&turn.inputs.config)) {
                 obstacle = Some(format!("{} asked it with other settings", shell::path(&run.dir)));
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Training with a schema: a student of the voters, its evaluation and export, and MM-UPT by field.
 
 use super::super::{LIMIT, teacher_answers};
-use super::{Desk, column, desk_with, write_table};
+use super::{Desk, LABEL, column, desk_with, write_table};
 use quorum_tests::get;
 use serde_json::{Value, json};
 use std::fs;
@@ -127,6 +127,10 @@ fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
     let page = |path: &str| get(&format!("http://{}/{path}", endpoints["http"].as_str().unwrap())).text().unwrap();
     assert!(page("metrics").contains(r#"quorum_vote_field_agreement_ratio{dataset="train",field="n"}"#));
     assert!(page("api/v1/steps?keys=agreement_by_field").contains("agreement_by_field/c"));
+    let voters: Value = serde_json::from_str(&page("api/v1/voters")).unwrap();
+    let differing = voters["rows"].as_array().unwrap();
+    let is_of_an_image = |cell: &Value| cell["row"].as_u64() < Some(IMAGES as u64) && cell["field"].is_string();
+    assert!(differing.len() > IMAGES / 2 && differing.iter().all(is_of_an_image), "{voters}");
     voted.kill();
 }
 
@@ -161,6 +165,20 @@ fn what_cannot_be_trained_or_graded_with_a_schema_is_refused() {
     }
     let plan = desk.json("plan --model model --data photos --schema schema.json --voter a.csv --json");
     assert_eq!(json!([plan["prompts"]["records"], plan["batch"]["steps"]]), json!([IMAGES, 9]));
+}
+
+#[test]
+fn training_reuses_the_answers_and_corrections_of_label() {
+    let desk = desk();
+    desk.output_of(&format!("{LABEL} --model model {VOTED} --set data.tiles=false --to out.csv"));
+    fs::write(desk.at("out.csv"), desk.read("out.csv").replacen(",7,", ",5,", 1)).unwrap();
+    desk.train("run", &format!("{TRAIN} {VOTED} --known-labels out.csv --set vote.band_low=0.5 --set run.steps=3"));
+    assert!(desk.read("run.log").contains("model keeps its answers to 24"), "{}", desk.read("run.log"));
+    let corrected = show_groups(&desk, "run", 3, 4).into_iter().find(|group| group.contains("00.png")).unwrap();
+    assert!(
+        corrected.contains(r#"trained on: {"c": "red", "n": 5}"#) && !corrected.contains("left out"),
+        "{corrected}"
+    );
 }
 
 #[test]
