@@ -14,17 +14,21 @@ import os
 from pathlib import Path
 
 from labels import measure_labels
+from memory import measure_memory
 from prepare import prepare
 from shop import measure_shop
 from training import measure_mm_upt, measure_student
 from work import Work
 
-PARTS = ["labels", "student", "mm-upt", "speed", "shop"]
+PARTS = ["labels", "student", "mm-upt", "speed", "memory", "shop"]
 
 
 def measure(part: str, work: Work, arguments: argparse.Namespace) -> list[list[object]]:
     if part == "shop":
         return measure_shop(work, arguments.grocery)
+    if part == "memory":
+        prepare(arguments.sroie, "test", work.out)
+        return measure_memory(work)
     if part == "speed":
         # Only this part needs PyTorch.
         from speed import measure_speed

@@ -1,10 +1,9 @@
-"""The CPU time of `label` on one core, beside fewer fields and beside transformers, and its memory at more rows.
+"""The CPU time of `label` on one core, beside fewer fields and beside transformers.
 
 Quorum's times include its start. That of transformers leaves out imports and loading. It computes in f32, and its
 vision tower sees each receipt once.
 """
 
-import contextlib
 import json
 import os
 import shutil
@@ -14,7 +13,6 @@ import tempfile
 import time
 from pathlib import Path
 
-import psutil
 import torch
 from PIL import Image
 from transformers import AutoModelForImageTextToText, AutoProcessor
@@ -68,25 +66,11 @@ def time_transformers(receipts: Path) -> float:
     return time.process_time() - began
 
 
-def measure_peak_megabytes(command: list[str | Path]) -> float:
-    """The most resident memory that the command's processes had together."""
-    process = psutil.Popen(command, stdout=sys.stderr)
-    peak = 0
-    while process.poll() is None:
-        with contextlib.suppress(psutil.Error):
-            peak = max(peak, sum(one.memory_info().rss for one in [process, *process.children(recursive=True)]))
-        time.sleep(0.25)
-    if process.returncode:
-        raise subprocess.CalledProcessError(process.returncode, command)
-    return peak / 1e6
-
-
 def measure_speed(work: Work) -> list[list[object]]:
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     with tempfile.TemporaryDirectory(dir=work.out) as folder:
         scratch = Path(folder)
         few = copy_receipts(work.out / "test", RECEIPTS, scratch / "few")
-        many = copy_receipts(work.out / "test", 10 * RECEIPTS, scratch / "many")
         one_field = scratch / "total.json"
         one_field.write_text(json.dumps({"properties": {"total": json.loads(SCHEMA.read_text())["properties"]["total"]}}))
 
@@ -96,15 +80,12 @@ def measure_speed(work: Work) -> list[list[object]]:
         one = time_cold(label(few, one_field), scratch) / RECEIPTS
         three = time_cold(label(few, SCHEMA), scratch) / RECEIPTS
         theirs = time_transformers(few) / RECEIPTS
-        small, large = (measure_peak_megabytes([*label(rows, SCHEMA), "--to", f"{rows}.csv"]) for rows in (few, many))
     figures = {
         "label, one field, CPU seconds a receipt": one,
         "label, three fields, CPU seconds a receipt": three,
         "transformers, three fields, CPU seconds a receipt": theirs,
         "three fields over one": three / one,
         "transformers over label": theirs / three,
-        f"peak MB on {RECEIPTS} receipts": small,
-        f"peak MB on {10 * RECEIPTS} receipts": large,
     }
     lines: list[list[object]] = [[name, f"{value:.2f}"] for name, value in figures.items()]
     return [["measure", "value"], *lines]
