@@ -31,7 +31,7 @@ def train(work: Work, name: str, options: list[str | Path], settings: list[str])
 
 def answer(work: Work, run: Path, split: str) -> Table:
     to = work.path(split, run.name)
-    work.run(to, ["answer", run, "--data", work.out / split, "--int8", "--to", to])
+    work.run(to, ["answer", run, "--data", work.out / split, "--int8", "--set=data.image_root=", "--to", to])
     return read_table(to)
 
 
