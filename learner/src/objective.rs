@@ -77,7 +77,8 @@ impl Rule {
     }
 }
 
-/// A copy of `values` with 0 at these indices. Masked tokens still count in the mean, so the others weigh no more for it.
+/// A copy of `values` with 0 at these indices. Masked tokens still count in the mean, so the others weigh no more
+/// for it.
 fn zero_at(values: &[f32], indices: &[u32]) -> Vec<f32> {
     let mut values = values.to_vec();
     for &index in indices {

@@ -183,7 +183,8 @@ pub fn attend_packs_backward(
                     let m = TILE.min(run.len - t);
                     let row = run.start + t;
                     let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(stem + t));
-                    let (a, b) = (sc.prefix.grad(geo, pack.prompt(), g), sc.own.grad(geo, path, g));
+                    let a = sc.prefix.grad(geo, pack.prompt(), g);
+                    let b = sc.own.grad(geo, path, g);
                     let grads = if n == 2 {
                         [a, b]
                     } else if is_prefix {
