@@ -57,10 +57,10 @@
 
   function verdict() {
     for (const id of ['outcome', 'verdict']) {
-      const { level, line, finding, evidence, next } = run[id], box = $(id);
+      const { level, line, finding, evidence, next, other_questions: other } = run[id], box = $(id);
       box.className = level;
       box.children[0].textContent = WORDS[level] || level;
-      box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), h('small', null, 'Next: ' + next)] : []));
+      box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), ...(other ? [h('small', null, 'Other questions: ' + other)] : []), h('small', null, 'Next: ' + next)] : []));
     }
     const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
     $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));

@@ -91,6 +91,14 @@ impl Record {
         Some(format!("img-{:.16}", blake3::hash(hashes.as_bytes()).to_hex()))
     }
 
+    /// What shows that two rows are about the same thing: the hashes of its images or, if it has none, its question.
+    pub fn identify(&self) -> Vec<String> {
+        match &self.images[..] {
+            [] => vec![self.question.trim().to_owned()],
+            images => images.iter().map(ImageBytes::hash).collect(),
+        }
+    }
+
     /// Whether it is no more than its images.
     pub fn asks_nothing(&self) -> bool {
         without_images(&self.question).is_empty()

@@ -89,7 +89,7 @@ fn unpacked(cache: &CacheSection) -> Option<PathBuf> {
     found.ok()
 }
 
-fn private_temp_dir() -> io::Result<PathBuf> {
+pub(crate) fn private_temp_dir() -> io::Result<PathBuf> {
     // SAFETY: geteuid(2) takes no arguments and cannot fail.
     let user = unsafe { libc::geteuid() };
     let dir = std::env::temp_dir().join(format!("quorum-cache-{user}"));

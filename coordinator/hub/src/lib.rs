@@ -12,6 +12,7 @@ mod environment;
 #[cfg(feature = "hub")]
 mod fetch;
 #[cfg(feature = "hub")]
+pub mod general;
 mod lock;
 mod name;
 #[cfg(feature = "hub")]

@@ -2,6 +2,7 @@
 
 use crate::choices::Scoring;
 use crate::known::{EarlierRow, KnownLabel};
+use crate::replay::Replay;
 use crate::sample_only::SampleOnly;
 use crate::teacher::Votes;
 use crate::vocabulary::Vocabulary;
@@ -59,7 +60,7 @@ pub struct RunInputs {
     model: Model,
     model_files: Vec<v1::SideFile>,
     /// Images and side files by BLAKE3.
-    blobs: HashMap<String, ImageBytes>,
+    pub(super) blobs: HashMap<String, ImageBytes>,
     orders: Mutex<Vec<(u64, Arc<[usize]>)>>,
     /// Training-data indices of the questions that the teacher answers, by teacher version.
     questions_by_teacher: BTreeMap<u64, Vec<usize>>,
@@ -75,6 +76,7 @@ pub struct RunInputs {
     /// Grey images served so far, by BLAKE3. There is one per size.
     greys: Mutex<HashMap<String, ImageBytes>>,
     pub(super) scoring: Scoring,
+    pub(super) replay: Replay,
 }
 
 /// A step's refill prompts come from this many following steps. It needs at most one step's worth, and as many again
@@ -173,6 +175,7 @@ impl RunInputs {
             anchors,
             anchor_indices,
             greys,
+            replay: Replay::default(),
         }
     }
 

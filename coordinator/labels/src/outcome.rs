@@ -1,6 +1,7 @@
 //! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy alone.
 
 use super::evaluate::{Gain, Gains};
+use super::forgetting::Forgetting;
 use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,6 +45,9 @@ pub struct Outcome {
     /// What to do now. `RUN_DIR` stands for the run until [`Outcome::in_run`] names it.
     #[serde(default)]
     pub next: String,
+    /// What changed on other questions than the task's. Empty if that was not checked.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub other_questions: String,
 }
 
 impl Default for Outcome {
@@ -55,6 +59,7 @@ impl Default for Outcome {
             finding: "nothing shows yet whether the model got better".into(),
             evidence: "that takes questions that it has not trained on, but no labels".into(),
             next: "measure it with coordinator compare RUN_DIR --data HELD_OUT".into(),
+            other_questions: String::new(),
         }
     }
 }
@@ -100,7 +105,7 @@ impl Outcome {
             ),
         };
         let evidence = format!("on {questions}, the 95 % interval is {low:+.1} to {high:+.1} points");
-        Self { level, line: String::new(), finding, evidence, next }
+        Self { level, line: String::new(), finding, evidence, next, other_questions: String::new() }
     }
 
     /// Names the run in the next step.
@@ -109,16 +114,22 @@ impl Outcome {
         Self { next: self.next.replacen("RUN_DIR", &quorum_core::shell::path(dir), 1), ..self }
     }
 
-    /// The finding, the evidence and the next step, a line each.
+    /// Adds the result of the check for forgetting, if there is one.
+    #[must_use]
+    pub fn with_forgetting(self, forgetting: Option<&Forgetting>) -> Self {
+        Self { other_questions: forgetting.map(|result| result.line.clone()).unwrap_or_default(), ..self }
+    }
+
+    /// The finding, the evidence, what changed on other questions and the next step, a line each.
     pub fn lines(&self) -> Vec<String> {
-        match self.finding.is_empty() {
-            true => vec![self.to_string()],
-            false => vec![
-                format!("{}: {}", self.level, self.finding),
-                format!("evidence: {}", self.evidence),
-                format!("next: {}", self.next),
-            ],
+        let other = (!self.other_questions.is_empty()).then(|| format!("other questions: {}", self.other_questions));
+        if self.finding.is_empty() {
+            return std::iter::once(self.to_string()).chain(other).collect();
         }
+        let mut lines = vec![format!("{}: {}", self.level, self.finding), format!("evidence: {}", self.evidence)];
+        lines.extend(other);
+        lines.push(format!("next: {}", self.next));
+        lines
     }
 
     /// The finding and its evidence.

@@ -13,6 +13,7 @@ mod doctor;
 mod eval;
 mod export;
 mod extend;
+mod general;
 mod grade;
 mod help;
 mod import;

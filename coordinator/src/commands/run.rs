@@ -1,5 +1,6 @@
 //! `coordinator`: a run from preparation to report.
 
+use super::general::{forgetting, replay};
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
 use super::voters::{self, Panel};
@@ -16,6 +17,7 @@ use quorum_model::{Arithmetic, ModelConfig};
 use quorum_preflight::plan::Model;
 use quorum_preflight::plan::time::Job;
 use quorum_preflight::prepare::fit::lacking;
+use quorum_preflight::prepare::general::{ReplaySources, checks_at_end, open_own_check};
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
 use quorum_server::run::{Handle, RunEnd};
 use quorum_server::service::bind;
@@ -90,6 +92,11 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     // Validate the voters before creating the run.
     let is_new = config.teacher.has_voters() && request.resume.is_none();
     let panel = is_new.then(|| Panel::open(&config, options)).transpose()?;
+    let replay_sources = ReplaySources::open(&config)?;
+    if config.forgetting.check {
+        // A mistake in these would otherwise show only after the last step.
+        open_own_check(&config)?;
+    }
     let mut prepared = prepare(&request, config).await?;
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
@@ -97,21 +104,33 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
             .iter()
             .for_each(|note| logging::notify(&format!("note: {note}")));
     }
-    if !voters::train::unanswered(&prepared).is_empty() {
-        // Each voter's run listens at the same addresses.
+    let needs_replay = replay::is_unanswered(&prepared) && !options.answers_only;
+    let needs_ballots = !voters::train::unanswered(&prepared).is_empty();
+    if needs_replay || needs_ballots {
+        // The runs in which these models answer listen at the same addresses.
         drop(sockets);
         let (dir, mut stop) = (prepared.dir.clone(), StopSignals::watch()?);
         let cut_short = |end, signal| cut_short(end, signal, &dir, &resuming(&dir, options));
+        let answered = async {
+            if needs_replay {
+                prepared = replay::collect(prepared, &replay_sources, options).await?;
+            }
+            if needs_ballots {
+                prepared = voters::train::consulted(prepared, panel, options).await?;
+            }
+            anyhow::Ok(prepared)
+        };
         prepared = tokio::select! {
             biased;
             number = stop.next() => return cut_short(RunEnd::Stopped, number),
             _ = give_back.recv() => return cut_short(RunEnd::Preempted, 0),
-            consulted = voters::train::consulted(prepared, panel, options) => consulted.inspect_err(|_| {
+            answered = answered => answered.inspect_err(|_| {
                 logging::notify(&format!("the answers so far are kept; resume with: {}", resuming(&dir, options)));
             })?,
         };
         sockets = bind(&prepared.material.config.cluster)?;
     }
+    replay::attach(&mut prepared, &replay_sources)?;
     if !options.engine_url.is_empty() {
         prepared.notes.push(quorum_server::run::SERVED.to_owned());
     }
@@ -120,7 +139,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
     if complete(&prepared) && !options.stay {
-        conclude(&finish(&inputs, &dir)?, style);
+        conclude(&check_and_finish(&inputs, &dir, options).await?, style);
         return Ok(ExitCode::SUCCESS);
     }
     let progress = Arc::new(Progress::new(style));
@@ -143,7 +162,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     if options.stay && over {
         progress.close();
-        conclude(&finish(&inputs, &dir)?, style);
+        conclude(&check_and_finish(&inputs, &dir, options).await?, style);
         StopSignals::watch()?.next().await;
         running.end(&RunEnd::Stopped).await;
         dir.remove(ENDPOINTS);
@@ -155,7 +174,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     drop(ledger);
     progress.close();
     if over {
-        conclude(&finish(&inputs, &dir)?, style);
+        conclude(&check_and_finish(&inputs, &dir, options).await?, style);
     }
     cut_short(end, signal, &dir, &resuming(&dir, options))
 }
@@ -320,6 +339,36 @@ async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
     while !enough(&run.status().await.unwrap_or_default()) {
         tokio::time::sleep(GLANCE).await;
     }
+}
+
+/// Writes the report, and adds the check for forgetting if one is due. A stop signal gives up the check alone.
+async fn check_and_finish(inputs: &RunInputs, dir: &RunDir, options: &RunOptions) -> anyhow::Result<Report> {
+    let report = finish(inputs, dir)?;
+    let config = &inputs.config;
+    let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty();
+    if !(is_trained && checks_at_end(config) && forgetting::applies(config)) {
+        return Ok(report);
+    }
+    // The workers of such a run have left, and this machine may be far too small for the model.
+    if options.workers == 0 || !options.engine_url.is_empty() {
+        if report.forgetting.is_none() {
+            logging::notify("note: the check for forgetting needs local workers; `coordinator compare` runs it");
+        }
+        return Ok(report);
+    }
+    let request = forgetting::Request {
+        run_dir: dir.path().to_owned(),
+        step: None,
+        settings: config.forgetting.clone(),
+        options: options.clone(),
+        workers: None,
+    };
+    let mut stop = StopSignals::watch()?;
+    tokio::select! {
+        checked = tokio::task::spawn_blocking(move || request.check_or_warn()) => checked?,
+        _ = stop.next() => logging::notify("stopped the check for forgetting; `coordinator compare` repeats it"),
+    }
+    finish(inputs, dir)
 }
 
 /// Writes report.json and the per-question files from the ledger.

@@ -5,8 +5,8 @@ use quorum_cluster::member::StopSignals;
 use quorum_core::RunConfig;
 use quorum_core::config::{
     AnswerForm, CheckpointSection, ClusterSection, ConfigError, DataSection, ImagePlacement, LoraSection,
-    ObjectiveSection, OptimSection, PoolSection, RolloutSection, RunSection, SentinelSection, TeacherSection,
-    from_toml, to_toml,
+    ObjectiveSection, OptimSection, PoolSection, ReplaySection, RolloutSection, RunSection, SentinelSection,
+    TeacherSection, from_toml, to_toml,
 };
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -95,6 +95,7 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
     c.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
     c.train.freeze.clear();
     c.train.lora = LoraSection::default();
+    c.replay = ReplaySection::default();
     c.checkpoint = CheckpointSection::default();
     // Without training, there is no collapse to detect.
     c.sentinel = SentinelSection::default();

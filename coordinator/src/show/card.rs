@@ -1,6 +1,7 @@
 //! The model card of an exported model: its origin, data, training method and results, and the source of any gain.
 
 pub(crate) mod fields;
+mod forgetting;
 mod method;
 mod usage;
 mod voters;
@@ -11,6 +12,7 @@ use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::health::rollback::Rollback;
 use quorum_core::text::count;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
+use quorum_labels::forgetting::Forgetting;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::known::Summary;
 use quorum_labels::outcome::{Level, Outcome};
@@ -45,6 +47,8 @@ pub struct Facts {
     pub gain: Option<Gains>,
     /// Outcomes of `coordinator compare` for these weights, newest last.
     pub compared: Vec<Outcome>,
+    /// What these weights changed on other questions, if that was checked.
+    pub forgetting: Option<Forgetting>,
     /// How the voters were weighed, in a run that had any.
     pub fusion: Option<Fusion>,
     /// What a person's labels did, in a run that had any.
@@ -117,6 +121,9 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     facts.fusion.iter().for_each(|fusion| voters::section(&mut out, fusion));
     facts.known_labels.iter().for_each(|known| voters::known_labels(&mut out, known));
     results(&mut out, config, facts);
+    if let Some(result) = &facts.forgetting {
+        forgetting::section(&mut out, result);
+    }
     recipe(&mut out, config, facts);
     provenance(&mut out, config, facts);
     limits(&mut out, config);
@@ -266,11 +273,13 @@ fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
         &mut data.test,
         &mut data.image_root,
         &mut shown.teacher.run,
+        &mut shown.forgetting.questions,
     ] {
         *path = last(path);
     }
     shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
     shown.teacher.known_labels.iter_mut().for_each(|source| *source = last(source));
+    shown.replay.sources.iter_mut().for_each(|source| *source = last(source));
     let mut table = quorum_core::config::to_table(&shown).unwrap_or_default();
     table.remove("cluster");
     let text = toml::to_string_pretty(&table).unwrap_or_default();

@@ -1,13 +1,16 @@
-//! report.json: a finished run's results. It is derived only from the ledger and the comparisons, so it can be regenerated at any time.
+//! report.json: a finished run's results. It is derived only from the ledger, the comparisons and the check for
+//! forgetting, so it can be regenerated at any time.
 
 use quorum_core::config::{self, RunConfig};
 use quorum_core::health::{Level, Point, Probe, assess};
 use quorum_labels::evaluate::{EvalMetrics, Gains};
+use quorum_labels::forgetting::Forgetting;
 use quorum_labels::known::Summary;
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
 use quorum_store::rundir::compared::Comparisons;
+use quorum_store::rundir::forgetting::find_forgetting;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -68,6 +71,9 @@ pub struct Report {
     /// Which rows a person labelled, and what that changed. Absent in a run without known labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_labels: Option<Summary>,
+    /// What changed on other questions than the task's. Absent if that was not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forgetting: Option<Forgetting>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -93,6 +99,7 @@ pub fn report(
     let own = Outcome::of(steps, gain, metrics(steps).map(|after| after.n));
     Ok(Report {
         outcome: Comparisons::shown(run_dir.as_ref()).of_run(run_dir.as_ref(), &weights_sha256, own),
+        forgetting: find_forgetting(run_dir.as_ref(), &weights_sha256),
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before: metrics(0), after: metrics(steps), gain },

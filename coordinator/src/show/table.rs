@@ -133,6 +133,7 @@ mod tests {
         };
         let report = Report {
             known_labels: None,
+            forgetting: None,
             eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },
             verdict: "watch: responses shrank".into(),
             outcome: Default::default(),

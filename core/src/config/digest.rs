@@ -1,8 +1,8 @@
 //! The digest of the settings that determine a run's result. Keys added later leave the digests of older runs unchanged.
 
 use super::{
-    CacheSection, CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection,
-    TeacherSection,
+    CacheSection, CheckpointSection, ClusterSection, ForgettingSection, Reduction, ReplaySection, RolloutSection,
+    RunConfig, SentinelSection, TeacherSection,
 };
 use crate::objective::Correction;
 
@@ -34,6 +34,11 @@ pub fn digest(config: &RunConfig) -> String {
     // The sentinel may be reconfigured on resume; its earlier actions are in the ledger.
     c.sentinel = SentinelSection::default();
     c.cache = CacheSection::default();
+    c.forgetting = ForgettingSection::default();
+    // The replayed questions and their answers are stored in the ledger.
+    for path in c.replay.sources.iter_mut().filter(|source| ReplaySection::is_path(source)) {
+        path.clear();
+    }
     c.learner.threads = 0;
     let has_other_steps = c.pool.neighbours > 0 || c.teacher.has_voters() || c.teacher.has_known_labels();
     if c.pool.prior == 0.0 && !(has_other_steps && c.pool.guards_steps()) {

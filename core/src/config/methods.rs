@@ -13,11 +13,12 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 16] = methods![
+const METHODS: [Method; 17] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
     "adapt" on "digits",
     "ensemble" on "digits",
+    "ensemble_replay" on "digits",
     "grpo" on "digits-grpo",
     "sft" on "digits",
     "lmsi" on "digits",

@@ -71,7 +71,9 @@ pub struct RunConfig {
     pub objective: ObjectiveSection,
     pub optim: OptimSection,
     pub train: TrainSection,
+    pub replay: ReplaySection,
     pub eval: EvalSection,
+    pub forgetting: ForgettingSection,
     pub checkpoint: CheckpointSection,
     pub sentinel: SentinelSection,
     pub cluster: ClusterSection,
@@ -151,6 +153,11 @@ impl RunConfig {
     /// The number of prompts in this share of a step, rounded up.
     pub fn prompts_of_share(&self, share: f32) -> u32 {
         (share * self.rollout.prompts_per_step as f32).ceil() as u32
+    }
+
+    /// The number of replayed rows that join each step.
+    pub fn replay_rows(&self) -> u32 {
+        self.replay.count_rows(self.rollout.prompts_per_step)
     }
 
     /// Version of the policy that the groups of `step` are sampled from.

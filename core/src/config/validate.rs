@@ -16,7 +16,7 @@ pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
             wrong.push(message.to_owned());
         }
     };
-    let sections: [fn(&RunConfig, &mut Need); 13] = [
+    let sections: [fn(&RunConfig, &mut Need); 14] = [
         run,
         rollout_and_vote,
         augmentation,
@@ -26,6 +26,7 @@ pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
         judge,
         objective_and_optimiser,
         doubt,
+        replay,
         evaluation_and_checkpoints,
         learner,
         cluster,
@@ -50,6 +51,18 @@ fn run(c: &RunConfig, need: &mut Need) {
         c.run.extended_from.first() != Some(&0)
             && c.run.extended_from.iter().chain([&c.run.steps]).collect::<Vec<_>>().windows(2).all(|w| w[0] < w[1]),
         "run.extended_from must rise and end below run.steps; `coordinator extend RUN_DIR --steps N` writes it",
+    );
+}
+
+fn replay(c: &RunConfig, need: &mut Need) {
+    need((0.0..=0.9).contains(&c.replay.share), "replay.share must be between 0 and 0.9; 0 = off");
+    need(
+        c.replay.share <= 0.0 || !c.objective.kind.samples(),
+        "replay.share needs objective.kind = \"imitation\" or \"sft\": choose such a recipe, or set replay.share=0",
+    );
+    need(
+        !c.replay.sources.is_empty() && c.replay.sources.iter().all(|source| !source.is_empty()),
+        "replay.sources must list \"own\", \"bundled\" or paths of questions; to turn replay off, set replay.share=0",
     );
 }
 

@@ -103,6 +103,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.schema", "''")],
     &[("data.max_tiles", "0")],
     &[("teacher.max_new_tokens", "0")],
+    &[("replay.share", "0.0"), ("replay.sources", "['own', 'bundled']")],
+    &[("forgetting.check", "true"), ("forgetting.questions", "''")],
 ];
 
 /// Parses a legacy value.

@@ -232,7 +232,7 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
         },
         worker_threads: cores.div_ceil(workers.max(1)).max(1),
         supervised: !c.objective.kind.samples(),
-        prompts_per_step: u64::from(r.prompts_per_step.max(1)),
+        prompts_per_step: u64::from(r.prompts_per_step.max(1)) + u64::from(c.replay_rows()),
         group_size: group,
         train_size: if r.train_size == 0 { group } else { u64::from(r.train_size) },
         answers: group.max(t.samples.into()),

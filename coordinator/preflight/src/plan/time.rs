@@ -6,6 +6,7 @@ use super::training::training;
 use super::work::{Asked, Load, lengths};
 use crate::prepare::RunRequest;
 use crate::prepare::fit::fit;
+use crate::prepare::general::{checks_at_end, checks_forgetting};
 use quorum_core::config::{self, ObjectiveKind, RunConfig};
 use quorum_core::fusion::voter::{Voter, endpoint};
 use quorum_core::pool::MIN_ROWS;
@@ -35,7 +36,7 @@ pub type Seconds = [f64; 2];
 pub struct TimePlan {
     pub phases: Vec<(String, Seconds)>,
     pub seconds: Seconds,
-    /// Voters whose time is not counted, such as endpoints.
+    /// What takes time but is not counted, such as the voters at endpoints.
     pub uncounted: Vec<String>,
 }
 
@@ -69,6 +70,12 @@ impl Job<'_> {
                 }
                 None => uncounted.push(voter.name),
             }
+        }
+        if config.replay_rows() > 0 {
+            uncounted.push("the answers for replay".to_owned());
+        }
+        if checks_at_end(config) && checks_forgetting(config, model.shapes.elements, model.config.sees()) {
+            uncounted.push("the check for forgetting".to_owned());
         }
         let speeds = trial(phases.iter().flat_map(|(_, loads)| loads.iter().flatten()))?;
         let seconds = |loads: &Vec<Load>| {

@@ -131,9 +131,14 @@ impl<'a> Asked<'a> {
             true => prompts * f64::from(sampled == 0.0 && views > 1.0),
             false => prompts * seen * if tower_learns { 3.0 + scoring } else { 1.0 },
         };
+        let replayed = amounts.steps as f64 * f64::from(c.replay_rows());
         let training = vec![
             self.tower(towers),
-            self.decoder(passes * prompts * seen * self.tokens as f64 + predicting, predicting, self.tokens),
+            self.decoder(
+                passes * (prompts * seen + replayed) * self.tokens as f64 + predicting,
+                predicting,
+                self.tokens,
+            ),
         ];
 
         let (asked, responses) = ((amounts.evaluations * test) as f64, 1 + 2 * u64::from(c.eval.samples));

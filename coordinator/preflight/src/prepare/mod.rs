@@ -5,6 +5,7 @@ mod data;
 mod error;
 pub mod field_table;
 pub mod fit;
+pub mod general;
 pub mod known;
 pub mod labelled_run;
 pub mod labels_file;
@@ -31,7 +32,7 @@ use crate::prepare::lengths::Ruler;
 use crate::prepare::model::weights;
 use crate::prepare::stored_run::{RowKey, json_write};
 use crate::prepare::unusual::{Known, of_data, unusual};
-use quorum_core::config::{self, DataSection, RunConfig};
+use quorum_core::config::{self, DataSection, ReplaySection, RunConfig};
 use quorum_core::fusion::voter::endpoint;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_hub::{self as hub, bundled};
@@ -143,7 +144,9 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
     let is_path =
         |source: &&mut String| Path::new(file_of(source)).exists() || known::find_reviewed_run(source).is_some();
     let known = config.teacher.known_labels.iter_mut().filter(is_path);
-    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters).chain(known) {
+    let replayed = config.replay.sources.iter_mut().filter(|source| ReplaySection::is_path(source));
+    let others = [&mut config.teacher.run, &mut config.forgetting.questions];
+    for path in paths.into_iter().chain(model).chain(others).chain(voters).chain(known).chain(replayed) {
         if !path.is_empty() && !hub::is_name(path) {
             *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
         }
@@ -276,14 +279,15 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
     preset_notes.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
 }
 
-/// A note on the extra settings that `--recipe adapt` or `ensemble` implies, unless they were overridden.
+/// A note on the extra settings that the recipes for short answers imply, unless they were overridden.
 fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
     let short = config.vote.extract.whole && config.data.suffix.is_empty();
     let both =
         [(short, "--short-answers"), (!config.data.tiles, "no tiles (--set data.tiles=true sees more detail, slowly)")];
     let implied: Vec<&str> = both.into_iter().filter_map(|(stands, what)| stands.then_some(what)).collect();
     let method = config::examine(request.config.as_deref(), &request.set).method;
-    let method = method.filter(|method| ["adapt", "ensemble"].contains(method) && !implied.is_empty())?;
+    let method =
+        method.filter(|method| ["adapt", "ensemble", "ensemble_replay"].contains(method) && !implied.is_empty())?;
     Some(format!("recipe {method} implies {}", implied.join(" and ")))
 }
 

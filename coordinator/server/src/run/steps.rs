@@ -96,7 +96,7 @@ impl Actor {
         if self.state.phase() == Phase::Complete || step.min(committed) >= self.state.terms().steps {
             return nothing(Head::RunComplete);
         }
-        if self.ended() || !self.state.learner_may_compute(self.epoch.now()) {
+        if self.ended() || self.inputs.lacks_replay() || !self.state.learner_may_compute(self.epoch.now()) {
             return nothing(Head::Pending);
         }
         let replay = step < committed;

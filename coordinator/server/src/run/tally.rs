@@ -64,6 +64,10 @@ impl Tally {
             let own = inputs.config.rollout.prompts_per_step as usize;
             values.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
         }
+        if let Some(used) = values.get_mut("groups_used") {
+            // The learner counts the replayed rows too, which teach nothing about the task.
+            *used = (*used - f64::from(inputs.config.replay_rows())).max(0.0);
+        }
         values.extend(blind_agreement.map(|same| ("blind_agreement_ratio".into(), same)));
         if let Some(ratio) = anchors.share() {
             values.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);

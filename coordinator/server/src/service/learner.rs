@@ -5,6 +5,7 @@ use super::{Shared, entry};
 use crate::run::{Batch, Head, status_of};
 use crate::weights::{Published, Untaken, Upload};
 use quorum_core::task::TaskKind;
+use quorum_labels::inputs::NoSuchTask;
 use quorum_proto::v1::batch_part::Part;
 use quorum_proto::v1::learner_server::Learner;
 use quorum_proto::v1::{self, BatchState, GroupState};
@@ -23,8 +24,9 @@ pub(super) struct LearnerService(pub(super) Shared);
 
 impl LearnerService {
     fn parts(&self, step: u64, batch: Batch) -> Result<Vec<v1::BatchPart>, Status> {
-        let items = batch.groups.len() as u32;
-        let of = |state: BatchState| v1::BatchHead { state: state.into(), step, items, ..Default::default() };
+        let items = self.list_items(step, batch.groups).map_err(|e| Status::internal(e.to_string()))?;
+        let count = items.len() as u32;
+        let of = |state: BatchState| v1::BatchHead { state: state.into(), step, items: count, ..Default::default() };
         let head = match batch.head {
             Head::Pending => of(BatchState::Pending),
             Head::RunComplete => of(BatchState::RunComplete),
@@ -39,14 +41,19 @@ impl LearnerService {
             },
         };
         let mut parts = vec![v1::BatchPart { part: Some(Part::Head(head)) }];
-        for group in batch.groups {
-            let task = Task { purpose: TaskKind::Train, step, slot: group.slot };
-            let prompt = self.0.material.prompt(task).map_err(|e| Status::internal(e.to_string()))?;
-            parts.push(v1::BatchPart {
-                part: Some(Part::Item(v1::BatchItem { prompt: Some(prompt), group: Some(group) })),
-            });
-        }
+        parts.extend(items.into_iter().map(|item| v1::BatchPart { part: Some(Part::Item(item)) }));
         Ok(parts)
+    }
+
+    /// A step's groups with their prompts, and its replayed rows.
+    fn list_items(&self, step: u64, groups: Vec<v1::GroupMsg>) -> Result<Vec<v1::BatchItem>, NoSuchTask> {
+        let inputs = &self.0.material;
+        let mut items = Vec::new();
+        for group in groups {
+            let prompt = inputs.prompt(Task { purpose: TaskKind::Train, step, slot: group.slot })?;
+            items.push(v1::BatchItem { prompt: Some(prompt), group: Some(group) });
+        }
+        inputs.mix_in_replay(step, items)
     }
 
     /// The outcome that the upload starting with this chunk would have.

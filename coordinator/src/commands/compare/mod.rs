@@ -119,7 +119,11 @@ pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Res
     let _lock = claim(&options.run_dir)?;
     Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;
     let source = Source::new(options, &sides)?;
+    let check = sides.request_check(run, options.workers)?;
     let comparison = Arc::new(sides.answered()?);
+    if let Some(check) = check {
+        check.check_or_warn();
+    }
     let sample = Sample::open(&comparison, source.judged(), options.judgements, options.seed)?;
     let (run_dir, of) = (options.run_dir.clone(), comparison.clone());
     let outcome = move |sample: &Sample| Ok(serde_json::json!(result::conclude(&run_dir, &of, sample)?.outcome));

@@ -13,12 +13,8 @@ pub(super) fn trained_on(run: &RunConfig, records: &[Record]) -> Result<HashSet<
 }
 
 fn shared(train: &[Record], records: &[Record]) -> HashSet<u64> {
-    let marks = |record: &Record| match &record.images[..] {
-        [] => vec![record.question.trim().to_owned()],
-        images => images.iter().map(|image| image.hash()).collect(),
-    };
-    let seen: HashSet<String> = train.iter().flat_map(marks).collect();
-    records.iter().filter(|record| marks(record).iter().any(|mark| seen.contains(mark))).map(|r| r.row).collect()
+    let seen: HashSet<String> = train.iter().flat_map(Record::identify).collect();
+    records.iter().filter(|record| record.identify().iter().any(|mark| seen.contains(mark))).map(|r| r.row).collect()
 }
 
 #[cfg(test)]

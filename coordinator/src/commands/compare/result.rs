@@ -9,9 +9,11 @@ use quorum_cluster::logging::notify;
 use quorum_core::text::{count, hanging};
 use quorum_labels::comparison::{Judgement, Tally};
 use quorum_labels::evaluate::Gain;
+use quorum_labels::forgetting::Forgetting;
 use quorum_labels::interval::SCORE;
 use quorum_labels::outcome::{Level, Outcome};
 use quorum_store::rundir::compared::{Compared, Comparisons};
+use quorum_store::rundir::forgetting::find_forgetting;
 use quorum_store::rundir::{REPORT, replace};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -53,6 +55,8 @@ pub(super) struct Found {
     fields: Vec<FieldResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     valid_json: Option<ValidObjects>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forgetting: Option<Forgetting>,
 }
 
 /// The start model's and the candidate's share of right answers.
@@ -76,6 +80,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
             finding,
             evidence: made,
             next,
+            other_questions: String::new(),
         }
     };
     let [start_accuracy, candidate_accuracy] =
@@ -86,8 +91,11 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
         Judged::Labels => ("labels", None),
     };
     let [start_answers, candidate_answers] = of.files.clone();
+    let outcome = look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look).in_run(run_dir));
+    let forgetting = of.checkpoint.as_ref().and_then(|weights| find_forgetting(run_dir, &weights.weights_sha256));
     Ok(Found {
-        outcome: look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look).in_run(run_dir)),
+        outcome: outcome.with_forgetting(forgetting.as_ref()),
+        forgetting,
         gain: look.map(|look| tally.gain_at(look)),
         wins: look.map(|_| tally.wins),
         losses: look.map(|_| tally.losses),
@@ -143,7 +151,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
     Ok(look)
 }
 
-/// Recomputes the outcome in a finished run's report.json.
+/// Brings the outcome and the check for forgetting up to date in a finished run's report.json.
 fn refresh_report(run_dir: &Path, all: &Comparisons) -> anyhow::Result<()> {
     if !run_dir.join(REPORT).is_file() {
         return Ok(());
@@ -152,8 +160,11 @@ fn refresh_report(run_dir: &Path, all: &Comparisons) -> anyhow::Result<()> {
     let old = json!(report);
     let gains = serde_json::from_value(old["eval"]["gain"].clone()).ok();
     let own = Outcome::of(old["steps"].as_u64().unwrap_or(0), gains, old["eval"]["after"]["n"].as_u64());
-    report
-        .insert("outcome".into(), json!(all.of_run(run_dir, old["weights_sha256"].as_str().unwrap_or_default(), own)));
+    let weights_sha256 = old["weights_sha256"].as_str().unwrap_or_default();
+    report.insert("outcome".into(), json!(all.of_run(run_dir, weights_sha256, own)));
+    if let Some(forgetting) = find_forgetting(run_dir, weights_sha256) {
+        report.insert("forgetting".into(), json!(forgetting));
+    }
     Ok(replace(run_dir, REPORT, &format!("{:#}\n", Value::Object(report)))?)
 }
 

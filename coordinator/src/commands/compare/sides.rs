@@ -5,6 +5,7 @@ use super::files::key;
 use super::pairs::Comparison;
 use super::{CompareOptions, answers, overlap};
 use crate::commands::answer::{rows::Row, rows::inputs, rows_of};
+use crate::commands::general::forgetting;
 use crate::commands::options::RunOptions;
 use crate::commands::output::Inputs;
 use crate::commands::scratch::{without_steps, written};
@@ -19,6 +20,7 @@ use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_model::Checkpoint;
+use quorum_preflight::prepare::general::open_own_check;
 use quorum_preflight::prepare::training_data;
 use quorum_preflight::prepare::unusual::of_data;
 use quorum_store::ledger::History;
@@ -130,6 +132,22 @@ impl Sides {
             Candidate::PseudoLabels(_) => "name their file with --set data.train_labels=FILE",
         };
         bail!("--by-labels: {}; {fix}, or leave the option out", self.data.describe_row(record.row, "no label"))
+    }
+
+    /// The check for forgetting that goes with this comparison, if any.
+    pub fn request_check(&self, run: &RunOptions, workers: Option<u32>) -> anyhow::Result<Option<forgetting::Request>> {
+        let Candidate::Checkpoint(weights) = &self.candidate else { return Ok(None) };
+        if !forgetting::applies(&self.config) {
+            return Ok(None);
+        }
+        open_own_check(&self.config)?;
+        Ok(Some(forgetting::Request {
+            run_dir: self.run_dir.clone(),
+            step: Some(weights.step),
+            settings: self.config.forgetting.clone(),
+            options: run.clone(),
+            workers,
+        }))
     }
 
     /// Generates both sides' answers unless they are cached, and pairs them.

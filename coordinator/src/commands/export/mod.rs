@@ -11,6 +11,7 @@ use clap::{Args, ValueEnum};
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::text::count;
+use quorum_labels::forgetting::Level;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
@@ -19,6 +20,7 @@ use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step}
 use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::compared::Comparisons;
+use quorum_store::rundir::forgetting::find_forgetting;
 use std::path::{Path, PathBuf};
 
 /// Parameters of a model that takes seconds to write.
@@ -201,6 +203,9 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
     if let Some(worse) = facts.worse().filter(|_| as_trained) {
         quorum_cluster::logging::notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
     }
+    if let Some(result) = facts.forgetting.as_ref().filter(|result| as_trained && result.level == Level::Warning) {
+        quorum_cluster::logging::notify(&format!("other questions: {}", result.line));
+    }
     if let Some(loss) = rounding(&config, &facts) {
         quorum_cluster::logging::notify(&format!("warning: {loss}"));
     }
@@ -326,6 +331,7 @@ fn facts(
         after: metrics(row.steps),
         gain,
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
+        forgetting: find_forgetting(run, promised(history, row)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
         pool_steps: None,

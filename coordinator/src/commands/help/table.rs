@@ -23,7 +23,8 @@ pub const TASKS: [(&str, &str); 7] = [
 ];
 pub const FIRST_EXAMPLE: &str = "  coordinator train --model HuggingFaceTB/SmolVLM-256M-Instruct --data photos \\
       --question 'Which fruit is this?' --choices choices.txt \\
-      --voter google/siglip2-base-patch16-224 --out runs/mine";
+      --voter google/siglip2-base-patch16-224 --recipe ensemble_replay \\
+      --out runs/mine";
 
 /// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [

@@ -9,7 +9,14 @@ pub(super) fn method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Strin
         (false, true) => " Each field was voted on separately, and a response got the mean of its fields' rewards.",
         (false, false) => " Fields without a label were left out of the loss.",
     };
-    describe_objective(config, pool_steps) + by_field
+    let replay = match config.replay_rows() {
+        0 => String::new(),
+        rows => format!(
+            " In each step, {rows} of {} rows replayed the start model's own answers to general questions.",
+            rows + config.rollout.prompts_per_step
+        ),
+    };
+    describe_objective(config, pool_steps) + by_field + &replay
 }
 
 fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {

@@ -24,7 +24,7 @@ pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
 pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, VOTER_KEYS, WORDINGS};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
-pub use recover::{FUSION, KNOWN_LABELS, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
+pub use recover::{FUSION, KNOWN_LABELS, POOLED, REPLAY, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
 pub use seal::Damaged;
 pub use thread::Ledger;
 pub use write::Write;

@@ -24,6 +24,9 @@ pub const POOLED: &str = "pool";
 /// Meta key of the voter weights, written in the same transaction.
 pub const FUSION: &str = "fusion";
 
+/// Meta key of the replayed questions, with the start model's responses.
+pub const REPLAY: &str = "replay";
+
 /// Meta key of the known labels that the run began with.
 pub const KNOWN_LABELS: &str = "known_labels";
 /// Meta key of those that are about no row of its data, which it keeps for later runs.

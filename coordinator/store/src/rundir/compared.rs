@@ -2,6 +2,7 @@
 
 use super::checkpoints::MANIFEST;
 use super::error::{RunDirError, io_error};
+use super::forgetting::find_forgetting;
 use crate::ledger::CheckpointRow;
 use quorum_core::digest::sha256_hex;
 use quorum_labels::comparison::Tally;
@@ -79,10 +80,16 @@ impl Comparisons {
         self.outcomes(|weights| weights.weights_sha256 == weights_sha256)
     }
 
-    /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint.
+    /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint,
+    /// and with that version's check for forgetting.
     pub fn of_run(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
+        let outcome = self.combine(run_dir, weights_sha256, own).in_run(run_dir);
+        outcome.with_forgetting(find_forgetting(run_dir, weights_sha256).as_ref())
+    }
+
+    fn combine(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
         let Some((last, weights)) = self.0.iter().rev().find_map(|one| Some((one, one.checkpoint.as_ref()?))) else {
-            return own.in_run(run_dir);
+            return own;
         };
         let manifest = newest_manifest(run_dir);
         let newest = |w: &Weights| w.weights_sha256 == weights_sha256 || Some(&w.manifest) == manifest.as_ref();
@@ -92,7 +99,7 @@ impl Comparisons {
             outcome.evidence =
                 format!("only the checkpoint of step {} was compared: {}", weights.step, last.outcome.level);
         }
-        outcome.in_run(run_dir)
+        outcome
     }
 }
 

@@ -4,6 +4,7 @@ pub mod checkpoints;
 pub mod compared;
 mod error;
 mod files;
+pub mod forgetting;
 pub mod journal;
 mod owner;
 mod retention;

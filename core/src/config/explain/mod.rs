@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use toml::{Table, Value};
 
 /// The source files that define the configuration types.
-const SOURCES: [&str; 16] = [
+const SOURCES: [&str; 17] = [
     include_str!("../mod.rs"),
     include_str!("../sections/run.rs"),
     include_str!("../sections/sentinel.rs"),
@@ -25,6 +25,7 @@ const SOURCES: [&str; 16] = [
     include_str!("../sections/rollout.rs"),
     include_str!("../sections/teacher.rs"),
     include_str!("../sections/pool.rs"),
+    include_str!("../sections/forgetting.rs"),
     include_str!("../sections/judge.rs"),
     include_str!("../sections/objective.rs"),
     include_str!("../sections/cluster.rs"),

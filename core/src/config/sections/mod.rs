@@ -5,6 +5,7 @@
 mod cache;
 mod cluster;
 mod data;
+mod forgetting;
 mod judge;
 mod objective;
 mod pool;
@@ -16,6 +17,7 @@ mod teacher;
 pub use cache::*;
 pub use cluster::*;
 pub use data::*;
+pub use forgetting::*;
 pub use judge::*;
 pub use objective::*;
 pub use pool::*;

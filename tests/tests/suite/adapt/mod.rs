@@ -3,9 +3,11 @@
 mod endpoint;
 mod fields;
 mod first_use;
+mod forgetting;
 mod gguf;
 mod int8;
 mod lists;
+mod replay;
 mod review;
 mod shop;
 mod voters;

@@ -56,6 +56,16 @@ fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_los
 }
 
 #[test]
+fn replay_asks_general_questions_instead_of_the_schemas() {
+    let desk = desk();
+    let line = format!("{TRAIN} {VOTED} --recipe ensemble_replay");
+    let replayed = desk.train("replayed", &line);
+    let history = quorum_coordinator::ledger::Ledger::inspect(&desk.at("replayed/ledger.db")).unwrap();
+    assert!(history.meta["replay"].contains("What is in the background?") && !history.meta["replay"].contains("JSON"));
+    assert_ne!(replayed, desk.train("plain", &format!("{line} --set replay.share=0 --set teacher.run=replayed")));
+}
+
+#[test]
 fn a_student_is_evaluated_compared_and_exported_by_field() {
     let desk = desk();
     let report = desk.start("run", &format!("{TRAIN} {VOTED} {THOROUGH} --test test.jsonl")).finish(LIMIT);

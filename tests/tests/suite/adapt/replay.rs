@@ -1,0 +1,86 @@
+//! Replay of the start model's answers to general questions.
+
+use super::{ADAPT, Desk, LIMIT};
+use quorum_coordinator::ledger::Ledger;
+use quorum_tests::repository;
+use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::fs;
+
+/// The rows that a run replays, by source.
+fn read_replayed(desk: &Desk, run: &str) -> Vec<Vec<Value>> {
+    let history = Ledger::inspect(&desk.at(run).join("ledger.db")).unwrap();
+    let mut stored: Value = serde_json::from_str(&history.meta["replay"]).unwrap();
+    serde_json::from_value(stored["sources"].take()).unwrap()
+}
+
+#[test]
+fn a_replayed_row_trains_like_a_row_with_the_start_models_response() {
+    let desk = Desk::new();
+    std::os::unix::fs::symlink(repository().join("assets/model"), desk.at("digits")).unwrap();
+    let task = json!({"image": "0.png", "question": "What is the sum?", "response": "7"});
+    let mut general = json!({"image": "1.png", "question": "Which digit is larger?"});
+    fs::write(desk.at("task.jsonl"), task.to_string()).unwrap();
+    fs::write(desk.at("general.jsonl"), general.to_string()).unwrap();
+    desk.output_of("answer --model digits --data general.jsonl --set data.suffix= --to answer.jsonl");
+    let answered = &desk.lines("answer.jsonl")[0];
+    assert_eq!(answered["finish_reason"], "stop");
+    general["response"] = answered["response"].clone();
+    fs::write(desk.at("both.jsonl"), format!("{task}\n{general}\n")).unwrap();
+
+    let train = "train --model digits --set objective.kind=sft --set data.suffix= --set run.epochs=0 --set run.steps=2 \
+                 --set optim.gradient_batches=1 --set optim.learning_rate=1e-3";
+    let replay = "--set replay.share=0.5 --set replay.sources=['general.jsonl']";
+    let replayed = desk.train("replayed", &format!("{train} --data task.jsonl {replay}"));
+    assert_eq!(replayed, desk.train("both", &format!("{train} --data both.jsonl")));
+    assert_ne!(replayed, desk.train("alone", &format!("{train} --data task.jsonl")));
+
+    fs::copy(desk.at("2.png"), desk.at("1.png")).unwrap();
+    desk.output_of("extend replayed --steps 3");
+    desk.refuses("resume replayed", "lacks images that this run replays");
+}
+
+#[test]
+fn a_run_with_replay_ends_with_the_same_weights_wherever_it_is_killed() {
+    let desk = Desk::new();
+    let line = format!("{ADAPT} --set replay.share=0.25 --set run.epochs=2");
+    let whole = desk.train("whole", &line);
+    desk.output_of(&format!("{line} --answers-only --out killed"));
+    assert!(!desk.at("killed/replay").exists(), "pseudo-labels alone need no replay");
+    let answering = desk.start("killed", &line);
+    answering.wait_for("the answers", LIMIT, |dir| dir.join("replay/run/ledger.db").exists().then_some(()));
+    answering.kill();
+    let training = desk.start("killed", &line);
+    training.wait_for_steps(3, LIMIT);
+    training.kill();
+    assert_eq!(desk.train("killed", &line), whole);
+    assert!(!desk.at("killed/replay").exists());
+
+    // Eight steps replay two rows each, which the two sources share.
+    let sources = read_replayed(&desk, "whole");
+    assert_eq!(Vec::from_iter(sources.iter().map(Vec::len)), [8, 8]);
+    let own: HashSet<Value> = (0..24).map(|i| json!(hash_file(&desk, &format!("{i}.png")))).collect();
+    assert!(sources[0].iter().all(|row| own.contains(&row["images"][0])));
+    assert!(sources[1].iter().all(|row| !own.contains(&row["images"][0])));
+    for step in desk.lines("whole/metrics.jsonl") {
+        let groups = ["groups_used", "groups_dropped"].map(|key| step[key].as_f64().unwrap());
+        assert_eq!(groups[0] + groups[1], 6.0, "replayed rows are no groups of the task: {step}");
+    }
+    desk.output_of("export whole --to trained");
+    assert!(desk.read("trained/README.md").contains("2 of 8 rows replayed"));
+}
+
+fn hash_file(desk: &Desk, name: &str) -> String {
+    quorum_data::ImageBytes::new(fs::read(desk.at(name)).unwrap(), None).hash()
+}
+
+#[test]
+fn a_source_that_cannot_be_replayed_is_refused() {
+    let desk = Desk::new();
+    let line = format!("{ADAPT} --set replay.share=0.25");
+    desk.refuses(&format!("{line} --set replay.sources=['missing.jsonl'] --out missing"), "replay.sources");
+    assert!(!desk.at("missing").exists());
+    let checked = "--set replay.sources=['rows.jsonl'] --set forgetting.questions=rows.jsonl";
+    desk.refuses(&format!("{line} {checked}"), "that the check for forgetting does not use");
+    desk.refuses(&format!("{line} --set objective.kind=grpo"), "replay.share needs objective.kind");
+}
