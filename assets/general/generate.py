@@ -19,7 +19,7 @@ FONTS = Path("/usr/share/fonts")
 COLOURS = {"red": (205, 35, 35), "green": (35, 150, 60), "blue": (35, 70, 205), "yellow": (240, 215, 40)}
 CHECK_WORDS = (
     "HARBOUR Library station MUSEUM Entrance PARKING Garage pharmacy CINEMA Tickets "
-    "Welcome AIRPORT Laundry OFFICE Florist BRIDGE Avenue PRIVATE Dentist SCHOOL"
+    "Welcome AIRPORT Laundry OFFICE Florist BRIDGE"
 )
 REPLAY_WORDS = (
     "anchor velvet summit orbit canyon lantern meadow copper signal timber falcon puzzle marble rhythm glacier "
@@ -101,8 +101,7 @@ def make_check() -> list[Row]:
         rows.append(Row("words", image, "What word is shown in the image? Answer with one word.", word))
         if index < len(colours):
             rows.append(Row("colours", image, "What colour is the background? Answer with one word.", colour))
-    for index in range(8):
-        count = 1 + index // 2
+    for index, count in enumerate([1, 2, 2, 3, 3, 4]):
         colour = colours[index % len(colours)]
         image = draw_shapes(draw, count, 0, COLOURS[colour], (255, 255, 255))
         rows.append(Row("counts", image, "How many circles are there? Answer with one number.", str(count)))

@@ -14,24 +14,25 @@ const CHECK_QUESTIONS: [&str; 3] = [
     "Is this image bright or dark? Answer with one word.",
 ];
 
-/// None asks what the image shows, because the start model's answer to that would contradict most tasks.
+/// Most ask for one word about the main subject, where a task's answer is the most tempting. None asks what that
+/// subject is, because the start model's answer to that would contradict most tasks.
 const REPLAY_QUESTIONS: [&str; 16] = [
     "Which colour is the largest thing here? Give the colour and nothing else.",
-    "What is in the background? Answer briefly.",
+    "What texture does it have? Answer with one word.",
     "How many objects are in the picture? Answer with the number.",
-    "Is there any writing in it? Answer yes or no.",
+    "What size is it? Answer with one word.",
     "Describe the layout of this picture in one sentence.",
-    "Which colours can you see?",
-    "Is this indoors or outdoors? Reply with a single word.",
-    "What does the surface look like? Answer with one adjective.",
-    "Is there a person in this picture?",
-    "Which material can you see? Answer with its name only.",
-    "What text is visible?",
-    "How big is the main subject: small, medium or large?",
     "Which geometric form stands out most? Answer with its name only.",
-    "Is the picture sharp or blurred?",
+    "What condition is it in? Answer with one word.",
+    "Which adjective describes it best? Answer with the adjective only.",
+    "Is there any writing in it?",
+    "What pattern does it have? Answer with one word.",
+    "How would its surface feel? Reply with a single word.",
+    "Which colours can you see?",
+    "How heavy does it look? Answer with one word.",
+    "How is it arranged? Answer with one word.",
+    "What is it used for? Answer with one verb.",
     "From which angle is this seen? Answer in a few words.",
-    "What kind of image is this: a photograph, a drawing or a document?",
 ];
 
 /// A model's greedy response to a general question.

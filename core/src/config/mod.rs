@@ -13,8 +13,6 @@ mod overlay;
 mod presets;
 mod recipes;
 mod sections;
-#[cfg(test)]
-mod tests;
 mod train;
 mod validate;
 mod validate_pool;

@@ -6,6 +6,7 @@ mod answer_fuzz;
 mod answer_hostile;
 mod answer_mathematics;
 mod answers;
+mod config;
 mod corrections;
 mod digests;
 mod edges;

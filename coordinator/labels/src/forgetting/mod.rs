@@ -221,7 +221,7 @@ fn advise(config: &RunConfig) -> &'static str {
     } else if config.teacher.has_voters() {
         "to forget less, train with --recipe ensemble_replay"
     } else {
-        "to forget less, train with --set replay.share=0.2"
+        "to forget less, train with --set replay.share=0.33"
     }
 }
 

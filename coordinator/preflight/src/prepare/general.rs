@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_bundled_check_has_known_answers_and_shares_nothing_with_replay() {
         let [check, replay] = open_both();
-        assert_eq!([check.len(), replay.len()], [40, 150]);
+        assert_eq!([check.len(), replay.len()], [32, 150]);
         assert!(check.iter().all(|record| record.answer.is_some()));
         let marks = |record: &Record| [record.identify().concat(), without_images(&record.question)];
         let checked: HashSet<String> = check.iter().flat_map(marks).collect();

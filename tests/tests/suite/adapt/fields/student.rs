@@ -61,7 +61,7 @@ fn replay_asks_general_questions_instead_of_the_schemas() {
     let line = format!("{TRAIN} {VOTED} --recipe ensemble_replay");
     let replayed = desk.train("replayed", &line);
     let history = quorum_coordinator::ledger::Ledger::inspect(&desk.at("replayed/ledger.db")).unwrap();
-    assert!(history.meta["replay"].contains("What is in the background?") && !history.meta["replay"].contains("JSON"));
+    assert!(history.meta["replay"].contains("What texture does it have?") && !history.meta["replay"].contains("JSON"));
     assert_ne!(replayed, desk.train("plain", &format!("{line} --set replay.share=0 --set teacher.run=replayed")));
 }
 

@@ -1,6 +1,6 @@
 //! Tests how a configuration is merged from its sources, and which keys affect its digest.
 
-use super::*;
+use quorum_core::config::*;
 
 fn all(items: &[&str]) -> Vec<String> {
     items.iter().map(|s| (*s).to_owned()).collect()
