@@ -33,7 +33,7 @@ pub trait EngineSource {
     }
 }
 
-/// Engines for the run's model, reloaded only when the model changes.
+/// Engines for the run's model, reloaded only when the model or the settings change.
 #[derive(Default)]
 pub(crate) struct Loaded {
     ready: Option<(Model, Vec<EngineHandle>)>,

@@ -31,6 +31,7 @@ fn sequences(c: &quorum_core::RunConfig) -> usize {
 pub struct Model {
     pub checkpoint: Arc<Checkpoint>,
     files: Vec<(String, String)>,
+    config_digest: String,
 }
 
 impl Model {
@@ -45,7 +46,7 @@ impl Model {
             contents.insert(file.name.clone(), bytes.to_vec());
         }
         let checkpoint = Arc::new(Checkpoint::from_files(&contents)?.configured(&session.config)?);
-        Ok(Self { checkpoint, files: hashes(session) })
+        Ok(Self { checkpoint, files: hashes(session), config_digest: session.reply.config_digest.clone() })
     }
 
     /// Returns the samplers: the configured servers, or else a built-in engine on each device.
@@ -187,9 +188,10 @@ impl Model {
         Ok(Partition::of(&model.config, &model.layout, train)?)
     }
 
-    /// Whether a new session uses the same model.
+    /// Whether a new session uses the same model under the same settings. Engines keep the settings that they were
+    /// made with, such as their adapters and token limits.
     pub fn serves(&self, session: &Session) -> bool {
-        self.files == hashes(session)
+        self.files == hashes(session) && self.config_digest == session.reply.config_digest
     }
 }
 

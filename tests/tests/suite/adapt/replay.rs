@@ -2,10 +2,11 @@
 
 use super::{ADAPT, Desk, LIMIT};
 use quorum_coordinator::ledger::Ledger;
-use quorum_tests::repository;
+use quorum_tests::{executable, repository, stdout};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::fs;
+use std::process::Command;
 
 /// The rows that a run replays, by source.
 fn read_replayed(desk: &Desk, run: &str) -> Vec<Vec<Value>> {
@@ -68,6 +69,21 @@ fn a_run_with_replay_ends_with_the_same_weights_wherever_it_is_killed() {
     }
     desk.output_of("export whole --to trained");
     assert!(desk.read("trained/README.md").contains("2 of 8 rows replayed"));
+}
+
+#[test]
+fn a_worker_started_by_hand_answers_for_replay_and_then_serves_the_run() {
+    let desk = Desk::new();
+    let line = format!("{ADAPT} --set replay.share=0.25");
+    let run = desk.start("run", &format!("{line} --workers 0"));
+    let members = ["rollout-worker", "learner"].map(|name| {
+        let mut member = Command::new(executable(name));
+        member.arg("--coordinator-file").arg(desk.at("run/endpoints.json")).args(["--join-seconds", "240"]);
+        member.env("QUORUM_CACHE_DIR", desk.at("cache"));
+        std::thread::spawn(move || stdout(&mut member))
+    });
+    assert_eq!(run.finish(LIMIT)["weights_sha256"], desk.train("local", &line));
+    members.into_iter().for_each(|member| drop(member.join().unwrap()));
 }
 
 fn hash_file(desk: &Desk, name: &str) -> String {
