@@ -11,8 +11,8 @@ mod client;
 mod environment;
 #[cfg(feature = "hub")]
 mod fetch;
-#[cfg(feature = "hub")]
 pub mod general;
+#[cfg(feature = "hub")]
 mod lock;
 mod name;
 #[cfg(feature = "hub")]
