@@ -1,5 +1,6 @@
 //! Replay: the start model's answers to general questions, which join the rows of every step.
 
+use crate::forgetting::TaskAnswers;
 use crate::general::Reply;
 use crate::inputs::{NoSuchTask, RunInputs};
 use quorum_core::group::Group;
@@ -31,6 +32,15 @@ impl ReplayRow {
             response: reply.text,
             is_cut: reply.is_cut,
         })
+    }
+}
+
+/// Leaves out the rows whose response names an answer of the task, unless all do. A start model may answer "Banana."
+/// when it is asked for a texture, and replaying that would teach the very habit that replay is there to prevent.
+pub fn drop_task_answers(rows: &mut Vec<ReplayRow>, task: &TaskAnswers) {
+    let is_general = |row: &ReplayRow| !task.is_named_in(&row.response);
+    if rows.iter().any(is_general) {
+        rows.retain(is_general);
     }
 }
 
@@ -127,5 +137,31 @@ impl RunInputs {
         };
         let group = v1::GroupMsg::try_from(&group).map_err(NoSuchTask::new)?;
         Ok(v1::BatchItem { prompt: Some(prompt), group: Some(group) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::RunConfig;
+
+    fn keep_general(responses: &[&str]) -> Vec<String> {
+        let mut config = RunConfig::default();
+        config.data.choices = vec![vec!["banana".into()], vec!["pepper".into(), "capsicum".into()]];
+        let reply = |text: &str| Reply { text: text.into(), answer: None, is_cut: false };
+        let mut rows = responses.iter().filter_map(|text| ReplayRow::new(&Record::default(), reply(text))).collect();
+        drop_task_answers(&mut rows, &TaskAnswers::new(&config));
+        rows.into_iter().map(|row| row.response).collect()
+    }
+
+    #[test]
+    fn responses_that_name_a_listed_answer_are_not_replayed() {
+        let responses = [" Bananas.", " Smooth.", " A capsicum lies on a shelf.", " Peppery."];
+        assert_eq!(keep_general(&responses), [" Smooth.", " Peppery."]);
+    }
+
+    #[test]
+    fn a_source_is_never_left_empty() {
+        assert_eq!(keep_general(&[" Banana."]), [" Banana."]);
     }
 }

@@ -49,7 +49,7 @@ impl TaskAnswers {
     }
 
     /// Whether one of them occurs anywhere in a text.
-    pub(super) fn is_named_in(&self, text: &str) -> bool {
+    pub(crate) fn is_named_in(&self, text: &str) -> bool {
         let words = Vec::from_iter(text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()));
         let mut phrases = (1..=LONGEST_NAME).flat_map(|length| words.windows(length));
         self.has_field(text) || self.contains(text) || phrases.any(|phrase| self.contains(&phrase.join(" ")))

@@ -7,9 +7,11 @@ use crate::commands::subrun::Subruns;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
+use quorum_core::config::ReplaySection;
 use quorum_core::text::count;
 use quorum_data::Record;
-use quorum_labels::replay::{Replay, ReplayRow};
+use quorum_labels::forgetting::TaskAnswers;
+use quorum_labels::replay::{Replay, ReplayRow, drop_task_answers};
 use quorum_preflight::prepare::Prepared;
 use quorum_preflight::prepare::general::ReplaySources;
 use quorum_preflight::prepare::stored_run::json_write;
@@ -57,11 +59,15 @@ fn answer(subruns: &Subruns, run: &RunConfig, questions: &[Vec<Record>], run_dir
     let mut replay = Replay::default();
     for (name, records) in run.replay.sources.iter().zip(questions) {
         let answered = records.iter().zip(replies.by_ref());
-        let rows = Vec::from_iter(answered.filter_map(|(record, reply)| ReplayRow::new(record, reply?)));
+        let mut rows = Vec::from_iter(answered.filter_map(|(record, reply)| ReplayRow::new(record, reply?)));
         ensure!(
             !rows.is_empty(),
             "replay.sources: the start model answered no question of `{name}`; start a run without that source"
         );
+        // On other images, the same words are answers to other questions, which the model should keep.
+        if name == ReplaySection::OWN {
+            drop_task_answers(&mut rows, &TaskAnswers::new(run));
+        }
         replay.sources.push(rows);
     }
     Ok(replay)
