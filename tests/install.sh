@@ -3,6 +3,7 @@
 # Usage: tests/install.sh executables [DIRECTORY]   copies of those in target/release
 #        tests/install.sh archive FILE              from deploy/release/build.sh
 #        tests/install.sh git [CARGO_OPTION...]     `cargo install` of HEAD, from a clone that is then removed
+#        tests/install.sh pip | uv                  `pip install` or `uv tool install` of HEAD
 set -euo pipefail
 cd "$(dirname "$0")/.."
 checkout=$PWD
@@ -14,20 +15,35 @@ clean_up() {
 trap clean_up EXIT
 mkdir "$scratch/bin" "$scratch/empty"
 
+commit_copy() {
+    name=quorum-install-$$
+    git init -q "$scratch/$name"
+    # A commit of its own, because cargo cannot fetch from a shallow clone.
+    git archive HEAD | tar -x -C "$scratch/$name"
+    git -C "$scratch/$name" add --force .
+    git -C "$scratch/$name" -c user.name=test -c user.email=test@example.com commit -qm test
+}
+
 case "${1:-}" in
-    executables) cp "${2:-target/release}"/{coordinator,learner,rollout-worker} "$scratch/bin" ;;
+    executables) cp "${2:-target/release}"/{quorum,coordinator,learner,rollout-worker} "$scratch/bin" ;;
     archive) tar -xzf "$2" -C "$scratch" --strip-components=1 --wildcards '*/bin/*' ;;
     git)
-        name=quorum-install-$$
-        git init -q "$scratch/$name"
-        # A commit of its own, because cargo cannot fetch from a shallow clone.
-        git archive HEAD | tar -x -C "$scratch/$name"
-        git -C "$scratch/$name" add --force .
-        git -C "$scratch/$name" -c user.name=test -c user.email=test@example.com commit -qm test
+        commit_copy
         cargo install --locked --git "file://$scratch/$name" quorum --features cpu --root "$scratch" "${@:2}"
         rm -rf "${scratch:?}/$name" "${CARGO_HOME:-$HOME/.cargo}"/git/{checkouts,db}/"$name"-*
         ;;
-    *) echo "usage: $0 executables [DIRECTORY] | archive FILE | git [CARGO_OPTION...]" >&2; exit 2 ;;
+    pip)
+        commit_copy
+        python3 -m venv "$scratch"
+        "$scratch/bin/pip" install -q --disable-pip-version-check --no-cache-dir "git+file://$scratch/$name"
+        ;;
+    uv)
+        commit_copy
+        python3 -m venv "$scratch/uv"
+        "$scratch/uv/bin/pip" install -q --disable-pip-version-check uv
+        UV_TOOL_DIR=$scratch/tools UV_TOOL_BIN_DIR=$scratch/bin "$scratch/uv/bin/uv" tool install --no-cache "git+file://$scratch/$name"
+        ;;
+    *) echo "usage: $0 executables [DIRECTORY] | archive FILE | git [CARGO_OPTION...] | pip | uv" >&2; exit 2 ;;
 esac
 
 export PATH="$scratch/bin:$PATH" QUORUM_CACHE_DIR="$scratch/cache"
@@ -44,6 +60,6 @@ cd "$scratch/empty"
 found=$(train run)
 [ "$found" = "$expected" ] || { echo "$0: installed: $found in the checkout: $expected" >&2; exit 1; }
 rm -r "$QUORUM_CACHE_DIR"
-timeout 600 coordinator export run --to model
+timeout 600 quorum export run --to model
 timeout 600 coordinator eval --model model --preset digits --workers 1 --set eval.questions=8
 echo "install ($1): ok"

@@ -1,4 +1,4 @@
-//! Whether `coordinator probe` orders data sets as training then does. Six are made of the bundled questions, and each is trained on by a short form of the
+//! Whether `quorum probe` orders data sets as training then does. Six are made of the bundled questions, and each is trained on by a short form of the
 //! bundled recipe.
 
 use crate::gain::Gained;

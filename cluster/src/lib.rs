@@ -19,6 +19,7 @@ pub mod outlet;
 pub mod process;
 pub mod tls;
 pub mod token;
+pub mod typed;
 pub mod watchdog;
 mod watched;
 pub mod weights;

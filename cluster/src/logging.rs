@@ -3,6 +3,7 @@
 pub use crate::deprecated::logging::*;
 use crate::foreign::inert;
 use crate::outlet::Outlet;
+use crate::typed::reword;
 use serde_json::{Map, Value};
 use std::fmt::Debug;
 use std::io::IsTerminal;
@@ -100,7 +101,7 @@ pub fn is_json() -> bool {
 
 /// A line on stderr, control characters escaped, in one write: lines of several processes do not mix.
 pub fn line(text: &str) {
-    STDERR.line(&inert(text));
+    STDERR.line(&inert(&reword(text)));
 }
 
 /// Sets the status line at the bottom of a terminal; an empty text removes it.
@@ -127,7 +128,7 @@ pub fn fail(error: &str) {
     if is_json() {
         error.lines().for_each(|reason| write_json("ERROR", reason));
     } else {
-        STDERR.line(&marked(&inert(error), coloured()));
+        STDERR.line(&marked(&inert(&reword(error)), coloured()));
     }
     flush();
 }
@@ -149,7 +150,7 @@ fn coloured() -> bool {
 }
 
 fn write_json(level: &str, message: &str) {
-    line(&json(level, message));
+    STDERR.line(&inert(&json(level, message)));
 }
 
 fn json(level: &str, message: &str) -> String {

@@ -7,7 +7,7 @@
   Q.api = async (path) => {
     if (embedded) {
       if (path in embedded.answers) return embedded.answers[path];
-      throw new Error('this report holds sample groups only; open the run with `coordinator view` to see all');
+      throw new Error('this report holds sample groups only; open the run with `quorum view` to see all');
     }
     const response = await fetch('api/v1/' + path);
     if (response.ok) return response.json();

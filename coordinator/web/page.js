@@ -33,5 +33,14 @@ const Page = (() => {
     busy = false;
   }
 
-  return { $, image, client, alone };
+  function element(tag, properties, ...children) {
+    const made = Object.assign(document.createElement(tag), properties);
+    made.append(...children);
+    return made;
+  }
+  const percent = (share) => Math.round(100 * share) + ' %';
+  // After a mouse click, Enter must not repeat the choice.
+  const clicked = (act) => (event) => { if (event.detail > 0) event.currentTarget.blur(); if (event.detail < 2) act(); };
+
+  return { $, image, client, alone, element, percent, clicked };
 })();

@@ -56,7 +56,7 @@ pub struct VoteRule {
     pub margin_share: f32,
     /// For the "margin" reward: δ, the share that its lead must exceed.
     pub margin_lead: f32,
-    /// How answers are compared. Try it with `coordinator grade`.
+    /// How answers are compared. Try it with `quorum grade`.
     pub notation: Notation,
     /// Version of the rules by which answers are extracted and compared, 1 or 2. A run keeps the version that it began with.
     pub rules: u32,
@@ -64,7 +64,7 @@ pub struct VoteRule {
     /// it for `grade` and `vote`.
     pub open_thought: bool,
     /// Shell command that extracts answers instead of `vote.extract`. It reads one JSON line per group and replies `{"answers":
-    /// [...]}` within `rollout.reward_seconds` (docs/custom-rewards.md).
+    /// [...]}` within `rollout.reward_seconds` (docs/recipes.md).
     pub extract_command: String,
     /// Where an answer may stand if there is no `\boxed{…}`.
     pub extract: ExtractRule,

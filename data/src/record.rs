@@ -32,6 +32,11 @@ impl ImageBytes {
         self.stored.as_ref().map_or_else(|| Ok(self.bytes.clone()), |stored| stored.load())
     }
 
+    /// Its own file, if it was left on disk and is not stored inside a data file.
+    pub fn file(&self) -> Option<&std::path::Path> {
+        self.stored.as_ref()?.own_file()
+    }
+
     /// Number of encoded bytes.
     pub fn size(&self) -> u64 {
         self.stored.as_ref().map_or(self.bytes.len() as u64, |stored| stored.size)

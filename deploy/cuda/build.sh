@@ -22,7 +22,7 @@ fi
 printf 'export PATH=%q:$PATH LD_LIBRARY_PATH=%q${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}\n' "$PWD/$folder" "$CUDA_HOME/lib:$NCCL_HOME/lib" > target/cuda/env
 
 # None of the libraries may be needed to start.
-for name in coordinator learner rollout-worker; do
+for name in quorum coordinator learner rollout-worker; do
     if ldd "$folder/$name" | grep -E 'libcuda|libcublas|libcurand|libnvrtc|libnccl'; then
         echo "$name cannot start without CUDA" >&2
         exit 1

@@ -10,7 +10,7 @@ stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 root="$stage/quorum-gpu"
 mkdir -p "$root/bin" "$root/tests/fixtures" "$root/bench/configs"
-for executable in coordinator learner rollout-worker examples/gpu_kernels examples/gpu_speed examples/parity examples/nccl_check; do
+for executable in quorum coordinator learner rollout-worker examples/gpu_kernels examples/gpu_speed examples/parity examples/nccl_check; do
     [ -x "$from/$executable" ] || { echo "$from/$executable is missing: run deploy/cuda/build.sh" >&2; exit 1; }
     strip -o "$root/bin/$(basename "$executable")" "$from/$executable"
 done

@@ -1,4 +1,4 @@
-# Alert rules of Quorum. Each has a line in docs/runbook.md and two cases in alerts_test.yml.
+# Alert rules of Quorum. Each has a line in deploy/runbook.md and two cases in alerts_test.yml.
 groups:
   - name: quorum
     rules:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "No optimiser step for {{ $value | humanizeDuration }}"
           description: "The learner is alive (its page is scraped) but has finished no step for half an hour."
-          runbook: docs/runbook.md#learnerstalled
+          runbook: deploy/runbook.md#learnerstalled
       - alert: CoordinatorDown
         expr: >-
           max by (job) (last_over_time(quorum_coordinator_epoch[1h])) unless on (job) quorum_coordinator_epoch unless on (job) max by (job) (last_over_time(quorum_coordinator_steps_remaining[1h])) == 0
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "The coordinator's page is gone and steps remain"
           description: "It was there within the last hour. Workers and learner wait for it for --reconnect-seconds, then end."
-          runbook: docs/runbook.md#coordinatordown
+          runbook: deploy/runbook.md#coordinatordown
       - alert: NoReadyWorkers
         expr: >-
           sum by (job) (quorum_coordinator_workers{role="rollout_worker",state="ready"}) == 0 and sum by (job) (quorum_coordinator_prompts{state=~"ready|leased"}) > 0
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "Prompts wait and no rollout worker is ready"
           description: "The run stands still until a worker joins; after cluster.join_seconds it ends with an error."
-          runbook: docs/runbook.md#noreadyworkers
+          runbook: deploy/runbook.md#noreadyworkers
       - alert: CheckpointTooOld
         expr: >-
           (time() - max by (job) (quorum_checkpoint_last_success_timestamp_seconds) > 7200 or (max by (job) (quorum_learner_step) > 100 unless on (job) quorum_checkpoint_last_success_timestamp_seconds)) unless on (job) quorum_coordinator_steps_remaining == 0
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "The newest checkpoint is too old, or there is none after 100 steps"
           description: "A crash now would replay many steps from the ledger; nothing is lost, but it takes as long as they took."
-          runbook: docs/runbook.md#checkpointtooold
+          runbook: deploy/runbook.md#checkpointtooold
       - alert: StalenessAtLimit
         expr: >-
           histogram_quantile(0.99, sum by (job, le) (rate(quorum_learner_staleness_steps_bucket[10m]))) >= 4
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "1 % of the trained samples are {{ $value | humanize }} or more steps old"
           description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
-          runbook: docs/runbook.md#stalenessatlimit
+          runbook: deploy/runbook.md#stalenessatlimit
       - alert: MajorityCollapse
         expr: >-
           sum by (job) (rate(quorum_vote_majority_fraction_sum[15m])) / sum by (job) (rate(quorum_vote_majority_fraction_count[15m])) > 0.97 and sum by (job) (rate(quorum_vote_entropy_nats_sum[15m])) / sum by (job) (rate(quorum_vote_entropy_nats_count[15m])) < 0.1
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "Groups agree to {{ $value | humanizePercentage }}: the votes may have collapsed"
           description: "Nearly every group gives one answer. With held-out accuracy rising this is success; with accuracy flat or falling it is collapse."
-          runbook: docs/runbook.md#majoritycollapse
+          runbook: deploy/runbook.md#majoritycollapse
       - alert: RewardZeroVarianceHigh
         expr: >-
           max by (job) (avg_over_time(quorum_reward_zero_variance_groups_ratio[15m])) > 0.9
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the groups teach nothing"
           description: "All samples of a group have the same reward, so its advantages are 0."
-          runbook: docs/runbook.md#rewardzerovariancehigh
+          runbook: deploy/runbook.md#rewardzerovariancehigh
       - alert: KLTooHigh
         expr: >-
           max by (job) (quorum_learner_kl_nats{against="reference"}) > 0.5
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "The policy is {{ $value | printf `%.2f` }} nats per token away from the reference"
           description: "The policy drifts far from where it began."
-          runbook: docs/runbook.md#kltoohigh
+          runbook: deploy/runbook.md#kltoohigh
       - alert: NonFinite
         expr: >-
           sum by (job) (increase(quorum_learner_nonfinite_total[10m])) > 0
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: "Gradient batches were skipped: not finite"
           description: "A loss or a gradient held NaN or infinity; the batch changed nothing."
-          runbook: docs/runbook.md#nonfinite
+          runbook: deploy/runbook.md#nonfinite
       - alert: SentinelTripped
         expr: >-
           sum by (job) (increase(quorum_coordinator_sentinel_trips_total[10m])) > 0
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "The run collapses or cannot learn"
           description: "The verdict was collapsing or failing for sentinel.patience steps, one after the other."
-          runbook: docs/runbook.md#sentineltripped
+          runbook: deploy/runbook.md#sentineltripped
       - alert: UnparsedAnswersHigh
         expr: >-
           sum by (job) (rate(quorum_vote_unparsed_answers_total[15m])) / sum by (job) (rate(quorum_reward_value_count[15m])) > 0.5
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the completions have no answer that can be read"
           description: "Missing answers never vote and are never rewarded, so most of the sampling is wasted."
-          runbook: docs/runbook.md#unparsedanswershigh
+          runbook: deploy/runbook.md#unparsedanswershigh
       - alert: ResponsesCutOff
         expr: >-
           sum by (job) (rate(quorum_rollout_completions_total{finish_reason="length"}[15m])) / sum by (job) (rate(quorum_rollout_completions_total{finish_reason=~"length|stop"}[15m])) > 0.5
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the completions are truncated"
           description: "They reach rollout.max_new_tokens before their end; most have no answer then."
-          runbook: docs/runbook.md#responsescutoff
+          runbook: deploy/runbook.md#responsescutoff
       - alert: GroupsDropped
         expr: >-
           sum by (job) (rate(quorum_vote_groups_total{outcome=~"no_majority|tie|below_threshold"}[15m])) / sum by (job) (rate(quorum_vote_groups_total[15m])) > 0.5
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the groups are dropped"
           description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled but gives no training signal."
-          runbook: docs/runbook.md#groupsdropped
+          runbook: deploy/runbook.md#groupsdropped
       - alert: RolloutMismatch
         expr: >-
           max by (job) (max_over_time(quorum_learner_rollout_mismatch_nats[10m])) > max by (job) (quorum_learner_rollout_mismatch_bound_nats)
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "Rollout and learner log-probs differ by {{ $value | printf `%.2f` }} nats"
           description: "More than learner.max_mismatch_nats: samples are trained on that the policy would not have drawn so. The learner's log names the worker."
-          runbook: docs/runbook.md#rolloutmismatch
+          runbook: deploy/runbook.md#rolloutmismatch
       - alert: RolloutOffPolicy
         expr: >-
           max by (job) (quorum_learner_rollout_kl_nats) > 0.015
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: "The sampler is {{ $value | printf `%.3f` }} nats per token from the learner's policy"
           description: "Above 0.015 nats per token, importance weights are no longer a small correction."
-          runbook: docs/runbook.md#rolloutoffpolicy
+          runbook: deploy/runbook.md#rolloutoffpolicy
       - alert: WorkerFlapping
         expr: >-
           max by (job) (changes(quorum_coordinator_workers{role="rollout_worker",state="ready"}[30m])) > 10
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "The number of ready workers changed {{ $value }} times in half an hour"
           description: "Workers come and go; each loss costs the leases it held."
-          runbook: docs/runbook.md#workerflapping
+          runbook: deploy/runbook.md#workerflapping
       - alert: RpcRejectedSpike
         expr: >-
           sum by (job, reason) (rate(quorum_coordinator_rpc_rejected_total[5m])) > 1
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} calls a second are refused ({{ $labels.reason }})"
           description: "Calls are refused before a handler runs."
-          runbook: docs/runbook.md#rpcrejectedspike
+          runbook: deploy/runbook.md#rpcrejectedspike
       - alert: WeightSyncSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, le) (rate(quorum_weight_sync_duration_seconds_bucket[15m]))) > 60
@@ -182,4 +182,4 @@ groups:
         annotations:
           summary: "A version takes {{ $value | humanizeDuration }} until the last worker holds it"
           description: "Every step waits for this in synchronous mode."
-          runbook: docs/runbook.md#weightsyncslow
+          runbook: deploy/runbook.md#weightsyncslow

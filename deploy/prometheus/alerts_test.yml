@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: "No optimiser step for 59m 0s"
               description: "The learner is alive (its page is scraped) but has finished no step for half an hour."
-              runbook: docs/runbook.md#learnerstalled
+              runbook: deploy/runbook.md#learnerstalled
   - name: LearnerStalled is silent
     interval: 1m
     input_series:
@@ -55,7 +55,7 @@ tests:
             exp_annotations:
               summary: "The coordinator's page is gone and steps remain"
               description: "It was there within the last hour. Workers and learner wait for it for --reconnect-seconds, then end."
-              runbook: docs/runbook.md#coordinatordown
+              runbook: deploy/runbook.md#coordinatordown
   - name: CoordinatorDown is silent
     interval: 5s
     input_series:
@@ -92,7 +92,7 @@ tests:
             exp_annotations:
               summary: "Prompts wait and no rollout worker is ready"
               description: "The run stands still until a worker joins; after cluster.join_seconds it ends with an error."
-              runbook: docs/runbook.md#noreadyworkers
+              runbook: deploy/runbook.md#noreadyworkers
   - name: NoReadyWorkers is silent
     interval: 1m
     input_series:
@@ -121,7 +121,7 @@ tests:
             exp_annotations:
               summary: "The newest checkpoint is too old, or there is none after 100 steps"
               description: "A crash now would replay many steps from the ledger; nothing is lost, but it takes as long as they took."
-              runbook: docs/runbook.md#checkpointtooold
+              runbook: deploy/runbook.md#checkpointtooold
   - name: CheckpointTooOld is silent
     interval: 1m
     input_series:
@@ -173,7 +173,7 @@ tests:
             exp_annotations:
               summary: "1 % of the trained samples are 7.9 or more steps old"
               description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
-              runbook: docs/runbook.md#stalenessatlimit
+              runbook: deploy/runbook.md#stalenessatlimit
   - name: StalenessAtLimit is silent
     interval: 1m
     input_series:
@@ -216,7 +216,7 @@ tests:
             exp_annotations:
               summary: "Groups agree to 99%: the votes may have collapsed"
               description: "Nearly every group gives one answer. With held-out accuracy rising this is success; with accuracy flat or falling it is collapse."
-              runbook: docs/runbook.md#majoritycollapse
+              runbook: deploy/runbook.md#majoritycollapse
   - name: MajorityCollapse is silent
     interval: 1m
     input_series:
@@ -247,7 +247,7 @@ tests:
             exp_annotations:
               summary: "95% of the groups teach nothing"
               description: "All samples of a group have the same reward, so its advantages are 0."
-              runbook: docs/runbook.md#rewardzerovariancehigh
+              runbook: deploy/runbook.md#rewardzerovariancehigh
   - name: RewardZeroVarianceHigh is silent
     interval: 1m
     input_series:
@@ -272,7 +272,7 @@ tests:
             exp_annotations:
               summary: "The policy is 0.80 nats per token away from the reference"
               description: "The policy drifts far from where it began."
-              runbook: docs/runbook.md#kltoohigh
+              runbook: deploy/runbook.md#kltoohigh
   - name: KLTooHigh is silent
     interval: 1m
     input_series:
@@ -297,7 +297,7 @@ tests:
             exp_annotations:
               summary: "Gradient batches were skipped: not finite"
               description: "A loss or a gradient held NaN or infinity; the batch changed nothing."
-              runbook: docs/runbook.md#nonfinite
+              runbook: deploy/runbook.md#nonfinite
   - name: NonFinite is silent
     interval: 1m
     input_series:
@@ -322,7 +322,7 @@ tests:
             exp_annotations:
               summary: "The run collapses or cannot learn"
               description: "The verdict was collapsing or failing for sentinel.patience steps, one after the other."
-              runbook: docs/runbook.md#sentineltripped
+              runbook: deploy/runbook.md#sentineltripped
   - name: SentinelTripped is silent
     interval: 1m
     input_series:
@@ -349,7 +349,7 @@ tests:
             exp_annotations:
               summary: "80% of the completions have no answer that can be read"
               description: "Missing answers never vote and are never rewarded, so most of the sampling is wasted."
-              runbook: docs/runbook.md#unparsedanswershigh
+              runbook: deploy/runbook.md#unparsedanswershigh
   - name: UnparsedAnswersHigh is silent
     interval: 1m
     input_series:
@@ -378,7 +378,7 @@ tests:
             exp_annotations:
               summary: "75% of the completions are truncated"
               description: "They reach rollout.max_new_tokens before their end; most have no answer then."
-              runbook: docs/runbook.md#responsescutoff
+              runbook: deploy/runbook.md#responsescutoff
   - name: ResponsesCutOff is silent
     interval: 1m
     input_series:
@@ -409,7 +409,7 @@ tests:
             exp_annotations:
               summary: "75% of the groups are dropped"
               description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled but gives no training signal."
-              runbook: docs/runbook.md#groupsdropped
+              runbook: deploy/runbook.md#groupsdropped
   - name: GroupsDropped is silent
     interval: 1m
     input_series:
@@ -441,7 +441,7 @@ tests:
             exp_annotations:
               summary: "Rollout and learner log-probs differ by 184.00 nats"
               description: "More than learner.max_mismatch_nats: samples are trained on that the policy would not have drawn so. The learner's log names the worker."
-              runbook: docs/runbook.md#rolloutmismatch
+              runbook: deploy/runbook.md#rolloutmismatch
   - name: RolloutMismatch is silent
     interval: 1m
     input_series:
@@ -469,7 +469,7 @@ tests:
             exp_annotations:
               summary: "The sampler is 0.016 nats per token from the learner's policy"
               description: "Above 0.015 nats per token, importance weights are no longer a small correction."
-              runbook: docs/runbook.md#rolloutoffpolicy
+              runbook: deploy/runbook.md#rolloutoffpolicy
   - name: RolloutOffPolicy is silent
     interval: 1m
     input_series:
@@ -494,7 +494,7 @@ tests:
             exp_annotations:
               summary: "The number of ready workers changed 30 times in half an hour"
               description: "Workers come and go; each loss costs the leases it held."
-              runbook: docs/runbook.md#workerflapping
+              runbook: deploy/runbook.md#workerflapping
   - name: WorkerFlapping is silent
     interval: 1m
     input_series:
@@ -520,7 +520,7 @@ tests:
             exp_annotations:
               summary: "2 calls a second are refused (unauthenticated)"
               description: "Calls are refused before a handler runs."
-              runbook: docs/runbook.md#rpcrejectedspike
+              runbook: deploy/runbook.md#rpcrejectedspike
   - name: RpcRejectedSpike is silent
     interval: 1m
     input_series:
@@ -551,7 +551,7 @@ tests:
             exp_annotations:
               summary: "A version takes 2m 29s until the last worker holds it"
               description: "Every step waits for this in synchronous mode."
-              runbook: docs/runbook.md#weightsyncslow
+              runbook: deploy/runbook.md#weightsyncslow
   - name: WeightSyncSlow is silent
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes an archive that runs anywhere: the three executables, what the bundled run reads, configurations and documents, with checksums.
+# Makes an archive that runs anywhere: the executables, what the bundled run reads, configurations and documents, with checksums.
 # Usage: [BASE=IMAGE] deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before; target/cuda/build/release after deploy/cuda/build.sh
 # Writes target/dist/quorum-VERSION-PLATFORM[-cuda].tar.gz and SHA256SUMS, then unpacks the archive elsewhere and runs a step from it.
 # With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu or -cuda on it, as …-image.tar.gz (`gunzip < FILE | docker load`); that takes buildah or docker.
@@ -17,7 +17,7 @@ stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
 mkdir -p "$stage/$name/bin" target/dist
-for program in coordinator learner rollout-worker; do
+for program in quorum coordinator learner rollout-worker; do
     install -m 755 "$from/$program" "$stage/$name/bin/"
     strip --strip-unneeded "$stage/$name/bin/$program" 2>/dev/null || true
 done

@@ -26,7 +26,7 @@ pub enum LearnerError {
     #[error(transparent)]
     Wire(#[from] WireError),
     #[error(
-        "step {} ended with weights {found} but the ledger says {expected}; is this the same machine type, build and model? If it is not to be had, `coordinator rewind RUN_DIR` takes back the steps behind the checkpoint",
+        "step {} ended with weights {found} but the ledger says {expected}; is this the same machine type, build and model? If it is not to be had, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint",
         .step + 1
     )]
     Replay { step: u64, expected: String, found: String },

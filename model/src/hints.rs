@@ -29,7 +29,7 @@ pub(crate) fn no_directory(path: &Path) -> String {
     let whole = "give a directory with config.json, tokenizer.json and *.safetensors";
     if path.exists() {
         let remedy = match extension.as_str() {
-            "gguf" => format!("make a model directory of it with `coordinator import {} --to DIR`", shell::path(path)),
+            "gguf" => format!("make a model directory of it with `quorum import {} --to DIR`", shell::path(path)),
             "safetensors" | "json" => "give the directory it lies in".to_owned(),
             "zip" | "gz" | "tgz" | "tar" | "xz" | "zst" => "unpack it and give the directory".to_owned(),
             _ => whole.to_owned(),
@@ -110,17 +110,11 @@ pub(crate) fn without_config(dir: &Path) -> String {
         return format!("it is a cache of the Hugging Face hub; give {}", snapshot.display());
     }
     if has("config.resolved.toml") {
-        return format!(
-            "it is a run of Quorum; make a model of it with `coordinator export {} --to DIR`",
-            shell::path(dir)
-        );
+        return format!("it is a run of Quorum; make a model of it with `quorum export {} --to DIR`", shell::path(dir));
     }
     if let Some(file) = ends(".gguf") {
         let file = dir.join(file);
-        return format!(
-            "make a model directory of the GGUF file with `coordinator import {} --to DIR`",
-            shell::path(&file)
-        );
+        return format!("make a model directory of the GGUF file with `quorum import {} --to DIR`", shell::path(&file));
     }
     if names.iter().any(|name| is_of_open_clip(name)) {
         return OPEN_CLIP.to_owned();
@@ -165,7 +159,7 @@ pub(crate) fn without_weights(dir: &Path) -> String {
     }
     if let Some(file) = any(&|n| n.ends_with(".gguf")) {
         return format!(
-            "make a model directory of the GGUF file with `coordinator import {} --to DIR`",
+            "make a model directory of the GGUF file with `quorum import {} --to DIR`",
             dir.join(file).display()
         );
     }

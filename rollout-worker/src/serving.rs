@@ -145,7 +145,7 @@ impl Serving {
                     if run_complete {
                         end = Some(Ok(End::Over("complete".into())));
                     } else if leases.is_empty() && busy.is_empty() && !sleep {
-                        tracing::info!("no prompt to answer now; `coordinator status` says what the run waits for");
+                        tracing::info!("no prompt to answer now; `quorum status` says what the run waits for");
                     }
                     // Split the leases among all engines that are idle by now.
                     for part in leases.chunks(leases.len().div_ceil(idle.len()).max(1)) {

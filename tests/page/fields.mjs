@@ -17,7 +17,7 @@ const options = [`--data=${dir}/photos`, `--schema=${dir}/schema.json`, `--voter
 execFileSync(COORDINATOR, ['label', ...options], { stdio: 'pipe' });
 
 await inBrowser(shots, async (page, complaints, shot) => {
-  const labelled = (n) => page.getByText(`${n} of 6 cells labelled`).waitFor();
+  const labelled = (n) => page.getByText(`${n} of 6 fields checked`).waitFor();
   const review = await serve('review', `${dir}/labels.jsonl`, '--random=0');
   await page.goto(review.url);
   await labelled(0);

@@ -1,4 +1,4 @@
-// Reviews a run of `label` in headless Chromium, by keyboard alone. From the repository's root: node review.mjs DIR [SHOTS_DIR]
+// Reviews a run of `label` in headless Chromium. From the repository's root: node review.mjs DIR [SHOTS_DIR]
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';
@@ -20,7 +20,7 @@ writeFileSync(`${dir}/choices.json`, JSON.stringify(NAMES));
 execFileSync(COORDINATOR, ['label', `--data=${dir}/rows.jsonl`, `--voter=${dir}/rows.jsonl`, `--choices=${dir}/choices.json`, '--set=pool.prior=0', `--to=${dir}/labels.jsonl`], { stdio: 'pipe' });
 
 await inBrowser(shots, async (page, complaints, shot) => {
-  const labelled = (n) => page.getByText(`${n} of ${ROWS} rows labelled`).waitFor();
+  const labelled = (n) => page.getByText(`${n} of ${ROWS} images checked`).waitFor();
   const press = async (key, n) => { await page.keyboard.press(key); await labelled(n); };
   const name = () => page.locator('#about').textContent();
   const showing = (text) => page.locator('#about', { hasText: text }).waitFor();
@@ -36,6 +36,16 @@ await inBrowser(shots, async (page, complaints, shot) => {
   check(await name() === '<i>0</i>', 'the most doubtful row comes first');
   check(await page.locator('#about *, #question *, #options span *').count() === 0 && await page.locator('#options span').nth(1).textContent() === MARKUP, 'markup stays text');
   await shot('review-first');
+  const size = () => page.locator('#images img').boundingBox();
+  const fitted = await size();
+  check(fitted.width * fitted.height > 1100 * 800 / 2, 'the image has most of the window');
+  await page.keyboard.press('+');
+  check((await size()).height > 2 * fitted.height, 'the image can be zoomed');
+  check((await page.locator('#advice').textContent()).startsWith('Keep going'), 'at first, the advice is to go on');
+  await press('Enter', 1);
+  check(last().answer === 'zero' && (await size()).height === fitted.height, 'Enter accepts, and the next image fits again');
+  check(await page.locator('#last').textContent() === 'Confirmed <i>0</i> as “zero”', 'the last decision stays in sight');
+  await press('Control+z', 0);
   await press('2', 1);
   check(last().answer === MARKUP && last().shown === 'zero', 'a number key gives its answer');
   await press('ArrowLeft', 0);
@@ -75,7 +85,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.locator('#about', { hasNotText: skipped }).waitFor();
   check(last().skipped, 'a row can be skipped');
   for (let n = 5; n <= 36; n++) await press('1', n);
-  check(/^About \d+ errors? left \(95 % interval: \d+ to \d+\)$/.test(await page.locator('#errors').textContent()), 'the page estimates the errors left');
+  check(/about \d+ wrong labels? left \(anywhere from \d+ to \d+\)/.test(await page.locator('#errors').textContent()), 'the page estimates the errors left');
 
   await page.keyboard.press('ArrowDown');
   await page.locator('#tiles-of button').nth(3).locator('img').waitFor();
@@ -89,6 +99,17 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.keyboard.type('nine');
   await press('Enter', 37);
   check(last().id === second && last().answer === 'nine' && last().origin === 'picked' && await page.locator('#grid').isVisible(), 'an image of the grid is corrected');
+  await page.getByText('Confirm all 24').click();
+  await labelled(61);
+  check(journal().slice(-24).every((decision) => decision.answer === decision.shown), 'a whole page is confirmed at once');
+  await press('Control+z', 37);
+  await page.locator('#tiles-of button').nth(2).click();
+  await page.locator('#tiles-of button').nth(0).click({ modifiers: ['Shift'] });
+  await page.locator('#target').selectOption({ label: 'six' });
+  await page.getByText('Move 3 selected').click();
+  await labelled(40);
+  check(journal().slice(-3).every((decision) => decision.answer === 'six'), 'a selection moves to another answer');
+  await press('Control+z', 37);
   const group = await page.locator('#group').inputValue();
   await page.keyboard.press('ArrowUp');
   await page.keyboard.press('End');

@@ -1,4 +1,4 @@
-"""What is missing or unsupported is said before sampling starts, by a run and by `coordinator doctor`."""
+"""What is missing or unsupported is said before sampling starts, by a run and by `quorum doctor`."""
 
 import json
 import os

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 const DASHBOARDS: &str = "deploy/grafana/dashboards";
 const ALERTS: &str = "deploy/prometheus/alerts.yml";
 const ALERT_TESTS: &str = "deploy/prometheus/alerts_test.yml";
-const RUNBOOK: &str = "docs/runbook.md";
+const RUNBOOK: &str = "deploy/runbook.md";
 const TABLE: &str = "docs/metrics.md";
 
 /// Metrics that need no panel, and why.
@@ -176,7 +176,7 @@ fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
          <!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics --write`. -->\n\n\
          Every process serves Prometheus metrics: the coordinator at `http://127.0.0.1:7071/metrics`, and workers and the learner at their `--metrics` \
          address. The coordinator lists them for HTTP service discovery at `/sd`. Dashboards are in `deploy/grafana`, and alerts in \
-         `deploy/prometheus`, with a [runbook](runbook.md).\n\n\
+         `deploy/prometheus`, with a [runbook](../deploy/runbook.md).\n\n\
          | name | type | labels | unit | meaning | dashboards |\n|---|---|---|---|---|---|\n",
     );
     for m in ALL {

@@ -25,7 +25,7 @@ pub struct Args {
     /// Groups of a step.
     #[arg(long, default_value_t = 128)]
     groups: u32,
-    /// Starts of `coordinator view`; each time the history is read anew.
+    /// Starts of `quorum view`; each time the history is read anew.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Script that loads the page in a browser (`node SCRIPT URL` prints one JSON object); see bench/page.sh.
@@ -91,7 +91,7 @@ fn make(args: &Args, program: &Path) -> anyhow::Result<()> {
     command.arg("config");
     command.args(sets.iter().flat_map(|set| ["--set", set]));
     let out = command.output().with_context(|| format!("{}: build it first", program.display()))?;
-    ensure!(out.status.success(), "coordinator config: {}", String::from_utf8_lossy(&out.stderr));
+    ensure!(out.status.success(), "quorum config: {}", String::from_utf8_lossy(&out.stderr));
     std::fs::write(args.dir.join("config.resolved.toml"), out.stdout)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -189,7 +189,7 @@ fn start(args: &Args, program: &Path) -> anyhow::Result<(Child, String)> {
     let mut line = String::new();
     BufReader::new(out).read_line(&mut line)?;
     let address = line.strip_prefix("http://").and_then(|l| l.split('/').next());
-    Ok((view, address.with_context(|| format!("coordinator view said {line:?}"))?.to_owned()))
+    Ok((view, address.with_context(|| format!("quorum view said {line:?}"))?.to_owned()))
 }
 
 /// Milliseconds and kilobytes of one start.

@@ -124,7 +124,7 @@ fn reward_summary(dir: &Path, labels: &Path) -> anyhow::Result<Value> {
     if !out.status.success() {
         bail!("{}: {}", dir.display(), String::from_utf8_lossy(&out.stderr).trim());
     }
-    let rescored: Value = serde_json::from_slice(&out.stdout).context("`coordinator ledger … rescore --json`")?;
+    let rescored: Value = serde_json::from_slice(&out.stdout).context("`quorum ledger … rescore --json`")?;
     Ok(rescored["was"].clone())
 }
 

@@ -143,7 +143,7 @@ fn print(line: &Line) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The formulas of `docs/scaling.md`, solved for what a prompt and a sampled token cost worker and learner.
+/// The formulas of `deploy/scaling.md`, solved for what a prompt and a sampled token cost worker and learner.
 fn rates(runs: [(Shape, &Measured); 2], weight_bytes: f64) -> anyhow::Result<Rates> {
     let tokens = runs.map(|(shape, m)| f64::from(shape.samples) * m.response_tokens);
     // Seconds of a prompt = fixed + tokens / rate.
@@ -183,13 +183,13 @@ fn machines(args: &Args, shape: Shape, rates: &Rates) -> Machines {
     }
 }
 
-/// Bytes of a version, from `coordinator plan`.
+/// Bytes of a version, from `quorum plan`.
 fn weight_bytes(args: &Args) -> anyhow::Result<f64> {
     let mut command = Command::new(coordinator()?);
     command.args(["plan", "--json", "--preset", "digits-grpo"]);
     command.args(args.sets.iter().flat_map(|set| ["--set", set]));
     let out = command.stderr(Stdio::inherit()).output().context("cannot start coordinator: build it first")?;
-    ensure!(out.status.success(), "coordinator plan failed: {}", out.status);
+    ensure!(out.status.success(), "quorum plan failed: {}", out.status);
     let plan: Value = serde_json::from_slice(&out.stdout)?;
     let trainable = plan.pointer("/model/trainable").and_then(Value::as_f64);
     Ok(4.0 * trainable.context("no /model/trainable in the plan")?)

@@ -5,7 +5,8 @@ use quorum_model::{Arithmetic, ModelConfig};
 use std::path::Path;
 
 /// The error for a contrastive model that is given in place of a VLM.
-pub const ONLY_VOTES: &str = "this is a contrastive model, which writes no answers; give it as --voter to `coordinator label` or `coordinator train`";
+pub const ONLY_VOTES: &str =
+    "this is a contrastive model, which writes no answers; give it as --voter to `quorum label` or `quorum train`";
 
 /// Which files of a model to download.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +43,7 @@ impl Backends {
             return Some(ONLY_VOTES.into());
         }
         let [torch, server] = [self.learner, self.sampler].map(|needed| needed > family.arithmetic);
-        let mut words = vec!["coordinator".to_owned()];
+        let mut words = vec!["quorum".to_owned()];
         let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
         while let Some(word) = given.next() {
             match word.strip_prefix("--workers").filter(|_| server) {
@@ -58,7 +59,7 @@ impl Backends {
         let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
         (torch || server).then(|| {
             let (kind, command) = (family.model_type, words.join(" "));
-            format!("Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed (docs/torch.md), run:\n  {command}")
+            format!("Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed (docs/gpu.md), run:\n  {command}")
         })
     }
 }

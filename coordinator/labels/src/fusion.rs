@@ -119,7 +119,7 @@ impl Fusion {
             Doubt::OwnFeatures => format!("{leader} is the most consistent only by its own image features"),
         };
         Some(format!(
-            "cannot tell which voter to trust: {why}. Label some rows with `coordinator review`, or set --voter-weight NAME=SHARE"
+            "cannot tell which voter to trust: {why}. Label some rows with quorum review, or set --voter-weight NAME=SHARE"
         ))
     }
 }

@@ -9,7 +9,7 @@ use std::fmt;
 use std::path::Path;
 
 /// Said if there is no image for which both models write a valid object.
-pub const ONLY_FORMAT: &str = "as the two never both write it, this does not show which reads better; `coordinator label` \
+pub const ONLY_FORMAT: &str = "as the two never both write it, this does not show which reads better; `quorum label` \
                                asks the start model field by field";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,13 +52,13 @@ pub struct Outcome {
 
 impl Default for Outcome {
     fn default() -> Self {
-        let line = "`coordinator compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
+        let line = "`quorum compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
         Self {
             level: Level::NotMeasured,
             line: line.into(),
             finding: "nothing shows yet whether the model got better".into(),
             evidence: "that takes questions that it has not trained on, but no labels".into(),
-            next: "measure it with coordinator compare RUN_DIR --data HELD_OUT".into(),
+            next: "measure it with quorum compare RUN_DIR --data HELD_OUT".into(),
             other_questions: String::new(),
         }
     }
@@ -90,7 +90,7 @@ impl Outcome {
         let (finding, next) = match level {
             Level::Improved => (
                 format!("accuracy is {change:.1} points higher than the start model's"),
-                "export the model with coordinator export RUN_DIR --to DIR".into(),
+                "export the model with quorum export RUN_DIR --to DIR".into(),
             ),
             Level::Worse => (
                 format!("accuracy is {:.1} points lower than the start model's", -change),
@@ -255,7 +255,7 @@ mod tests {
             "next: about 450 more labelled questions would show whether it is real",
         ];
         assert_eq!(of(&[73, 76]).lines(), expected);
-        assert!(of(&[73, 90]).in_run("my run".as_ref()).lines()[2].ends_with("coordinator export 'my run' --to DIR"));
+        assert!(of(&[73, 90]).in_run("my run".as_ref()).lines()[2].ends_with("quorum export 'my run' --to DIR"));
         let stored: Outcome = serde_json::from_str(r#"{"level": "worse", "line": "so"}"#).unwrap();
         assert_eq!(stored.lines(), ["worse: so"]);
     }

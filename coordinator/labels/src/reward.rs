@@ -1,5 +1,5 @@
 //! Computes a group's rewards and whether it has a learning signal. Pure. Used in training, and by
-//! `coordinator ledger` to recompute rewards under other settings.
+//! `quorum ledger` to recompute rewards under other settings.
 
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};

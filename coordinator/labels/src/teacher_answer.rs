@@ -135,6 +135,13 @@ impl TeacherAnswer {
         }
     }
 
+    /// The answer with the most support after the label. A person's label has none.
+    pub fn runner_up(&self) -> Option<&str> {
+        let label = self.answer().filter(|_| !self.is_by_person())?;
+        let supported = self.label_free().into_iter().filter(|(_, confidence)| *confidence > 0.0);
+        supported.map(|(answer, _)| answer).find(|answer| *answer != label)
+    }
+
     /// The answer that the teacher found likeliest, whatever the pool chose.
     pub fn own_answer(&self) -> Option<&str> {
         let scored = self.scores.as_ref().and_then(|scores| scores.answers.first()).map(|(name, _)| name);

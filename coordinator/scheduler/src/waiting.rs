@@ -6,6 +6,10 @@ use quorum_core::text::duration;
 impl Waiting {
     /// Describes the wait in one sentence.
     pub fn text(&self) -> String {
+        // While the run's own processes load a model, the timeout would read like an estimate of how long that takes.
+        if self.own && self.whom != Waiting::DISK_SPACE && self.seconds < self.limit / 2.0 {
+            return format!("waiting for {}: {}", self.whom, duration(self.seconds));
+        }
         format!("waiting for {}: {} of at most {}", self.whom, duration(self.seconds), duration(self.limit))
     }
 

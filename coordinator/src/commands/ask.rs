@@ -1,4 +1,4 @@
-//! `coordinator ask`: one question, answered as a data set of one row.
+//! `quorum ask`: one question, answered as a data set of one row.
 
 use super::answer::rows_of;
 use super::options::RunOptions;
@@ -33,14 +33,14 @@ pub struct AskOptions {
 }
 
 pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
-    ensure!(run.data.is_none(), "ask takes one question; for --data use `coordinator answer`");
+    ensure!(run.data.is_none(), "ask takes one question; for --data use `quorum answer`");
     let (run_dir, question) = run_and_question(&options.words, run.question.as_deref())?;
     let subject = Subject::new(run, run_dir, options.step)?;
     // By default, use no bundled model and add no suffix to the question.
     let mut config = subject.configuration(&["data.train=", "data.suffix="])?;
     ensure!(
         !config.model.path.is_empty(),
-        "give a model: coordinator ask --model MODEL QUESTION, or coordinator ask RUN_DIR QUESTION"
+        "give a model: quorum ask --model MODEL QUESTION, or quorum ask RUN_DIR QUESTION"
     );
     let scratch = Scratch::new("ask");
     config.data = one_row(&config.data, question, &options.image, &scratch.0)?;
@@ -50,7 +50,7 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     if row.finish_reason.as_deref() == Some("length") {
         logging::notify("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
     }
-    super::print::show(&format!("{response}\n"))
+    quorum_output::print::show(&format!("{response}\n"))
 }
 
 /// Splits the arguments into an optional run directory and the question, which may also come from `--question`.
@@ -59,7 +59,7 @@ fn run_and_question<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Re
     let rest: Vec<&str> = args.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
     match rest[..] {
         [question] if !question.trim().is_empty() => Ok((run_dir, question)),
-        [] | [_] => bail!("give a question: coordinator ask --model MODEL --image FILE \"What is this?\""),
+        [] | [_] => bail!("give a question: quorum ask --model MODEL --image FILE \"What is this?\""),
         [first, _] if run_dir.is_none() => {
             bail!(
                 "`{first}` is not a run directory; give one question, in quotes, a model with --model and each image with --image"

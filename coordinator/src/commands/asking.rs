@@ -1,4 +1,4 @@
-//! How `coordinator status` queries a coordinator: over HTTP on this machine, or over gRPC from anywhere.
+//! How `quorum status` queries a coordinator: over HTTP on this machine, or over gRPC from anywhere.
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -90,7 +90,7 @@ fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
             "the dashboard of the run in {dir} does not answer at {http}; from another machine, query {url}: give --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
         ),
         None => format!(
-            "the coordinator of {dir} does not answer at {http}; if it was killed, resume with `coordinator resume {word}`"
+            "the coordinator of {dir} does not answer at {http}; if it was killed, resume with `quorum resume {word}`"
         ),
     })?;
     parsed(&body, http)
@@ -125,8 +125,8 @@ fn finished(dir: &Path) -> Finished {
     let halted = report.get("halted").and_then(Value::as_str);
     let (word, dir) = (quorum_core::shell::path(dir), dir.display().to_string());
     let complete = format!(
-        "the run in {dir} is finished: open it with `coordinator view {word}`, export its model with `coordinator export {word} --to DIR`, or add \
-         steps with `coordinator extend {word} --steps N`"
+        "the run in {dir} is finished: open it with `quorum view {word}`, export its model with `quorum export {word} --to DIR`, or add \
+         steps with `quorum extend {word} --steps N`"
     );
     let state = if halted.is_some() { "halted" } else { "complete" };
     let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
@@ -144,7 +144,7 @@ fn announced(dir: &Path) -> anyhow::Result<Value> {
     let text = std::fs::read_to_string(&path).map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound if dir.join(REPORT).is_file() => anyhow!(finished(dir)),
         std::io::ErrorKind::NotFound if dir.join(LEDGER).is_file() => anyhow!(
-            "no coordinator runs in {dir}, and the run is not finished; resume with `coordinator resume {word}`",
+            "no coordinator runs in {dir}, and the run is not finished; resume with `quorum resume {word}`",
             dir = dir.display(),
             word = quorum_core::shell::path(dir)
         ),

@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use quorum_core::RunConfig;
+use quorum_preflight::prepare::labelled_run::Reopened;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::Path;
@@ -13,6 +14,15 @@ pub(super) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;
     Ok((history, quorum_hub::bundled::located(quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?)))
+}
+
+/// Opens a run's pseudo-labels on its present data, which is at `data` if it has moved.
+pub(super) fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
+    let (history, mut config) = opened(dir)?;
+    if let Some(data) = data {
+        config.data.train = data.display().to_string();
+    }
+    Ok(Reopened::open(dir, history, config)?)
 }
 
 /// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known here.

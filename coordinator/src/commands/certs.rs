@@ -1,13 +1,13 @@
-//! `coordinator certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
+//! `quorum certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
 //! The CA's key is never saved, so no further certificate can be issued. To renew, create a new directory.
 
-use super::output::{Inputs, Output};
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
 use quorum_cluster::foreign::is_id;
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_core::shell::word;
+use quorum_output::{Inputs, Output};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
@@ -88,7 +88,10 @@ pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
     // Accept directories from older versions, which have no per-role folders.
     let needed = sides.iter().filter(|side| side.role.is_none() || side.folder.starts_with("worker-"));
     if options.keep && needed.flat_map(files).all(|f| f.is_file()) {
-        return super::print::show(&format!("{} holds certificates and token already\n", options.dir.display()));
+        return quorum_output::print::show(&format!(
+            "{} holds certificates and token already\n",
+            options.dir.display()
+        ));
     }
     if let Some(there) = sides.iter().flat_map(files).find(|f| f.exists()) {
         anyhow::bail!("{} exists; choose a new directory, or remove the old files to renew them", there.display());
@@ -111,7 +114,11 @@ pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
     if !revoked.exists() {
         write(&revoked, "# Certificates that are refused; add one with `cat cert.pem >> revoked.pem`.\n", 0o644)?;
     }
-    super::print::show(&commands(&options.dir, hosts.first().map_or("localhost", String::as_str), !options.no_roles))
+    quorum_output::print::show(&commands(
+        &options.dir,
+        hosts.first().map_or("localhost", String::as_str),
+        !options.no_roles,
+    ))
 }
 
 /// Validates a host name or address as TLS clients do. An IPv6 address may be in brackets.
@@ -219,13 +226,13 @@ fn commands(dir: &Path, host: &str, roles: bool) -> String {
     };
     let others = dial("the learner's machines", "learner", "learner")
         + &dial("the workers' machines", "rollout-worker", "worker")
-        + &dial("machines that only look", "coordinator status", "viewer");
+        + &dial("machines that only look", "quorum status", "viewer");
     let (own, member) = (own.display(), member.display());
     format!(
         "# the coordinator's machine (keep {own} there)
-coordinator --set cluster.listen=0.0.0.0:7070{listening}
+quorum --set cluster.listen=0.0.0.0:7070{listening}
 # the same, with a learner and workers of its own (keep {member} there, too)
-coordinator --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
+quorum --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
 {others}"
     )
 }

@@ -24,7 +24,7 @@ use std::path::PathBuf;
 
 /// Quorum improves a vision-language model on your images, without labels.
 #[derive(Debug, Parser)]
-#[command(name = "coordinator", version, max_term_width = 110)]
+#[command(name = help::program_name(), version, max_term_width = 110)]
 #[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)), by_task())]
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
@@ -55,12 +55,13 @@ pub enum Command {
     Probe(ProbeOptions),
     /// Ask a model one question.
     #[command(
-        override_usage = "coordinator ask --model MODEL [--image FILE]... QUESTION\n       coordinator ask RUN_DIR [--image FILE]... QUESTION"
+        override_usage = "quorum ask --model MODEL [--image FILE]... QUESTION\n       quorum ask RUN_DIR [--image FILE]... QUESTION"
     )]
     Ask(AskOptions),
     /// Write a model's answer to every row of a data set.
     Answer(AnswerOptions),
-    /// Label a data set by the weighted vote of models.
+    /// Label images by the weighted vote of models.
+    #[command(override_usage = "quorum label IMAGES --voter VOTER --to FILE [OPTIONS]")]
     Label(LabelOptions),
     /// Correct the most doubtful labels of a run.
     Review(ReviewOptions),
@@ -100,7 +101,7 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         groups: PathBuf,
     },
-    /// Write a run's model for transformers, vLLM, llama.cpp or Ollama.
+    /// Write a trained model, or labels, in the format of another tool.
     Export(ExportOptions),
     /// Add steps to a run.
     Extend(ExtendOptions),
@@ -122,7 +123,7 @@ pub enum Command {
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
         /// Number format of the weights: bf16 or f32.
-        #[arg(long, value_enum, default_value_t)]
+        #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
         dtype: Dtype,
     },
     /// Show a running job's progress in the terminal.

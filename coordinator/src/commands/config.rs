@@ -1,4 +1,4 @@
-//! `coordinator config`: the configuration as a run would use it, with the meaning of every key, or one key explained.
+//! `quorum config`: the configuration as a run would use it, with the meaning of every key, or one key explained.
 
 use super::options::RunOptions;
 use crate::show::columns;
@@ -7,7 +7,7 @@ use quorum_preflight::prepare::configuration;
 pub(super) fn config(options: &RunOptions, explained: Option<&str>, json: bool) -> anyhow::Result<()> {
     let width = columns(&console::Term::stdout());
     if let Some(name) = explained {
-        return super::print::show(&quorum_core::config::explain(name, width)?);
+        return quorum_output::print::show(&quorum_core::config::explain(name, width)?);
     }
     let config = configuration(&options.request())?;
     let digest = quorum_core::config::digest(&config);
@@ -15,7 +15,7 @@ pub(super) fn config(options: &RunOptions, explained: Option<&str>, json: bool) 
         // Through TOML, so that an f32 is printed as it was written.
         let mut table: toml::Table = quorum_core::config::to_toml(&config)?.parse()?;
         table.insert("digest".to_owned(), digest.into());
-        return super::print::show(&(serde_json::to_string_pretty(&table)? + "\n"));
+        return quorum_output::print::show(&(serde_json::to_string_pretty(&table)? + "\n"));
     }
-    super::print::show(&format!("# digest {digest}\n{}", quorum_core::config::annotated(&config, width)?))
+    quorum_output::print::show(&format!("# digest {digest}\n{}", quorum_core::config::annotated(&config, width)?))
 }

@@ -1,7 +1,6 @@
-//! `coordinator data show`: rows as the model will get them, read by the same functions as in a run.
+//! `quorum data show`: rows as the model will get them, read by the same functions as in a run.
 
 use super::options::RunOptions;
-use super::print::show;
 use super::subject::Subject;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
@@ -12,6 +11,7 @@ use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
+use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
 use quorum_preflight::prepare::unusual::{of_choices, of_data};

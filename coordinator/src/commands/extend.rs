@@ -1,4 +1,4 @@
-//! `coordinator extend`: adds steps to a run in place, and resumes it if `--workers` is given.
+//! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given.
 
 use super::options::RunOptions;
 use anyhow::{Context, anyhow, ensure};
@@ -35,7 +35,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
     logging::notify(&summary(dir, &longer));
     match options.workers.unwrap_or(run.workers) {
         0 => {
-            logging::notify(&format!("resume with: coordinator resume {}", shell::path(dir)));
+            logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
         workers => super::run::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),

@@ -1,4 +1,4 @@
-//! `coordinator grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
+//! `quorum grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
 
 use super::lines::each;
 use quorum_core::answer;

@@ -1,4 +1,4 @@
-//! `coordinator import`: a GGUF file as a model directory.
+//! `quorum import`: a GGUF file as a model directory.
 
 use super::export::Dtype;
 use crate::show::print;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 pub(super) fn import(file: &Path, to: &Path, dtype: Dtype) -> anyhow::Result<()> {
     dtype.check_for_transformers()?;
-    let found = gguf::import(file, &super::output::directory(to)?, dtype.into())?;
+    let found = gguf::import(file, &quorum_output::directory(to)?, dtype.into())?;
     let types: Vec<String> = found.types.iter().map(|(quant, count)| format!("{count} {quant}")).collect();
     print(&format!(
         "imported {} ({}, {:.1} M parameters, tensors: {}) to {}",

@@ -22,10 +22,8 @@ mod ledger;
 mod lines;
 mod logs;
 mod options;
-mod output;
 mod page;
 mod plan;
-mod print;
 mod probe;
 mod report;
 mod research;
@@ -52,6 +50,7 @@ pub use logs::init_logging;
 pub use options::{settings, values_of};
 
 use clap::CommandFactory;
+use quorum_output::print;
 
 /// The `[vote]` settings of these options, as for a user's own data: the bundled preset applies only if it is named.
 fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
@@ -60,7 +59,7 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
     let rule = quorum_preflight::prepare::configuration(&request)?.vote;
     anyhow::ensure!(
         !rule.by_program(),
-        "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to `coordinator grade --pairs`"
+        "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to `quorum grade --pairs`"
     );
     Ok(rule)
 }
@@ -74,6 +73,11 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         // Voters would imply a recipe.
         (cli.run.voter, cli.run.voter_weight, cli.run.known_labels) = Default::default();
     }
+    let bare_data = match &cli.command {
+        Some(Command::Label(options)) => options.images.as_deref(),
+        _ => None,
+    };
+    help::typed::remember(&cli.run, bare_data);
     if !cli.ignored.has("schema") {
         cli.run.read_schema()?;
     }
@@ -86,15 +90,12 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     match cli.command {
         None | Some(Command::Train) => run::run(cli.run),
         Some(Command::Resume { run }) => {
-            anyhow::ensure!(
-                cli.run.resume.is_none(),
-                "`coordinator resume RUN` already names the run: remove --resume"
-            );
+            anyhow::ensure!(cli.run.resume.is_none(), "`quorum resume RUN` already names the run: remove --resume");
             run::run(options::RunOptions { resume: Some(run), go_on: false, ..cli.run })
         }
         Some(Command::Completions { shell }) => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "coordinator", &mut script);
+            clap_complete::generate(shell, &mut Cli::command(), help::program_name(), &mut script);
             print::show(&String::from_utf8(script)?).map(done)
         }
         Some(Command::Grade { pairs, responses }) => {

@@ -36,9 +36,9 @@ pub struct RunOptions {
     /// text.
     #[arg(long)]
     pub short_answers: bool,
-    /// The possible answers (data.choices): a text file with one a line and synonyms after commas, a CSV, JSON or YAML list, or a
-    /// folder of class sub-folders. They are scored instead of sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
-    #[arg(long, value_name = "FILE", value_parser = ChoiceFile::read)]
+    /// The possible answers, as apple,pear or as a file with one on each line. A CSV, JSON or YAML list and a folder of
+    /// class sub-folders work too (data.choices). Implies --short-answers.
+    #[arg(long, value_name = "LIST", value_parser = ChoiceFile::read)]
     pub choices: Option<ChoiceFile>,
     /// Read several fields from each image: a flat JSON Schema, as Pydantic writes it (data.schema). Each field's
     /// description is its question. Fields are voted, rewarded and graded one by one.
@@ -163,7 +163,7 @@ pub struct ChoiceFile {
 
 impl ChoiceFile {
     fn read(path: &str) -> Result<Self, String> {
-        Ok(Self { list: ChoiceList::read(path.as_ref())?, path: path.into() })
+        Ok(Self { list: ChoiceList::from_argument(path)?, path: path.into() })
     }
 
     fn settings(list: ChoiceList) -> [String; 2] {

@@ -149,7 +149,7 @@ async fn guard<S: Session>(State(shared): State<Arc<Shared<S>>>, request: Reques
     let token = text(request.headers(), header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
     if token.is_none_or(|token| blake3::hash(token.as_bytes()) != shared.secret) {
         let fix = format!(
-            "this address has no valid token; open the whole address that `coordinator {}` printed last",
+            "this address has no valid token; open the whole address that `quorum {}` printed last",
             S::COMMAND
         );
         return (StatusCode::UNAUTHORIZED, fix).into_response();

@@ -1,4 +1,4 @@
-//! `coordinator plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
+//! `quorum plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
 
 use super::options::RunOptions;
 use crate::show::columns;
@@ -40,10 +40,10 @@ pub(super) fn run(run: &RunOptions, options: &PlanOptions) -> anyhow::Result<Exi
         served: !run.engine_url.is_empty(),
     };
     let plan = plan(&run.request(), setting);
-    super::print::show(&if options.json {
+    quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&plan)? + "\n"
     } else {
-        text(&plan, columns(&console::Term::stdout()))
+        quorum_cluster::typed::reword(&text(&plan, columns(&console::Term::stdout())))
     })?;
     Ok(match in_short(&plan) {
         None => ExitCode::SUCCESS,

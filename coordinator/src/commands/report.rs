@@ -1,8 +1,8 @@
-//! `coordinator report`: the dashboard as a self-contained HTML file.
+//! `quorum report`: the dashboard as a self-contained HTML file.
 
-use super::output::{Inputs, Output};
 use super::view::source;
 use anyhow::Context;
+use quorum_output::{Inputs, Output};
 use quorum_server::web::{Source, report_page};
 use quorum_store::rundir::RunDir;
 use std::path::{Path, PathBuf};

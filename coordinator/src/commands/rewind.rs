@@ -1,4 +1,4 @@
-//! `coordinator rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
+//! `quorum rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
 
 use super::at_rest::opened;
 use anyhow::anyhow;
@@ -17,7 +17,7 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
         _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(gone, "step")),
     };
     logging::notify(&format!(
-        "{done}\nresume with: coordinator resume {}, and the same device flags as before",
+        "{done}\nresume with: quorum resume {}, and the same device flags as before",
         shell::path(dir)
     ));
     Ok(())

@@ -35,7 +35,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Exit status after SIGUSR1: the batch system starts the job again.
 const AGAIN: u8 = 75;
-/// Exit status of a run halted by its sentinel. `coordinator probe` uses the same status for hopeless training.
+/// Exit status of a run halted by its sentinel. `quorum probe` uses the same status for hopeless training.
 pub(super) const HALTED: u8 = 3;
 /// A pseudo signal number, meaning that `--answers-only` stopped the run.
 const ANSWERED: u8 = u8::MAX;
@@ -241,7 +241,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         }
         RunEnd::Stopped if signal == ANSWERED => {
             print(&format!(
-                "the pseudo-labels are ready; check them with `coordinator compare {0}` or correct them with `coordinator review {0}`, and train on them with --set teacher.run={0}",
+                "the pseudo-labels are ready; check them with `quorum compare {0}` or correct them with `quorum review {0}`, and train on them with --set teacher.run={0}",
                 shell::path(dir.path())
             ));
             Ok(ExitCode::SUCCESS)
@@ -258,7 +258,7 @@ fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
     let device_flags: String = options.device_flags().iter().map(|w| format!(" {}", word(w))).collect();
-    format!("coordinator resume {} --workers {}{device_flags}{only}", shell::path(dir.path()), options.workers)
+    format!("quorum resume {} --workers {}{device_flags}{only}", shell::path(dir.path()), options.workers)
 }
 
 /// The directory of the run that `--continue` resumes; `None` if the run has not started yet.
@@ -352,7 +352,7 @@ async fn check_and_finish(inputs: &RunInputs, dir: &RunDir, options: &RunOptions
     // The workers of such a run have left, and this machine may be far too small for the model.
     if options.workers == 0 || !options.engine_url.is_empty() {
         if report.forgetting.is_none() {
-            logging::notify("note: the check for forgetting needs local workers; `coordinator compare` runs it");
+            logging::notify("note: the check for forgetting needs local workers; `quorum compare` runs it");
         }
         return Ok(report);
     }
@@ -366,7 +366,7 @@ async fn check_and_finish(inputs: &RunInputs, dir: &RunDir, options: &RunOptions
     let mut stop = StopSignals::watch()?;
     tokio::select! {
         checked = tokio::task::spawn_blocking(move || request.check_or_warn()) => checked?,
-        _ = stop.next() => logging::notify("stopped the check for forgetting; `coordinator compare` repeats it"),
+        _ = stop.next() => logging::notify("stopped the check for forgetting; `quorum compare` repeats it"),
     }
     finish(inputs, dir)
 }

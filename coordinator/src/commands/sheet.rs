@@ -1,9 +1,9 @@
 //! Deciding rows in a spreadsheet: a CSV file is written, filled in and read back, however the spreadsheet saved it. It is never overwritten.
 
-use super::output::{Inputs, Output};
 use anyhow::{Context, ensure};
 use quorum_data::Record;
 use quorum_data::dataset::workbook_as_csv;
+use quorum_output::{Inputs, Output};
 pub(super) use quorum_preflight::prepare::matching::ITEM_LETTERS as LETTERS;
 use quorum_store::record::escape::csv;
 use std::fs;

@@ -1,4 +1,4 @@
-//! `coordinator status`: text for people on a terminal, JSON for programs.
+//! `quorum status`: text for people on a terminal, JSON for programs.
 
 use super::asking::{Asking, Finished, StatusOptions};
 use super::watch;
@@ -16,17 +16,17 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     }
     let status = asking.ask();
     match status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>()) {
-        Some(Finished { status, .. }) if options.json => super::print::show(&format!("{status:#}\n"))?,
+        Some(Finished { status, .. }) if options.json => quorum_output::print::show(&format!("{status:#}\n"))?,
         Some(Finished { outcome: Some(outcome), .. }) => quorum_cluster::logging::notify(&outcome.lines().join("\n")),
         _ => {}
     }
     let status = status?;
     match &options.member {
         Some(id) => member(&status, id)?,
-        None if options.json || !watch::on_terminal() => super::print::show(&format!("{status:#}\n"))?,
-        None => {
-            super::print::styled(&watch::fitting(&status).iter().map(|line| format!("{line}\n")).collect::<String>())?
-        }
+        None if options.json || !watch::on_terminal() => quorum_output::print::show(&format!("{status:#}\n"))?,
+        None => quorum_output::print::styled(
+            &watch::fitting(&status).iter().map(|line| format!("{line}\n")).collect::<String>(),
+        )?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -39,5 +39,5 @@ fn member(status: &Value, id: &str) -> anyhow::Result<()> {
         let ids: Vec<_> = members.iter().filter_map(|m| m.get("id")?.as_str()).collect();
         anyhow!("{id} is not a member of the run; members are: {}", ids.join(", "))
     })?;
-    super::print::show(&format!("{member:#}\n"))
+    quorum_output::print::show(&format!("{member:#}\n"))
 }

@@ -2,11 +2,11 @@
 
 use super::export::{Audience, Dtype, ExportOptions};
 use super::options::RunOptions;
-use super::output::Inputs;
 use super::scratch::unless_stopped;
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
+use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::iter::once;
@@ -92,6 +92,8 @@ impl Subject {
             dtype: Dtype::F32,
             step: Some(row.steps),
             adapter: false,
+            links: false,
+            data: None,
             max_shard_size: 5_000_000_000,
         };
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
@@ -114,7 +116,7 @@ fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     let describes = config.rollout.reward.rule().between_views;
     ensure!(
         !describes,
-        "this run asked for descriptions, not for answers: `coordinator export {} --to DIR`, then give --model DIR",
+        "this run asked for descriptions, not for answers: `quorum export {} --to DIR`, then give --model DIR",
         quorum_core::shell::path(run_dir)
     );
     Ok(config)

@@ -1,4 +1,4 @@
-//! How commands start runs of their own: each is a child `coordinator --continue` on a configuration file. The child starts the run or resumes it,
+//! How commands start runs of their own: each is a child `quorum --continue` on a configuration file. The child starts the run or resumes it,
 //! and refuses if its settings, model or data have changed.
 
 use super::options::RunOptions;
@@ -50,6 +50,7 @@ impl Subruns {
     pub fn command(&self) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
         command.arg("--inherited").args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
+        super::help::typed::pass_on(&mut command);
         dies_with_us(&mut command, libc::SIGTERM);
         Ok(command)
     }

@@ -1,4 +1,4 @@
-//! `coordinator view`: serves the dashboard for a run directory, without a coordinator.
+//! `quorum view`: serves the dashboard for a run directory, without a coordinator.
 
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::listen::{Listener, ListenerKind};
@@ -90,7 +90,7 @@ pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> any
             .await
             .with_context(|| format!("cannot listen on {address}; choose another with --http 127.0.0.1:0"))?;
         let names: Vec<String> = run_dirs.iter().map(|dir| dir.display().to_string()).collect();
-        super::print::show(&format!(
+        quorum_output::print::show(&format!(
             "http://{}/ shows {}; stop with Ctrl-C\n",
             listener.local_addr()?,
             names.join(" and ")

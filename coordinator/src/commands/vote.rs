@@ -1,4 +1,4 @@
-//! `coordinator vote`: applies a run's majority vote to user-supplied groups of responses.
+//! `quorum vote`: applies a run's majority vote to user-supplied groups of responses.
 
 use super::lines::each;
 use anyhow::{Context, bail};

@@ -1,4 +1,4 @@
-//! `coordinator status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe it prints a line when something
+//! `quorum status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe it prints a line when something
 //! changes.
 
 use super::asking::Asking;
@@ -123,8 +123,8 @@ impl StatusDisplay {
         match self.text("reason") {
             // The reason for a halt already explains how to resume.
             reason if state == "halted" => reason.to_owned(),
-            "" => format!("the run was {state}; resume with: coordinator resume {dir}"),
-            reason => format!("the run {state}: {reason}; resume with: coordinator resume {dir}"),
+            "" => format!("the run was {state}; resume with: quorum resume {dir}"),
+            reason => format!("the run {state}: {reason}; resume with: quorum resume {dir}"),
         }
     }
 }

@@ -18,9 +18,9 @@ pub(super) fn claim(work: &Path, command: &str, is_own: fn(&Path) -> bool) -> an
     let all_own = |mut entries: fs::ReadDir| entries.all(|entry| entry.is_ok_and(|entry| is_own(&entry.path())));
     let foreign = !work.join(&mark).exists() && fs::read_dir(work).is_ok_and(|entries| !all_own(entries));
     ensure!(!foreign, "{shown} is needed for unfinished work but holds other files; choose another --to");
-    lock(work, &mark).with_context(|| format!("cannot write to {shown}"))?.with_context(|| {
-        format!("another `coordinator {command}` is using {shown}; wait for it, or choose another --to")
-    })
+    lock(work, &mark)
+        .with_context(|| format!("cannot write to {shown}"))?
+        .with_context(|| format!("another `quorum {command}` is using {shown}; wait for it, or choose another --to"))
 }
 
 /// Unlocks a work directory, and removes it unless the command can resume from it.

@@ -3,6 +3,7 @@
 pub(crate) mod fields;
 mod forgetting;
 mod method;
+mod recipe;
 mod usage;
 mod voters;
 
@@ -16,7 +17,7 @@ use quorum_labels::forgetting::Forgetting;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::known::Summary;
 use quorum_labels::outcome::{Level, Outcome};
-use quorum_store::record::escape::{fenced, markdown};
+use quorum_store::record::escape::markdown;
 use std::fmt::Write;
 use std::path::Path;
 use usage::usage;
@@ -45,7 +46,7 @@ pub struct Facts {
     pub before: Option<EvalMetrics>,
     pub after: Option<EvalMetrics>,
     pub gain: Option<Gains>,
-    /// Outcomes of `coordinator compare` for these weights, newest last.
+    /// Outcomes of `quorum compare` for these weights, newest last.
     pub compared: Vec<Outcome>,
     /// What these weights changed on other questions, if that was checked.
     pub forgetting: Option<Forgetting>,
@@ -124,7 +125,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     if let Some(result) = &facts.forgetting {
         forgetting::section(&mut out, result);
     }
-    recipe(&mut out, config, facts);
+    recipe::section(&mut out, config, facts);
     provenance(&mut out, config, facts);
     limits(&mut out, config);
     out
@@ -262,37 +263,6 @@ pub fn sharpening(gains: &Gains) -> String {
     )
 }
 
-fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
-    let mut shown = config.published();
-    shown.run.dir = String::new();
-    let data = &mut shown.data;
-    for path in [
-        &mut shown.model.path,
-        &mut data.train,
-        &mut data.train_labels,
-        &mut data.test,
-        &mut data.image_root,
-        &mut shown.teacher.run,
-        &mut shown.forgetting.questions,
-    ] {
-        *path = last(path);
-    }
-    shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
-    shown.teacher.known_labels.iter_mut().for_each(|source| *source = last(source));
-    shown.replay.sources.iter_mut().for_each(|source| *source = last(source));
-    let mut table = quorum_core::config::to_table(&shown).unwrap_or_default();
-    table.remove("cluster");
-    let text = toml::to_string_pretty(&table).unwrap_or_default();
-    let _ = writeln!(
-        out,
-        "## Recipe\n\n{}, {}, seed {}. The whole configuration but addresses and deadlines, paths without directories:\n\n{}",
-        count(facts.steps, "step"),
-        count(facts.samples, if config.objective.kind.samples() { "sampled response" } else { "learned response" }),
-        config.run.seed,
-        fenced("toml", &text)
-    );
-}
-
 fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Provenance\n\n| | |\n|---|---|");
     let extended: String = config.run.extended_from.iter().map(|n| format!(", extended after step {n}")).collect();
@@ -417,7 +387,7 @@ mod tests {
             "same as the base model's",
             "No held-out evaluation",
             "`abc`",
-            "group_size = 10",
+            "rules = ",
             "weight_decay = 0.3\n",
             "| training | train.parquet | unknown |",
             "AutoModelForImageTextToText.from_pretrained(path",
@@ -440,6 +410,7 @@ mod tests {
         assert!(!code.contains("SUFFIX") && !code.contains("TOKENS"), "{code}");
         assert!(adapter.contains("library_name: peft") && adapter.contains("base_model_relation: adapter"));
         assert!(!text.contains("secret") && !text.contains("[cluster]"), "{text}");
+        assert!(!text.contains("[judge]") && !text.contains("group_size"), "defaults are left out: {text}");
         let labelled = ["rollout.reward=ground_truth".to_owned(), "data.train_labels=x".to_owned()];
         let config = quorum_core::config::load(None, &labelled).unwrap();
         let text = card(&config, &facts);

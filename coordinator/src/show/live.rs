@@ -1,4 +1,4 @@
-//! Renders the output of `coordinator status` as a terminal screen, or as one line for pipes. Pure. The metrics match those of the dashboard and the
+//! Renders the output of `quorum status` as a terminal screen, or as one line for pipes. Pure. The metrics match those of the dashboard and the
 //! progress line.
 
 use super::line::{bar, wrapped, wrapped_metrics};

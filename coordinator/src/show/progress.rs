@@ -161,7 +161,7 @@ impl Progress {
             return;
         }
         let scheme = if *tls { "https" } else { "http" };
-        self.print(&format!("run directory {run_dir} · gRPC {grpc} · {scheme}://{http}/"));
+        self.print(&format!("run directory {run_dir} · workers join at {grpc} · dashboard {scheme}://{http}/"));
         let skipped_note = |n: u64| if n == 0 { String::new() } else { format!(" ({n} skipped)") };
         let held_out = match questions {
             0 => "no held-out questions".to_owned(),

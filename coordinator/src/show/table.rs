@@ -78,12 +78,12 @@ pub fn table(report: &Report) -> String {
     write_skipped(&mut out, report);
     let _ = writeln!(out, "run directory  {}", report.run_dir);
     let word = quorum_core::shell::word(&report.run_dir);
-    let _ = writeln!(out, "view           coordinator view {word}");
+    let _ = writeln!(out, "view           quorum view {word}");
     let _ = writeln!(out, "report         {}/report.json", report.run_dir);
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
-        let _ = writeln!(out, "export         coordinator export {word} --to DIR");
+        let _ = writeln!(out, "export         quorum export {word} --to DIR");
     }
     out
 }

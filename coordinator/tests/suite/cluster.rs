@@ -216,7 +216,7 @@ fn a_worker_whose_log_probs_differ_is_named_and_its_groups_are_sampled_again() {
         }
         learner.refuse(&[1, 3]).await.unwrap();
         let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
-        for part in ["step 2 was not trained", "worker `bad-one`", "1.840e2 nats", "fake", "coordinator resume"] {
+        for part in ["step 2 was not trained", "worker `bad-one`", "1.840e2 nats", "fake", "quorum resume"] {
             assert!(reason.contains(part), "{part}: {reason}");
         }
         let refused = worker.await.unwrap().unwrap_err();

@@ -154,7 +154,7 @@ fn the_status_of_a_finished_run_says_what_may_be_done_with_it() {
         assert_eq!(out.status.code(), Some(1));
         String::from_utf8(out.stderr).unwrap()
     };
-    assert!(status().contains("coordinator resume"), "one step of many: {}", status());
+    assert!(status().contains("quorum resume"), "one step of many: {}", status());
     std::fs::write(run.join("report.json"), "{}").unwrap();
     // A killed coordinator leaves endpoints.json behind.
     for endpoints in ["", r#"{"http": "127.0.0.1:9"}"#] {
@@ -162,8 +162,8 @@ fn the_status_of_a_finished_run_says_what_may_be_done_with_it() {
             std::fs::write(run.join("endpoints.json"), endpoints).unwrap();
         }
         let text = status();
-        assert!(text.contains("is finished") && !text.contains("coordinator resume"), "{text}");
-        assert!(text.contains("coordinator extend ") && text.contains("coordinator export "), "{text}");
+        assert!(text.contains("is finished") && !text.contains("quorum resume"), "{text}");
+        assert!(text.contains("quorum extend ") && text.contains("quorum export "), "{text}");
     }
 }
 

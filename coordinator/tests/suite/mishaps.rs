@@ -280,7 +280,7 @@ async fn the_http_page_answers() {
         std::process::Command::new(env!("CARGO_BIN_EXE_coordinator")).arg("status").arg(dir).output().unwrap()
     };
     let nobody = String::from_utf8(status(&run).stderr).unwrap();
-    assert!(nobody.contains("no coordinator runs in") && nobody.contains("coordinator resume"), "{nobody}");
+    assert!(nobody.contains("no coordinator runs in") && nobody.contains("quorum resume"), "{nobody}");
     std::fs::write(run.join("endpoints.json"), format!("{{\"http\":\"{}\"}}", c.http)).unwrap();
     let out = status(&run);
     let text = String::from_utf8(out.stdout).unwrap();

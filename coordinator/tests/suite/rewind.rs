@@ -1,4 +1,4 @@
-//! A learner that is not bitwise reproducible continues after `coordinator rewind`, or automatically on a GPU. Real tonic, fake arithmetic.
+//! A learner that is not bitwise reproducible continues after `quorum rewind`, or automatically on a GPU. Real tonic, fake arithmetic.
 
 use crate::fake;
 
@@ -33,7 +33,7 @@ async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
         let (dir, run) = (scratch.path(), scratch.path().join("run"));
         life(dir, &set, false, Some(stopped)).await;
         let (_, end) = life(dir, &set, true, None).await;
-        assert!(matches!(&end, Some(RunEnd::Failed(why)) if why.contains("coordinator rewind")), "{lag}: {end:?}");
+        assert!(matches!(&end, Some(RunEnd::Failed(why)) if why.contains("quorum rewind")), "{lag}: {end:?}");
 
         assert_eq!(take_back(&run, false).await.unwrap(), (retained, stopped - retained));
         assert_eq!(take_back(&run, false).await.unwrap(), (retained, 0));
@@ -106,6 +106,6 @@ async fn a_missing_checkpoint_costs_no_step_unasked() {
     std::fs::remove_dir_all(dir.join("run/checkpoints/step-000004")).unwrap();
     let c = Coordinator::start(dir, &set);
     on_gpu(&c, dir, true).await.work(None).await.unwrap();
-    assert!(matches!(c.ended().await, RunEnd::Failed(why) if why.contains("coordinator rewind")));
+    assert!(matches!(c.ended().await, RunEnd::Failed(why) if why.contains("quorum rewind")));
     assert_eq!(history(dir).committed(), 5);
 }

@@ -59,10 +59,7 @@ async fn a_damaged_group_of_a_committed_step_is_sampled_again_and_what_followed_
             let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
             assert!(learner.work(None).await.is_err());
             let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
-            assert!(
-                reason.contains("step 1: the group for slot 2") && reason.contains("coordinator resume"),
-                "{reason}"
-            );
+            assert!(reason.contains("step 1: the group for slot 2") && reason.contains("quorum resume"), "{reason}");
         }
         c.crash(path).await;
         let _ = worker.await;

@@ -59,7 +59,7 @@ fn json_logs_make_every_line_json() {
     let log = json_lines(&stderr);
     let last = log.last().unwrap();
     assert_eq!((&last["level"], &last["process"]), (&"ERROR".into(), &"coordinator".into()));
-    assert!(last["message"].as_str().unwrap().contains("coordinator resume"), "{last}");
+    assert!(last["message"].as_str().unwrap().contains("quorum resume"), "{last}");
     assert!(last["run"].is_string() && last["step"].is_u64() && last["timestamp"].is_string(), "{last}");
 }
 
@@ -109,6 +109,6 @@ fn a_watch_tells_each_change_and_how_the_run_failed() {
     assert_eq!(out.status.code(), Some(1), "{stdout}{stderr}");
     assert!(stdout.lines().next().unwrap().starts_with("step 0/"), "{stdout}");
     assert!(!stdout.contains('\x1b') && stdout.lines().last().unwrap().contains("Failed"), "{stdout}");
-    assert!(stderr.starts_with("error: the run failed: ") && stderr.contains("coordinator resume"), "{stderr}");
+    assert!(stderr.starts_with("error: the run failed: ") && stderr.contains("quorum resume"), "{stderr}");
     assert!(!run.wait_with_output().unwrap().status.success());
 }

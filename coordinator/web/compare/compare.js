@@ -1,4 +1,4 @@
-// The judging page of `coordinator compare`. The server decides which row is due; users' text is only ever set as text.
+// The judging page of `quorum compare`. The server decides which row is due; users' text is only ever set as text.
 (() => {
   'use strict';
   const { $, image, alone } = Page, request = Page.client('api/sample', 'judgements');
@@ -20,6 +20,7 @@
     $('tools').hidden = Boolean(outcome);
     $('undo').disabled = judged === 0;
     if (row) {
+      $('about').textContent = row.name;
       $('question').textContent = row.question;
       for (const side of ['left', 'right']) $(side).firstChild.textContent = row[side];
     }

@@ -1,32 +1,24 @@
-// The page of `coordinator review`. The server decides which row is due; users' text is only ever set as text.
+// The page of `quorum review`. The server decides which row is due; users' text is only ever set as text.
 (() => {
   'use strict';
-  const { $, image, alone } = Page, request = Page.client('api/review', 'decisions');
+  const { $, image, alone, element, percent, clicked } = Page;
+  const request = Page.client('api/review', 'decisions');
   const MATCHES = 8;
   // Finishing reads the data again and labels every row.
   const FINISH_MS = 3600000;
   // `view` is 'queue', 'grid', or 'picked' for a row that was opened from the grid or from an image's fields.
-  let state = null, view = 'queue', row = null, grid = { group: null, page: 0 }, tile = 0;
+  let state = null, view = 'queue', row = null;
   // The view that a decision on a picked row leads back to.
   let back = 'grid';
   let answers = { of: null, all: [] }, matches = [], match = 0;
-
-  function element(tag, properties, ...children) {
-    const made = Object.assign(document.createElement(tag), properties);
-    made.append(...children);
-    return made;
-  }
-  const sentence = (text) => text[0].toUpperCase() + text.slice(1) + '.';
-  const percent = (share) => Math.round(100 * share) + ' %';
-  // After a mouse click, Enter must not repeat the choice.
-  const clicked = (act) => (event) => { if (event.detail > 0) event.currentTarget.blur(); if (event.detail < 2) act(); };
 
   async function showRow(next) {
     // Images come first, so that no answer is ever seen beside the previous row's.
     const images = await Promise.all(next.images.map(image));
     if (next.answers_of === null || next.answers_of !== answers.of) answers = { of: next.answers_of, all: await request({ action: 'answers', item: next.item }) };
     row = next;
-    $('images').replaceChildren(...images);
+    Zoom.show(images);
+    $('picture').hidden = !images.length;
     $('about').textContent = [row.name, row.error, row.label && 'a person’s label: ' + row.label].filter(Boolean).join(' · ');
     $('question').textContent = row.fields?.find((field) => field.item === row.item)?.question ?? row.question;
     showFields();
@@ -37,62 +29,48 @@
       const button = element('button', { type: 'button', onclick: clicked(() => label(option.answer)) }, element('kbd', {}, key),
         element('span', { dir: 'auto' }, option.text), element('small', {}, percent(option.confidence)));
       button.dataset.key = key;
+      if (option.answer === row.answer) {
+        button.className = 'current';
+        button.lastChild.before(element('small', {}, 'current'), element('kbd', {}, 'Enter'));
+      }
       return button;
     }));
     $('other').value = '';
     $('other').blur();
+    $('side').scrollTop = 0;
     suggest();
   }
 
   // With a schema, a row is one field of an image, and the image's other fields stand beside it.
   function showFields() {
-    document.body.classList.toggle('by-field', Boolean(row.fields));
     $('fields').hidden = !row.fields;
     $('none').lastChild.textContent = row.fields ? 'Absent' : 'None of these';
-    $('other').placeholder = row.fields ? 'Type the right value (/ for a number)' : 'Type any other answer (/ for a number)';
+    $('other').placeholder = row.fields ? 'Type the right value' : 'Type another answer';
     $('fields').replaceChildren(...(row.fields ?? []).map((field) => element('button',
       { type: 'button', className: field.by_person ? 'yours' : '', ariaPressed: field.item === row.item, onclick: clicked(() => pickItem(field.item, 'queue')) },
       element('b', {}, field.name), element('span', { dir: 'auto' }, field.text ?? 'no label'),
       element('small', {}, field.by_person ? 'yours' : percent(field.confidence)))));
   }
 
-  async function showGrid(wanted) {
-    const shown = grid = await request({ action: 'grid', group: wanted.group, page: wanted.page });
-    $('group').replaceChildren(...grid.groups.map((g) => element('option', { value: JSON.stringify(g.group) },
-      `${g.answer ?? 'no answer'} (${g.rows})` + (g.question ? ' · ' + g.question : ''))));
-    $('group').value = JSON.stringify(grid.group);
-    $('page').textContent = `page ${grid.page + 1} of ${grid.pages}`;
-    $('before').disabled = grid.page === 0;
-    $('after').disabled = grid.page + 1 >= grid.pages;
-    const buttons = grid.tiles.map((t, at) => element('button', { type: 'button', className: t.by_person ? 'yours' : '', onclick: () => pick(at) },
-      element('div', {}), t.by_person ? 'a person’s label' : percent(t.confidence)));
-    $('tiles-of').replaceChildren(...buttons);
-    // One image at a time, so that a decision never waits behind them.
-    (async () => {
-      for (const [at, button] of buttons.entries()) {
-        if (grid !== shown || state.next_step) return;
-        const { images, question, name } = await request({ action: 'row', item: shown.tiles[at].item });
-        button.title = name;
-        button.firstChild.append(images.length ? await image(images[0]) : question);
-      }
-    })().catch(() => {});
-  }
-
-  function showEstimate() {
-    const { estimate, accuracy, latest, random } = state;
-    $('errors').textContent = estimate ? `About ${estimate.errors} ${estimate.errors === 1 ? 'error' : 'errors'} left (95 % interval: ${estimate.interval.join(' to ')})` : 'No estimate of the errors yet';
-    const how = random > 0 ? `It needs a few more of the random images, which are ${percent(random)} of those that you see.` : 'With --random 0, no image is drawn at random.';
-    $('evidence').textContent = [estimate ? sentence(accuracy) : how, latest && sentence(latest)].filter(Boolean).join(' ');
+  function showAdvice() {
+    const { estimate, advice } = state;
+    $('advice').textContent = state.row ? advice : '';
+    $('errors').hidden = !estimate;
+    if (!estimate) return;
+    const errors = `${estimate.errors} wrong ${estimate.errors === 1 ? 'label' : 'labels'}`;
+    const caveat = estimate.unseen ? ' They do not cover the images that were added later.' : '';
+    $('errors').textContent = `${estimate.drawn} spot checks suggest about ${errors} left (anywhere from ${estimate.interval.join(' to ')}).${caveat}`;
   }
 
   // Shows a view, after the server has given its state.
-  async function show(next, wanted = grid) {
+  async function show(next, wanted) {
     const isOver = Boolean(state.next_step), keepsFocus = document.activeElement === $('group');
     if (isOver) next = 'queue';
-    if (next === 'grid') await showGrid(wanted);
+    if (next === 'grid') await grid.show(wanted);
     if (next === 'queue' && state.row) await showRow(state.row);
     view = next;
-    $('count').textContent = state.progress;
+    $('count').textContent = state.checked;
+    $('last').textContent = state.last ?? 'Every decision is saved at once.';
     $('row').hidden = !(view === 'picked' || view === 'queue' && state.row);
     $('grid').hidden = view !== 'grid';
     $('done').hidden = view !== 'queue' || Boolean(state.row);
@@ -103,8 +81,8 @@
     $('skip').lastChild.textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
     $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
     $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
-    showEstimate();
-    if (view === 'grid' && !keepsFocus) focusTile(tile);
+    showAdvice();
+    if (view === 'grid' && !keepsFocus) grid.focus();
   }
 
   const post = async (action, patience) => { state = await request(action, patience); await show(view === 'picked' ? back : view); };
@@ -114,19 +92,13 @@
   const label = (answer) => send(decision(answer));
   const skip = () => (view === 'picked' ? open(back) : send({ action: 'skip', item: row.item }));
   const undo = () => send({ action: 'undo' });
-  const turn = (pages) => { tile = 0; open('grid', { group: grid.group, page: Math.max(0, grid.page + pages) }); };
+  const accept = () => row.answer !== null && label(row.answer);
   const pickItem = (item, from) => alone(async () => {
     if (view !== 'picked') back = from;
     await showRow(await request({ action: 'row', item }));
     await show('picked');
   });
-  const pick = (at) => { tile = at; pickItem(grid.tiles[at].item, 'grid'); };
-
-  function focusTile(at) {
-    const all = $('tiles-of').children;
-    tile = Math.max(0, Math.min(all.length - 1, at));
-    all[tile]?.focus();
-  }
+  const grid = createGrid({ request, send, openPage: (wanted) => open('grid', wanted), openItem: (item) => pickItem(item, 'grid') });
 
   // Lists the answers that begin with the typed text, then those that hold it. Text that is no answer yet comes last, as a new one.
   function suggest() {
@@ -148,6 +120,7 @@
     $('matches').replaceChildren(...matches.map((m) => element('li', { role: 'option', dir: 'auto', onclick: () => choose(m) }, m.text)));
     $('matches').hidden = !matches.length;
     $('other').ariaExpanded = matches.length > 0;
+    if (matches.length) $('typing').scrollIntoView({ block: 'nearest' });
     highlight(0);
   }
 
@@ -178,33 +151,29 @@
     }
     if (key === 'Escape') return () => open(view === 'picked' ? back : 'queue');
     if (key === 'Backspace') return undo;
-    if (view === 'grid') {
-      if (target === $('group')) return undefined;
-      const columns = getComputedStyle($('tiles-of')).gridTemplateColumns.split(' ').length;
-      const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -columns, ArrowDown: columns }[key];
-      if (step) return () => (key === 'ArrowUp' && tile < columns ? $('group').focus() : focusTile(tile + step));
-      return { PageUp: () => turn(-1), PageDown: () => turn(1) }[key];
-    }
+    if (view === 'grid') return grid.findCommand({ key, target });
     const general = { ArrowLeft: undo, ArrowDown: () => open('grid') }[key];
     if (general || $('row').hidden) return general;
+    // On a button that was reached with Tab, these keys press that button.
+    if (key === 'Enter' || key === ' ') return target.tagName === 'BUTTON' && target.offsetParent ? undefined : accept;
     const option = [...$('options').children].find((button) => button.dataset.key === key);
-    return option ? () => option.click() : { '-': () => label(null), ArrowRight: skip, '/': () => $('other').focus() }[key];
+    return option ? () => option.click() : { '-': () => label(null), '+': Zoom.step, ArrowRight: skip, '/': () => $('other').focus() }[key];
   }
 
   addEventListener('keydown', (event) => {
-    if (!state || state.next_step || event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
-    const act = command(event);
+    if (!state || state.next_step || event.altKey || event.isComposing) return;
+    const isShortcut = event.ctrlKey || event.metaKey;
+    if (isShortcut && (event.key !== 'z' || event.shiftKey || event.target === $('other'))) return;
+    const act = isShortcut ? undo : command(event);
     if (act) {
       event.preventDefault();
       if (!event.repeat || view === 'grid' && event.key.startsWith('Arrow')) act();
     } else if (!$('row').hidden && /^\p{L}$/u.test(event.key)) $('other').focus();
   });
-  const buttons = { none: () => label(null), skip, undo, finish: () => send({ action: 'finish' }, FINISH_MS), before: () => turn(-1), after: () => turn(1),
+  const buttons = { none: () => label(null), skip, undo, finish: () => send({ action: 'finish' }, FINISH_MS), zoom: Zoom.step,
     'to-queue': () => open('queue'), 'to-grid': () => open('grid') };
   for (const [id, act] of Object.entries(buttons)) $(id).addEventListener('click', clicked(act));
   $('other').addEventListener('input', suggest);
-  $('group').addEventListener('change', () => { tile = 0; open('grid', { group: JSON.parse($('group').value), page: 0 }); });
-  $('tiles-of').addEventListener('focusin', (event) => { tile = [...$('tiles-of').children].indexOf(event.target); });
   // A restarted command prints the same address with a new token.
   addEventListener('hashchange', () => send());
   send();

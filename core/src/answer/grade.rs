@@ -1,4 +1,4 @@
-//! Grades answer pairs and whole responses, one JSON object per line, for `coordinator grade`.
+//! Grades answer pairs and whole responses, one JSON object per line, for `quorum grade`.
 
 use super::{Choices, ExtractRule, Grader, Label, Notation};
 use crate::vote::VoteRule;

@@ -9,7 +9,7 @@ pub enum ConfigError {
     Toml { origin: String, message: String },
     #[error("unknown configuration key `{key}` in {origin}{hint}")]
     UnknownKey { key: String, origin: String, hint: String },
-    #[error("there is no key or section `{name}`; the nearest are {near}. `coordinator config` prints all")]
+    #[error("there is no key or section `{name}`; the nearest are {near}. `quorum config` prints all")]
     Unexplained { name: String, near: String },
     #[error("--set takes KEY=VALUE, e.g. run.steps=3; got `{0}`")]
     Override(String),

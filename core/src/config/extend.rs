@@ -98,7 +98,7 @@ mod tests {
         for wrong in ["[100]", "[5,5]", "[0]", "[7,3]"] {
             let e = load(None, &["run.steps=20".into(), format!("run.extended_from={wrong}")]);
             assert!(wrong == "[100]" || e.is_err(), "{wrong}");
-            assert!(wrong != "[100]" || e.unwrap_err().to_string().contains("coordinator extend"));
+            assert!(wrong != "[100]" || e.unwrap_err().to_string().contains("quorum extend"));
         }
         load(None, &["run.steps=20".into(), "run.extended_from=[5,7]".into()]).unwrap();
     }

@@ -50,7 +50,7 @@ fn run(c: &RunConfig, need: &mut Need) {
     need(
         c.run.extended_from.first() != Some(&0)
             && c.run.extended_from.iter().chain([&c.run.steps]).collect::<Vec<_>>().windows(2).all(|w| w[0] < w[1]),
-        "run.extended_from must rise and end below run.steps; `coordinator extend RUN_DIR --steps N` writes it",
+        "run.extended_from must rise and end below run.steps; `quorum extend RUN_DIR --steps N` writes it",
     );
 }
 

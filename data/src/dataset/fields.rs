@@ -3,6 +3,7 @@
 use super::cells::Cell;
 use super::columns::spelled;
 use super::kinds::{Kind, kind_of};
+use super::label_studio::{self, Annotations};
 use super::name::folded;
 use super::{OpenOptions, formats};
 use crate::error::DataError;
@@ -145,8 +146,15 @@ fn scan_columns(
     mut on_row: impl FnMut(&Cell, &[Option<String>], Kind),
 ) -> Result<Scanned, DataError> {
     let kind = kind_of(path).unwrap_or(Kind::Jsonl);
-    let (table, header) = formats::open(path, kind, &OpenOptions::default())?;
-    let columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
+    let (mut table, mut header) = formats::open(path, kind, &OpenOptions::default())?;
+    let mut columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
+    if label_studio::is_export(&columns)
+        && let Some(annotations) = Annotations::read(&*table)?
+    {
+        header.columns.clear();
+        columns.clone_from(&annotations.columns);
+        table = Box::new(annotations);
+    }
     let find = |name: &&str| {
         let loosely = || columns.iter().find(|column| folded(column) == folded(name)).cloned();
         spelled(name, &header.columns, true).or_else(loosely)

@@ -40,7 +40,7 @@ impl Note {
             Self::Rendered => "prompts hold a chat template already; it is replaced by the model's own".into(),
             Self::Replaced(column) => format!(
                 "--question (data.template) replaces the questions in column `{column}`, so the labels must answer it; to evaluate a run on the \
-                 file's own questions: coordinator eval RUN_DIR --set 'data.template={{question}}'"
+                 file's own questions: quorum eval RUN_DIR --set 'data.template={{question}}'"
             ),
             Self::Added(columns) => format!("the prompt includes {columns}; data.template sets another layout"),
             Self::HiddenChoices(columns, lines) => {

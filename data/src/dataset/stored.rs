@@ -32,6 +32,10 @@ impl StoredImage {
         Err(DataError::Changed { path: self.file.to_path_buf(), reason })
     }
 
+    pub(crate) fn own_file(&self) -> Option<&Path> {
+        self.row.is_none().then_some(&self.file)
+    }
+
     fn find(&self) -> io::Result<Option<Vec<u8>>> {
         let is_it = |bytes: &[u8]| bytes.len() as u64 == self.size && blake3::hash(bytes) == self.hash;
         match &*self.row {

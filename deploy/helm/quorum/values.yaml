@@ -51,7 +51,7 @@ workers:
   replicas: 2
   # GPUs of each worker, one engine each; 0 = the processor.
   gpus: 0
-  # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the model's heads (docs/engines.md).
+  # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the model's heads (docs/gpu.md).
   engine:
     # E.g. vllm/vllm-openai:v0.32.0; empty = the worker's own engine.
     image: ""

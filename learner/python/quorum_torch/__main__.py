@@ -8,7 +8,7 @@ from . import SetupError, environment
 
 def main() -> None:
     if len(sys.argv) != 4:
-        sys.exit("Quorum's learner starts this package; to test it, run: coordinator doctor")
+        sys.exit("Quorum's learner starts this package; to test it, run: quorum doctor")
     command, protocol, device = sys.argv[1:]
     if command == "check":
         try:

@@ -5,17 +5,23 @@ from importlib import metadata
 
 from . import PROTOCOL, SetupError
 
-INSTALL = f"in Quorum's source directory, run: {sys.executable} -m pip install ./learner/python"
+# This package comes with Quorum's wheel, or on its own beside executables that Cargo has built.
+if any(metadata.distributions(name="quorum-vlm")):
+    DISTRIBUTION = "quorum-vlm"
+    INSTALL = "install Quorum's wheel or git URL again with the extra [torch], as docs/gpu.md shows"
+else:
+    DISTRIBUTION = "quorum-torch"
+    INSTALL = f"in Quorum's source directory, run: {sys.executable} -m pip install ./learner/python"
 
 
 def check(protocol: int, device: str) -> str:
     """Returns the versions in use."""
     if protocol != PROTOCOL:
-        raise SetupError(f"the installed quorum-torch belongs to another version of Quorum; {INSTALL}")
+        raise SetupError(f"the installed {DISTRIBUTION} belongs to another version of Quorum; {INSTALL}")
     try:
         from packaging.requirements import Requirement
 
-        needs = [Requirement(line) for line in metadata.requires("quorum-torch") or []]
+        needs = [Requirement(line.partition(";")[0]) for line in metadata.requires(DISTRIBUTION) or []]
         versions = {need.name: metadata.version(need.name) for need in needs}
     except ModuleNotFoundError as error:
         raise SetupError(f"the Python package {error.name} is not installed; {INSTALL}") from error

@@ -57,8 +57,8 @@ fn what_is_no_model_directory_is_known_by_its_files() {
             &[("snapshots/abc/config.json", "{}"), ("refs/main", "abc")],
             &["cache of the Hugging Face hub", "snapshots/abc"],
         ),
-        (&[("model-q4.gguf", "")], &["coordinator import", "model-q4.gguf"]),
-        (&[("config.resolved.toml", "")], &["coordinator export"]),
+        (&[("model-q4.gguf", "")], &["quorum import", "model-q4.gguf"]),
+        (&[("config.resolved.toml", "")], &["quorum export"]),
         (&[("checkpoint-80/config.json", "{}")], &["checkpoint-80"]),
         (
             &[("step-80/config.json", "{}"), ("step-900/config.json", "{}"), ("step-1200/config.json", "{}")],
@@ -79,7 +79,7 @@ fn what_is_no_model_directory_is_known_by_its_files() {
     }
     let tmp = tempfile::tempdir().unwrap();
     for (name, expected) in
-        [("a.gguf", "coordinator import"), ("model.safetensors", "the directory it lies in"), ("m.zip", "unpack it")]
+        [("a.gguf", "quorum import"), ("model.safetensors", "the directory it lies in"), ("m.zip", "unpack it")]
     {
         std::fs::write(tmp.path().join(name), "").unwrap();
         assert_mentions(&refusal(&tmp.path().join(name)), &["is not a directory", expected]);

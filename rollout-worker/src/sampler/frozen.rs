@@ -55,7 +55,7 @@ impl FrozenFiles {
         }
         Err(Wrong::Server(format!(
             "on a CPU it keeps the tied output head of {root}, which is not this model's or cannot be read here; start it with the \
-             absolute path of this model (for a run, of `coordinator export --dtype f32`), or leave out --engine-url"
+             absolute path of this model (for a run, of `quorum export --dtype f32`), or leave out --engine-url"
         )))
     }
 }

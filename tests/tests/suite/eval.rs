@@ -1,4 +1,4 @@
-//! `coordinator eval` on a run's checkpoints and on the published layouts of benchmarks.
+//! `quorum eval` on a run's checkpoints and on the published layouts of benchmarks.
 
 use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;

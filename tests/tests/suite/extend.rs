@@ -1,4 +1,4 @@
-//! `coordinator extend`: an extended run ends bit-identical to one that had those steps from the start, and reports the extension.
+//! `quorum extend`: an extended run ends bit-identical to one that had those steps from the start, and reports the extension.
 
 use quorum_tests::{Cluster, executable, kill, repository};
 use serde_json::Value;
@@ -36,7 +36,7 @@ fn more_steps_end_where_a_run_with_them_from_the_start_does() {
     let done = extend(&grown, "4");
     let stderr = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(
-        done.status.success() && stderr.contains("from step 2 to step 4") && stderr.contains("coordinator resume"),
+        done.status.success() && stderr.contains("from step 2 to step 4") && stderr.contains("quorum resume"),
         "{stderr}"
     );
     assert!(!grown.join("report.json").exists() && grown.join("eval-2.jsonl").is_file());

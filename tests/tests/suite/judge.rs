@@ -1,4 +1,4 @@
-//! `coordinator eval --judge-url` against a scripted OpenAI-compatible server.
+//! `quorum eval --judge-url` against a scripted OpenAI-compatible server.
 
 use quorum_tests::chat::{message, serve};
 use quorum_tests::coordinator;

@@ -6,6 +6,7 @@ mod answer;
 mod bad_input;
 mod bundled;
 mod certs;
+mod command_name;
 mod compare;
 mod compatibility;
 mod damaged;

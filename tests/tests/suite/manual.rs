@@ -12,7 +12,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(300);
 /// A command with one of these needs a GPU, a download or another program, or uses the result of one that does.
 const ELSEWHERE: [&str; 9] =
-    ["cuda", "vllm", "s3://", "7b", "gguf", "word-problems", "/shared/", "coordinator doctor", "--set run.mirror"];
+    ["cuda", "vllm", "s3://", "7b", "gguf", "word-problems", "/shared/", "quorum doctor", "--set run.mirror"];
 const PORTS: &str = "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0";
 const SHORT: &str = "run.steps=3;rollout.prompts_per_step=2;rollout.max_new_tokens=8;eval.max_new_tokens=8;\
                      eval.questions=4;eval.samples=2";
@@ -23,10 +23,10 @@ fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
     page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
 }
 
-/// The lines that call `coordinator`, and can run here.
+/// The lines that call `quorum`, and can run here.
 fn commands(page: &str) -> Vec<String> {
     let script = String::from_iter(blocks(page, "sh")).replace("\\\n", "");
-    let calls = |line: &&str| line.split(' ').find(|word| !word.contains('=')) == Some("coordinator");
+    let calls = |line: &&str| line.split(' ').find(|word| !word.contains('=')) == Some("quorum");
     let lines = script.lines().filter(calls).filter(|line| !ELSEWHERE.iter().any(|word| line.contains(word)));
     lines.map(|line| line.split(" # ").next().unwrap().to_owned()).collect()
 }
@@ -90,7 +90,7 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
     if line.contains("--known-labels labels.csv") {
         correct_a_label(&home.join("labels.csv"));
     }
-    let name = line.split("coordinator ").nth(1).unwrap().split(' ').next().unwrap();
+    let name = line.split("quorum ").nth(1).unwrap().split(' ').next().unwrap();
     let serves = ["view", "review"].contains(&name) || (name == "compare" && !line.contains("--by-labels"));
     let starts = ["train", "--preset", "plan", "probe", "chaos", "peers", "synthesize"].contains(&name);
     let line = [
@@ -100,7 +100,7 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         ("=KEY ", "=secret "),
         ("--steps 400", "--steps 4"),
         ("run.steps=20 --kills 20", "run.steps=3 --kills 1"),
-        ("coordinator ", "exec coordinator "),
+        ("quorum ", "exec quorum "),
     ]
     .iter()
     .fold(line.to_owned(), |line, (long, short)| line.replacen(long, short, 1));
@@ -143,7 +143,7 @@ fn try_page(path: &Path) -> (Vec<String>, usize) {
         let first = lines.iter().find(|line| line.contains(run));
         if first.is_some_and(|line| !line.contains(&format!("--out {run}"))) {
             let data = format!("--data photos --question '{QUESTION}' --choices choices.txt");
-            lines.insert(0, format!("coordinator train --recipe adapt --model my-model {data} --out {run}"));
+            lines.insert(0, format!("quorum train --recipe adapt --model my-model {data} --out {run}"));
         }
     }
     if count > 0 {
@@ -164,7 +164,8 @@ fn every_command_that_needs_no_gpu_or_download_runs() {
     let docs = fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
     // The quickstart has a test of its own.
     let docs = docs.filter(|path| path.extension().is_some_and(|e| e == "md") && !path.ends_with("quickstart.md"));
-    let mut pages = Vec::from_iter(docs.chain([root.join("README.md"), root.join("deploy/README.md")]));
+    let mut pages =
+        Vec::from_iter(docs.chain(["README.md", "deploy/README.md", "deploy/security.md"].map(|page| root.join(page))));
     pages.retain(|page| std::env::var("PAGES").map_or(true, |names| names.split(' ').any(|name| page.ends_with(name))));
     let (failures, counts): (Vec<_>, Vec<_>) = pages.iter().map(|page| try_page(page)).unzip();
     assert!(failures.concat().is_empty(), "{}", failures.concat().join("\n"));

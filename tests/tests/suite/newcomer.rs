@@ -11,7 +11,7 @@ const IMAGES: u32 = 30;
 /// The README's command for a custom model and data set, with `model` and `data` substituted.
 fn readme_line(model: &Path, data: &Path) -> Vec<String> {
     let readme = std::fs::read_to_string(repository().join("README.md")).expect("there is a README");
-    let line = "coordinator --model DIR --data PATH --workers 2";
+    let line = "quorum --model DIR --data PATH --workers 2";
     assert!(readme.contains(&format!("`{line}`")), "the README does not say `{line}`");
     let substitute = |word: &str| match word {
         "DIR" => model.display().to_string(),
@@ -59,7 +59,7 @@ fn own_images_and_questions_run_with_settings_that_fit() {
     for part in [
         "responses of at most 512 tokens instead of 2048",
         "30 prompts per step instead of 512",
-        "evaluation is off",
+        "does not measure accuracy",
         "optim.learning_rate = 1e-6 is low for a model of 1.2 M",
     ] {
         assert!(output.contains(part), "it is not said: {part}\n{output}");

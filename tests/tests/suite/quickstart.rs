@@ -29,7 +29,7 @@ fn the_quickstart_runs_and_its_results_are_available_as_json() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let page = std::fs::read_to_string(repository().join("docs/quickstart.md")).unwrap();
-    for line in page.lines().filter_map(|line| line.strip_prefix("coordinator ")) {
+    for line in page.lines().filter_map(|line| line.strip_prefix("quorum ")) {
         let mut args: Vec<&str> = line.split(' ').collect();
         if args[0] == "train" {
             args.extend(SHORTER.iter().flat_map(|set| ["--set", set]));

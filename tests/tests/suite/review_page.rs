@@ -1,4 +1,4 @@
-//! `coordinator review`, driven through the requests that its page makes.
+//! `quorum review`, driven through the requests that its page makes.
 
 use serde_json::{Value, json};
 use std::cell::OnceCell;

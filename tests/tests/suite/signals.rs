@@ -35,7 +35,7 @@ fn a_lost_terminal_stops_a_run_in_good_order_unless_that_is_ignored() {
     let mut cluster = started(&dir, libc::SIG_DFL);
     signal(cluster.pid(), libc::SIGHUP);
     assert_eq!(cluster.status(LIMIT).code(), Some(128 + libc::SIGHUP), "{}", cluster.log());
-    let again = format!("resume with: coordinator resume {} --workers 1", dir.display());
+    let again = format!("resume with: quorum resume {} --workers 1", dir.display());
     assert!(cluster.log().contains(&again), "{}", cluster.log());
     let resumed = Cluster::resume(&dir, 1).finish(LIMIT);
     assert_eq!(resumed["weights_sha256"], undisturbed["weights_sha256"]);

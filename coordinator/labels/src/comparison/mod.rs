@@ -1,5 +1,5 @@
 //! Estimates one model's gain over another from a judged sample of the rows where their answers differ. Pure.
-//! `coordinator compare` collects the answers and judgements.
+//! `quorum compare` collects the answers and judgements.
 
 #[cfg(test)]
 mod simulation;

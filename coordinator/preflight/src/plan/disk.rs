@@ -31,7 +31,7 @@ pub struct Disk {
     pub published: u64,
     /// Upper bound: the votes of all steps, and the tokens since the second newest checkpoint.
     pub ledger: u64,
-    /// A model directory of `coordinator export` in bf16 (f32 takes twice as much); not part of the run directory.
+    /// A model directory of `quorum export` in bf16 (f32 takes twice as much); not part of the run directory.
     pub export: u64,
 }
 

@@ -1,4 +1,4 @@
-//! `coordinator plan`: estimates a run's resources and finds its errors in advance. Writes no files and opens no ports.
+//! `quorum plan`: estimates a run's resources and finds its errors in advance. Writes no files and opens no ports.
 
 mod batch;
 mod disk;

@@ -15,7 +15,7 @@ pub fn lacking(c: &RunConfig) -> Option<String> {
     };
     let or = |path: &str, none: &str| if path.is_empty() { none.to_owned() } else { word(path).into_owned() };
     Some(format!(
-        "{missing}{given}; run: coordinator train --model {} --data {} (a Hugging Face checkpoint directory, and a file or directory \
+        "{missing}{given}; run: quorum train --model {} --data {} (a Hugging Face checkpoint directory, and a file or directory \
          of questions; the bundled model and data are --preset digits)",
         or(model, "DIR"),
         or(data, "PATH")
@@ -25,7 +25,10 @@ pub fn lacking(c: &RunConfig) -> Option<String> {
 /// A note if evaluation is enabled but there is no test data.
 pub fn unevaluated(c: &RunConfig) -> Option<String> {
     let off = c.eval.enabled && c.data.test.is_empty();
-    off.then(|| "evaluation is off: no data.test (--test PATH takes labelled questions)".to_owned())
+    off.then(|| {
+        "this run does not measure accuracy; run `quorum compare` afterwards, or give labelled data as --test"
+            .to_owned()
+    })
 }
 
 /// Caps prompts per step at the number of usable questions and gradient batches at the number of prompts, and

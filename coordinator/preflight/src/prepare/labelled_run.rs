@@ -1,4 +1,4 @@
-//! A run's pseudo-labels at rest: stores those of `coordinator label`, and opens any run's on its present data.
+//! A run's pseudo-labels at rest: stores those of `quorum label`, and opens any run's on its present data.
 
 use super::error::PrepareError;
 use super::known::{adapt, merge_decisions};

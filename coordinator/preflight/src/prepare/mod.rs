@@ -282,13 +282,15 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
 /// A note on the extra settings that the recipes for short answers imply, unless they were overridden.
 fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
     let short = config.vote.extract.whole && config.data.suffix.is_empty();
-    let both =
-        [(short, "--short-answers"), (!config.data.tiles, "no tiles (--set data.tiles=true sees more detail, slowly)")];
+    let both = [
+        (short, "expects answers of a few words"),
+        (!config.data.tiles, "looks at each image as a whole (for small print, add --set data.tiles=true)"),
+    ];
     let implied: Vec<&str> = both.into_iter().filter_map(|(stands, what)| stands.then_some(what)).collect();
     let method = config::examine(request.config.as_deref(), &request.set).method;
     let method =
         method.filter(|method| ["adapt", "ensemble", "ensemble_replay"].contains(method) && !implied.is_empty())?;
-    Some(format!("recipe {method} implies {}", implied.join(" and ")))
+    Some(format!("the recipe {method} {}", implied.join(" and ")))
 }
 
 /// Model and data of a run.

@@ -132,7 +132,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
         true if requested > had => {
             format!(
-                ". Give it more steps with `coordinator extend {} --steps {requested}`",
+                ". Give it more steps with `quorum extend {} --steps {requested}`",
                 quorum_core::shell::path(&stored.path)
             )
         }
@@ -279,7 +279,7 @@ mod tests {
             other.run.steps = n;
             same_configuration(&stored(&older), other).unwrap_err().to_string()
         };
-        assert!(steps(9).contains("`coordinator extend p --steps 9`"), "{}", steps(9));
+        assert!(steps(9).contains("`quorum extend p --steps 9`"), "{}", steps(9));
         assert!(steps(5).contains("not taken away") && !steps(5).contains("extend"), "{}", steps(5));
         let mut other = requested;
         other.rollout.group_size = 4;

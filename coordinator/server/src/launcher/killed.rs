@@ -15,7 +15,7 @@ pub(super) fn explain(before: OomKills, now: OomKills, name: &str) -> String {
         true => "learner.lanes=1 or train.checkpointing=true",
         false => "fewer --workers or cluster.prompts_per_lease=1",
     };
-    format!("{cause}; {less} needs less, and `coordinator plan` says how much")
+    format!("{cause}; {less} needs less, and `quorum plan` says how much")
 }
 
 #[cfg(test)]

@@ -161,8 +161,8 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
             };
             let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
             format!(
-                "the last good checkpoint is that of step {steps}; start a new run from it with: coordinator export {run} --step {steps} --to \
-                 {to} && coordinator train --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
+                "the last good checkpoint is that of step {steps}; start a new run from it with: quorum export {run} --step {steps} --to \
+                 {to} && quorum train --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
             )
         }
         None => format!(
@@ -170,7 +170,7 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
             reason.keys.join(", ")
         ),
     };
-    format!("{why}; {way}; or resume anyway with: coordinator resume {run} --set sentinel.on_trip=note")
+    format!("{why}; {way}; or resume anyway with: quorum resume {run} --set sentinel.on_trip=note")
 }
 
 #[cfg(test)]
@@ -186,9 +186,9 @@ mod tests {
         let text = message(&config, Level::Collapsing, Some(50));
         for part in [
             "after step 70: collapsing for 5 steps: it is lost;",
-            "coordinator export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
+            "quorum export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
             "--model 'runs/x y-step-50' --set run.dir= --set optim.learning_rate=5e-7;",
-            "coordinator resume 'runs/x y' --set sentinel.on_trip=note",
+            "quorum resume 'runs/x y' --set sentinel.on_trip=note",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

@@ -100,7 +100,7 @@ impl Actor {
         self.sound = None;
         let Some(spoilt) = self.state.reopen(self.epoch.now(), step, &groups) else {
             let dir = quorum_core::shell::path(self.dir.path());
-            self.fail(format!("{message}; it is sampled again with coordinator resume {dir}")).await;
+            self.fail(format!("{message}; it is sampled again with quorum resume {dir}")).await;
             return Ok(());
         };
         let samples = TaskKind::Train.samples(&self.inputs.config).len() * groups.len();
@@ -120,7 +120,7 @@ impl Actor {
             InvalidGroupAction::Barred(message) => self.observed.note(message),
             InvalidGroupAction::Hopeless(reason) => {
                 let dir = quorum_core::shell::path(self.dir.path());
-                self.fail(format!("{reason}. {ONE_BUILD}, then run coordinator resume {dir}")).await;
+                self.fail(format!("{reason}. {ONE_BUILD}, then run quorum resume {dir}")).await;
             }
         }
     }

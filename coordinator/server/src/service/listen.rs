@@ -16,7 +16,7 @@ pub enum ListenError {
     #[error("{key} = \"{address}\" is no address: {reason}; give HOST:PORT, e.g. 127.0.0.1:7070")]
     Address { key: &'static str, address: String, reason: String },
     #[error(
-        "{key} = \"{address}\" is not a loopback address: set cluster.tls_cert, cluster.tls_key and cluster.token_file (`coordinator certs DIR` makes them), or allow it with --insecure"
+        "{key} = \"{address}\" is not a loopback address: set cluster.tls_cert, cluster.tls_key and cluster.token_file (`quorum certs DIR` makes them), or allow it with --insecure"
     )]
     Open { key: &'static str, address: String },
     #[error(

@@ -1,4 +1,4 @@
-//! The run's status over HTTP or gRPC (`coordinator status`): the actor's status plus the run's health. The servers linger briefly after
+//! The run's status over HTTP or gRPC (`quorum status`): the actor's status plus the run's health. The servers linger briefly after
 //! the run ends, so that a client that polls every second sees the end.
 
 use super::Shared;

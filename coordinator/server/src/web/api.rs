@@ -1,4 +1,4 @@
-//! The JSON API under `/api/v1`. Read-only; docs/api.md describes it for users.
+//! The JSON API under `/api/v1`. Read-only; docs/run-directory.md describes it for users.
 
 use super::groups::{self, Filter};
 use super::source::{ApiError, LISTENERS, Source};
@@ -154,7 +154,7 @@ pub(super) async fn events(
 
 /// The handler for unknown paths.
 pub(super) async fn unknown(OriginalUri(uri): OriginalUri) -> ApiError {
-    ApiError::NotFound(format!("there is nothing at {}; docs/api.md lists what there is", uri.path()))
+    ApiError::NotFound(format!("there is nothing at {}; docs/run-directory.md lists what there is", uri.path()))
 }
 
 /// The handler for every method but GET.

@@ -1,10 +1,9 @@
-//! `coordinator answer`: a model's response to every row of a data set. The sample-only run stays beside the output until that is complete, so the
+//! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until that is complete, so the
 //! same command resumes.
 
 pub(super) mod rows;
 
 use super::options::RunOptions;
-use super::output::table::TableFile;
 use super::scratch::without_steps;
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
@@ -17,6 +16,7 @@ use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind};
 use quorum_data::schema::Schema;
 use quorum_labels::sample_only::SampleOnly;
+use quorum_output::table::TableFile;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
 use rows::Row;
@@ -45,11 +45,11 @@ pub struct AnswerOptions {
 }
 
 pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<()> {
-    ensure!(run.test.is_none(), "answer reads --data; to measure accuracy on --test, use `coordinator eval`");
+    ensure!(run.test.is_none(), "answer reads --data; to measure accuracy on --test, use `quorum eval`");
     let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
     // No bundled model and data by default.
     let mut config = subject.configuration(&["data.train="])?;
-    ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or coordinator answer RUN_DIR");
+    ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
     // The output has a question column, so inside the data folder it would be read as another split.
@@ -69,7 +69,7 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
         .and_then(|rows| write(&rows).map(|()| rows));
     work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN).join(LEDGER)));
     let advice = match schema {
-        Some(_) => Some("no JSON object; `coordinator label --voter MODEL` asks a model field by field"),
+        Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
         None if run.short_answers => None,
         None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
     };

@@ -1,6 +1,5 @@
 //! One result per input row. The sample-only run joins its data with the ledger and saves the rows in its directory for the command to load.
 
-use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
@@ -12,6 +11,7 @@ use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
 use quorum_labels::evaluate::Graded;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::scores::low_coverage;
+use quorum_output::table::Column;
 use quorum_store::ledger::History;
 use quorum_store::record::images::{joined, relative};
 use quorum_store::record::skipped;

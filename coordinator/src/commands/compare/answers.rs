@@ -1,4 +1,4 @@
-//! A model's answers as a file in the format of `coordinator answer`: generated once, supplied by the user, or taken from the pseudo-labels.
+//! A model's answers as a file in the format of `quorum answer`: generated once, supplied by the user, or taken from the pseudo-labels.
 
 use super::files::entries;
 use crate::commands::answer::rows::Row;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::Path;
 
-const FORMAT: &str = "a line of `coordinator answer --to FILE.jsonl`";
+const FORMAT: &str = "a line of `quorum answer --to FILE.jsonl`";
 /// Vote and score columns, which free-form greedy answers lack.
 const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"];
 

@@ -1,4 +1,4 @@
-//! `coordinator compare`: measures without labels whether a run's model improved. Both models answer, and a judge grades a random sample of the rows on
+//! `quorum compare`: measures without labels whether a run's model improved. Both models answer, and a judge grades a random sample of the rows on
 //! which they differ. The statistics are in [`quorum_labels::comparison`].
 
 mod answers;
@@ -42,7 +42,7 @@ pub struct CompareOptions {
     /// Rollout workers to start on this machine. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
-    /// Take the start model's answers from this file of `coordinator answer` or of another comparison.
+    /// Take the start model's answers from this file of `quorum answer` or of another comparison.
     #[arg(long, value_name = "FILE.jsonl")]
     pub start_answers: Option<PathBuf>,
     /// Differing rows to judge. Default: as last time, or 60; with --by-labels, all.
@@ -129,7 +129,11 @@ pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Res
     let outcome = move |sample: &Sample| Ok(serde_json::json!(result::conclude(&run_dir, &of, sample)?.outcome));
     let sample = source.judge(sample, Box::new(outcome))?;
     let result = result::conclude(&options.run_dir, &comparison, &sample)?;
-    super::print::show(&if options.json { serde_json::to_string_pretty(&result)? + "\n" } else { result.text() })
+    quorum_output::print::show(&if options.json {
+        serde_json::to_string_pretty(&result)? + "\n"
+    } else {
+        result.text()
+    })
 }
 
 /// Creates and locks the run's comparisons folder.
@@ -137,7 +141,5 @@ fn claim(run_dir: &Path) -> anyhow::Result<File> {
     let dir = run_dir.join(COMPARE);
     super::work_dir::lock(&dir, "lock")
         .with_context(|| format!("cannot write to {}; compare a writable copy of the run", dir.display()))?
-        .with_context(|| {
-            format!("another `coordinator compare` is using {}; finish or stop it first", run_dir.display())
-        })
+        .with_context(|| format!("another `quorum compare` is using {}; finish or stop it first", run_dir.display()))
 }

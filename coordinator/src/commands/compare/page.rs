@@ -66,9 +66,14 @@ impl Session for Judging {
         let row = sample.open_pairs().next().map(|pair| {
             let [left, right] = pair.shown();
             let images = image_urls(&pair.record)?;
-            anyhow::Ok(
-                json!({"item": pair.item, "question": pair.question(), "images": images, "left": left, "right": right}),
-            )
+            anyhow::Ok(json!({
+                "item": pair.item,
+                "name": pair.record.id.as_ref().or_else(|| pair.record.images.first()?.path.as_ref()),
+                "question": pair.question(),
+                "images": images,
+                "left": left,
+                "right": right,
+            }))
         });
         Ok(
             json!({"judged": sample.judgements().count(), "size": sample.pairs().len(), "row": row.transpose()?, "outcome": result}),

@@ -210,7 +210,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
         Level::Improved if of.checkpoint.is_none() => {
             outcome.next = "train on them with --set teacher.run=RUN_DIR".into()
         }
-        Level::Worse if of.checkpoint.is_none() => outcome.next = "correct them with coordinator review RUN_DIR".into(),
+        Level::Worse if of.checkpoint.is_none() => outcome.next = "correct them with quorum review RUN_DIR".into(),
         _ => {}
     }
     Outcome { line: parts.join("; "), ..outcome }

@@ -7,7 +7,6 @@ use super::{CompareOptions, answers, overlap};
 use crate::commands::answer::{rows::Row, rows::inputs, rows_of};
 use crate::commands::general::forgetting;
 use crate::commands::options::RunOptions;
-use crate::commands::output::Inputs;
 use crate::commands::scratch::{without_steps, written};
 use crate::commands::subject::Subject;
 use crate::commands::subrun::Subruns;
@@ -20,6 +19,7 @@ use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_model::Checkpoint;
+use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
 use quorum_preflight::prepare::training_data;
 use quorum_preflight::prepare::unusual::of_data;
@@ -64,12 +64,12 @@ impl Sides {
         let run_path = quorum_core::shell::path(run_dir);
         ensure!(
             !trained.model.path.is_empty(),
-            "run {run_path} has no start model to compare with; check its labels with `coordinator review {run_path}`"
+            "run {run_path} has no start model to compare with; check its labels with `quorum review {run_path}`"
         );
         let candidate = candidate(options, &history, trained.pools())?;
         ensure!(
             trained.data.schema.is_empty() || matches!(candidate, Candidate::Checkpoint(_)),
-            "with a schema, only a checkpoint can be compared; check the labels with `coordinator review {run_path}`"
+            "with a schema, only a checkpoint can be compared; check the labels with `quorum review {run_path}`"
         );
         let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
         if step.is_none() && run.data.is_some() {

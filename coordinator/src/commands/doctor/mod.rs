@@ -1,4 +1,4 @@
-//! `coordinator doctor`: checks that this machine has what a run needs, and suggests a fix for each failure.
+//! `quorum doctor`: checks that this machine has what a run needs, and suggests a fix for each failure.
 
 mod check;
 mod driver;

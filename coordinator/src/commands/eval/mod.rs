@@ -1,4 +1,4 @@
-//! `coordinator eval`: the accuracy of a model or a run's checkpoint on labelled questions. It uses a sample-only run in a
+//! `quorum eval`: the accuracy of a model or a run's checkpoint on labelled questions. It uses a sample-only run in a
 //! directory that is removed afterwards.
 
 pub(super) mod judge;
@@ -7,7 +7,6 @@ pub(super) mod results;
 mod text;
 
 use super::options::RunOptions;
-use super::output::Output;
 use super::scratch::{Scratch, without_steps};
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
@@ -20,6 +19,7 @@ use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
 use quorum_labels::sample_only::SampleOnly;
+use quorum_output::Output;
 use quorum_preflight::prepare::test_data;
 use quorum_store::ledger::{Ledger, recover};
 use quorum_store::rundir::LEDGER;
@@ -61,10 +61,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
     let (scratch, mut config) = (Scratch::new("eval"), subject.configuration(&[])?);
     let train = std::mem::take(&mut config.data.train);
-    ensure!(
-        !config.model.path.is_empty(),
-        "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
-    );
+    ensure!(!config.model.path.is_empty(), "give a model: quorum eval --model DIR --test PATH, or quorum eval RUN_DIR");
     ensure!(!config.data.test.is_empty(), "give labelled questions: --test PATH");
     ensure!(
         config.data.schema.is_empty() || options.metric.is_empty() && !options.judge.is_given(),
@@ -100,7 +97,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let paired = change.as_ref().ok().cloned().flatten();
     let mut seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
     seen.field_changes = other.map(|other| results::changes_by_field(&answers, &other)).unwrap_or_default();
-    super::print::show(&if options.json {
+    quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
         text::text(&seen, columns(&console::Term::stdout()))

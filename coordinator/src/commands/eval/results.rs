@@ -201,9 +201,8 @@ pub(super) fn changes_by_field(answers: &[Answered], other: &[Answered]) -> BTre
 pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let line = |(at, line): (usize, &str)| {
-        serde_json::from_str(line).with_context(|| {
-            format!("{}, line {}: this is not what `coordinator eval --to` writes", path.display(), at + 1)
-        })
+        serde_json::from_str(line)
+            .with_context(|| format!("{}, line {}: this is not what `quorum eval --to` writes", path.display(), at + 1))
     };
     text.lines().enumerate().map(line).collect()
 }

@@ -1,4 +1,4 @@
-//! `coordinator export`: verifies a checkpoint against the ledger and writes it as a model directory with a model card.
+//! `quorum export`: verifies a checkpoint against the ledger and writes it as a model directory with a model card.
 
 mod gguf;
 mod prompt;
@@ -89,12 +89,19 @@ pub(super) fn size(text: &str) -> Result<usize, String> {
 
 #[derive(Debug, Clone, Args)]
 pub struct ExportOptions {
-    /// Run directory.
-    #[arg(value_name = "RUN_DIR")]
+    /// Run directory of `train`, or an output of `label`.
+    #[arg(value_name = "RUN")]
     pub run_dir: PathBuf,
-    /// New directory for the model.
-    #[arg(long, value_name = "DIR")]
+    /// New directory for the model. Labels go into class folders there, or into a table (.csv, .xlsx, .jsonl or
+    /// .parquet) or tasks for Label Studio (.json).
+    #[arg(long, value_name = "PATH")]
     pub to: PathBuf,
+    /// Put symbolic links into class folders instead of copies.
+    #[arg(long)]
+    pub links: bool,
+    /// Path of the labelled images, if they have moved.
+    #[arg(long, value_name = "PATH")]
+    pub data: Option<PathBuf>,
     /// hf is for transformers and vLLM, and gguf for llama.cpp and Ollama.
     #[arg(long, value_enum, default_value_t)]
     pub format: Format,
@@ -117,6 +124,13 @@ pub struct ExportOptions {
 }
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
+    if let Some(dir) = super::label::find_labelling(&options.run_dir) {
+        let wants_model =
+            options.adapter || options.step.is_some() || options.format != Format::Hf || options.dtype != Dtype::Bf16;
+        ensure!(!wants_model, "{} has labels but no model; `quorum train` makes one", options.run_dir.display());
+        return super::label::export_labels(&dir, options.data.as_deref(), &options.to, options.links);
+    }
+    ensure!(!options.links, "--links is for an output of `quorum label`; a model is always copied");
     if options.format == Format::Gguf {
         return gguf::export(options);
     }
@@ -163,7 +177,7 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
     let as_trained = matches!(audience, Audience::User | Audience::Converter);
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
-    let to = super::output::directory(&options.to).context("--to")?;
+    let to = quorum_output::directory(&options.to).context("--to")?;
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
     check_base(run, &history, &config.model.path, &checkpoint, "export")?;

@@ -50,7 +50,7 @@ impl Request {
     /// the model and the command's own result stand without the check.
     pub fn check_or_warn(&self) {
         if let Err(error) = self.check() {
-            notify(&format!("warning: the check for forgetting failed: {error:#}; `coordinator compare` repeats it"));
+            notify(&format!("warning: the check for forgetting failed: {error:#}; `quorum compare` repeats it"));
         }
     }
 

@@ -2,16 +2,46 @@
 //! get a warning.
 
 mod table;
+pub(super) mod typed;
 
 use super::options::RunOptions;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Parser};
-use table::{FIRST_EXAMPLE, GROUPS, TASKS, Usage, names};
+use std::path::Path;
+use table::{GROUPS, MAIN_EXAMPLES, TASKS, Usage, is_common, names};
 
-/// Ends the top-level help.
+/// Ends the short top-level help.
+const MORE_HELP: &str = "\
+Run `quorum COMMAND -h` for a command's main options, and `quorum --help` for
+all commands.";
+/// Ends the long one.
 const OVERVIEW: &str = "\
-Run `coordinator COMMAND --help` for a command's options. Without a command,
-coordinator trains, but starts no local processes unless --workers is given.";
+Run `quorum COMMAND --help` for a command's options. With options but no
+command, Quorum trains, and starts local processes only if --workers is given.";
+/// Examples are wrapped to this width, which leaves room for a backslash on a terminal of 80 columns.
+const EXAMPLE_WIDTH: usize = 77;
+
+/// The name for `--version` and for completions, where it matters by which name the program was called.
+pub(super) fn program_name() -> &'static str {
+    let is_quorum = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("quorum"));
+    if is_quorum { "quorum" } else { "coordinator" }
+}
+
+/// Wraps an example before its options, so that it can be pasted into a shell.
+fn format_example(example: &str) -> String {
+    let mut parts = example.split(" --");
+    let mut lines = Vec::new();
+    let mut line = format!("  quorum {}", parts.next().unwrap_or_default());
+    for part in parts {
+        let option = format!(" --{part}");
+        if line.len() + option.len() > EXAMPLE_WIDTH {
+            lines.push(std::mem::replace(&mut line, " ".repeat(5)));
+        }
+        line += &option;
+    }
+    lines.push(line);
+    lines.join(" \\\n")
+}
 
 /// Parses the command line like [`Parser::parse`].
 pub fn parse_or_exit<Cli: Parser>() -> Cli {
@@ -25,19 +55,23 @@ pub(super) trait ByTask {
 
 impl ByTask for Command {
     fn by_task(self) -> Self {
-        let (heading, literal) = (*self.get_styles().get_header(), *self.get_styles().get_literal());
-        let mut help = "{about}\n\n{usage-heading} coordinator COMMAND [OPTIONS]\n".to_owned();
+        let heading = *self.get_styles().get_header();
+        let literal = *self.get_styles().get_literal();
+        let mut sections = Vec::new();
         for (at, (task, commands)) in TASKS.into_iter().enumerate() {
-            help += &format!("\n{heading}{task}:{heading:#}\n");
+            let mut section = format!("{heading}{task}:{heading:#}\n");
             for command in commands.split(' ').filter_map(|name| self.find_subcommand(name)) {
                 let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-                help += &format!("  {literal}{:<12}{literal:#} {about}\n", command.get_name());
+                section += &format!("  {literal}{:<12}{literal:#} {about}\n", command.get_name());
             }
-            if at == 0 {
-                help += &format!("\n{heading}Example:{heading:#}\n{FIRST_EXAMPLE}\n");
+            if let Some(example) = MAIN_EXAMPLES.get(at) {
+                section += &format!("\n{}\n", format_example(example));
             }
+            sections.push(section + "\n");
         }
-        self.help_template(format!("{help}\n{OVERVIEW}"))
+        self.help_template("{about}\n\n{usage-heading} quorum COMMAND [OPTIONS]{after-help}")
+            .after_help(sections[..MAIN_EXAMPLES.len()].concat() + MORE_HELP)
+            .after_long_help(sections.concat() + OVERVIEW)
     }
 }
 
@@ -79,7 +113,12 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
         };
         command = command.arg(arg.hide(!usage.shows(name)));
     }
-    command.after_help(format!("Example:\n  coordinator {}", usage.example)).mut_subcommands(|sub| organize(&path, sub))
+    let hide_if_rare = |arg: Arg| {
+        let is_rare = arg.get_long().is_some_and(|name| !is_common(&path, name));
+        arg.hide_short_help(is_rare)
+    };
+    let example = format!("Example:\n{}", format_example(usage.example));
+    command.mut_args(hide_if_rare).after_help(example).mut_subcommands(|sub| organize(&path, sub))
 }
 
 /// The options on a command line that its sub-command does not use.
@@ -105,7 +144,7 @@ impl FromArgMatches for Ignored {
         let Some(usage) = Usage::of(&path).filter(|_| !matches.get_flag(INHERITED)) else { return Ok(Self::default()) };
         let given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
         let ignored = shared_options().into_iter().filter(|(name, arg)| usage.ignores(name) && given(arg));
-        Ok(Self(ignored.map(|(name, _)| format!("--{name} has no effect on `coordinator {path}`")).collect()))
+        Ok(Self(ignored.map(|(name, _)| format!("--{name} has no effect on `quorum {path}`")).collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -21,10 +21,39 @@ pub const TASKS: [(&str, &str); 7] = [
     ("Manage runs and clusters", "extend rewind import certs completions"),
     ("Research commands", "table synthesize peers chaos grade vote"),
 ];
-pub const FIRST_EXAMPLE: &str = "  coordinator train --model HuggingFaceTB/SmolVLM-256M-Instruct --data photos \\
-      --question 'Which fruit is this?' --choices choices.txt \\
-      --voter google/siglip2-base-patch16-224 --recipe ensemble_replay \\
-      --out runs/mine";
+/// The examples of the first tasks, which are all that the short help shows.
+pub const MAIN_EXAMPLES: [&str; 2] = [TRAIN_EXAMPLE, LABEL_EXAMPLE];
+const TRAIN_EXAMPLE: &str = "train --model HuggingFaceTB/SmolVLM-256M-Instruct --data photos \
+    --question 'Which fruit is this?' --choices choices.txt --voter google/siglip2-base-patch16-224 \
+    --recipe ensemble_replay --out runs/mine";
+const LABEL_EXAMPLE: &str =
+    "label photos --voter google/siglip2-base-patch16-224 --choices apple,pear,plum --to labels.csv";
+
+/// The options that `-h` shows, for the commands that have more than a dozen.
+const COMMON: &[(&str, &str)] = &[
+    ("train", "model data question choices schema voter known-labels recipe set workers int8 out"),
+    ("plan", "model data question choices schema voter recipe set workers device int8 json"),
+    ("resume", "set workers device run-dir progress"),
+    ("label", "to question choices schema voter known-labels set workers device int8 json"),
+    ("compare", "data question step pseudo-labels judgements csv by-labels judge-url judge-model int8 json"),
+    ("ask", "model image step short-answers choices set device int8"),
+    ("answer", "model data question short-answers choices schema to step samples set workers int8"),
+    ("eval", "model test question short-answers choices schema to against step set int8 json"),
+    ("probe", "model data question short-answers recipe set prompts workers int8 json"),
+    ("data show", "model data question choices schema recipe set limit json"),
+    ("config", "explain json model data recipe config set"),
+    ("doctor", "set device ranks engine-url engine-launch json"),
+    ("extend", "steps set workers device"),
+    ("synthesize", "model data question to mode each votes band set workers"),
+    ("peers", "model with data to config set workers"),
+    ("chaos", "model data config set workers kills"),
+];
+
+/// Whether the short help of a sub-command shows this option, if the long one does.
+pub fn is_common(path: &str, option: &str) -> bool {
+    let listed = COMMON.iter().find(|(command, _)| *command == path);
+    listed.is_none_or(|(_, options)| options.split(' ').any(|name| name == option))
+}
 
 /// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [
@@ -40,7 +69,7 @@ pub struct Usage {
     shown: &'static [&'static str],
     /// Neither shown nor warned about: they rarely matter, or the command refuses them with an error of its own.
     unlisted: &'static [&'static str],
-    /// What follows `coordinator`.
+    /// What follows `quorum`.
     pub example: &'static str,
 }
 
@@ -70,7 +99,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         "train",
         &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
         &["resume run-dir"],
-        "train --recipe adapt --model my-model --data photos --question 'Which fruit is this?' --out runs/mine",
+        TRAIN_EXAMPLE,
     ),
     (
         "resume",
@@ -108,9 +137,9 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         "label",
         &["model data question short-answers choices schema insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
         &["test"],
-        "label --voter google/siglip2-base-patch16-224 --data photos --question 'What is this?' --choices choices.txt --to labels.csv",
+        LABEL_EXAMPLE,
     ),
-    ("review", &["data"], &[], "review labels.csv.run"),
+    ("review", &["data"], &[], "review labels.csv"),
     (
         "eval",
         &["model test question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
@@ -143,7 +172,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("ledger export", &["data"], &[], "ledger runs/mine export --parquet responses.parquet"),
     ("grade", &["short-answers", SETTINGS], &["resume"], "grade --pairs pairs.jsonl --set vote.notation=common"),
     ("vote", &["short-answers", SETTINGS], &["resume"], "vote --groups groups.jsonl"),
-    ("export", &[], &[], "export runs/mine --to trained --format gguf"),
+    ("export", &["data"], &[], "export runs/mine --to trained --format gguf"),
     (
         "extend",
         &["set workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
@@ -174,5 +203,5 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         &[INPUTS, SETTINGS, "workers colocate"],
         "doctor --set learner.backend=torch",
     ),
-    ("completions", &[], &[], "completions bash > coordinator.bash"),
+    ("completions", &[], &[], "completions bash > quorum.bash"),
 ];

@@ -1,47 +1,63 @@
-//! `coordinator label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay
+//! `quorum label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay
 //! beside the output until that is complete, so the same command resumes. Their answers are then kept as a run without
-//! steps, for `coordinator review`.
+//! steps, for `quorum review`.
 
+mod destination;
+mod export;
 mod rows;
 mod update;
 
+pub(super) use export::{export_labels, find_labelling};
 pub(super) use update::{Update, update_file};
 
 use super::options::RunOptions;
-use super::output::Inputs;
-use super::output::table::TableFile;
 use super::scratch::{self, unless_stopped};
 use super::voters::{Panel, VotingSetup};
 use super::work_dir;
-use crate::show::print;
+use crate::show::{Style, print};
 use anyhow::{Context, ensure};
 use clap::Args;
+use destination::Destination;
 use quorum_cluster::logging::notify;
 use quorum_core::config::{ClusterSection, PoolSection, to_toml};
 use quorum_core::text::count;
 use quorum_core::{RunConfig, shell};
+use quorum_data::{DataError, Dataset};
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::known::Summary;
 use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
+use quorum_output::Inputs;
 use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_preflight::prepare::stored_run::StoredRun;
 use quorum_preflight::prepare::unusual::{of_choices, of_data};
-use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, schema, unlabelled_data};
+use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, labelled_run, schema, unlabelled_data};
 use quorum_store::ledger::Write;
 use quorum_store::record::voters;
 use quorum_store::rundir::LEDGER;
 use rows::Lines;
+use serde_json::json;
 use std::path::{Path, PathBuf};
 
 /// Marks a run directory as this command's, which it may replace.
 const MARK: &str = "label.lock";
+/// A contrastive model never reads the question, so the data needs none if only such models vote.
+const UNREAD_QUESTION: &str = "What is this?";
 
 #[derive(Debug, Clone, Args)]
 pub struct LabelOptions {
-    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work. The voters' answers
-    /// and your review are kept in FILE.run.
+    /// A folder of images, or any other data. The same as --data.
+    #[arg(value_name = "IMAGES")]
+    pub images: Option<PathBuf>,
+    /// A new table (.csv, .xlsx, .jsonl or .parquet), tasks for Label Studio (.json), or a folder to sort copies of the
+    /// images into. The voters' answers and your review are kept in FILE.run.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
+    /// Put symbolic links into class folders instead of copies.
+    #[arg(long)]
+    pub links: bool,
+    /// Print the result and all labels as JSON.
+    #[arg(long)]
+    pub json: bool,
     /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start
     /// yourself.
     #[arg(long, default_value_t = 1, value_name = "N")]
@@ -53,32 +69,50 @@ struct Job {
     inputs: RunInputs,
     panel: Panel,
     setup: VotingSetup,
-    output: TableFile,
+    output: Destination,
     /// For its ledger.
     writes: Vec<Write>,
+}
+
+/// What a finished labelling has to say.
+struct Report {
+    lines: Lines,
+    /// Sentences for a person.
+    summary: Vec<String>,
 }
 
 pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
     let job = Job::prepare(run, options)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
-    let written = unless_stopped(move || job.run());
+    let to = options.to.clone();
+    let written = unless_stopped(move || job.run(&to));
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
     work_dir::release(lock, &work, written.is_err() && begun);
-    let (labelled, lines) = written?;
-    report(&labelled, &lines, &options.to);
-    Ok(())
+    written?.show(options, run.progress.resolved())
 }
 
-fn report(labelled: &Labelled, lines: &Lines, to: &Path) {
-    labelled.fusion.iter().flat_map(voters::lines).for_each(|line| print(&line));
-    labelled.notes.iter().for_each(|line| print(line));
-    labelled.known.iter().flat_map(Summary::lines).for_each(|line| print(&line));
-    print(&format!("wrote {} to {}, {}", count(lines.count(), "row"), to.display(), lines.credit));
-    if lines.count_unlabelled() > 0 {
-        notify(&format!("{} got no label (see the column `error`)", count(lines.count_unlabelled(), lines.noun())));
+impl Report {
+    fn show(&self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
+        let run_dir = run_beside(&options.to);
+        if !options.json && style != Style::Json {
+            self.summary.iter().for_each(|line| print(line));
+            print(&format!("to check and correct them: quorum review {}", shell::path(&run_dir)));
+            return Ok(());
+        }
+        self.summary.iter().for_each(|line| notify(line));
+        let mut result = json!({
+            "event": "labelled",
+            "to": options.to.to_string_lossy(),
+            "run_dir": run_dir.to_string_lossy(),
+            "rows": self.lines.count(),
+            "unlabelled": self.lines.count_unlabelled(),
+        });
+        if options.json {
+            result["labels"] = self.lines.to_objects().into();
+        }
+        quorum_output::print::show(&format!("{result}\n"))
     }
-    print(&format!("to check and correct them: coordinator review {}", shell::path(&run_beside(to))));
 }
 
 /// A stored run keeps its rules, and so does a command that is given its configuration.
@@ -96,7 +130,9 @@ fn warn_of_older_rules(config: &RunConfig, labelled: &Labelled) {
 
 impl Job {
     fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
-        let run = RunOptions { workers: options.workers, ..run.clone() };
+        ensure!(run.data.is_none() || options.images.is_none(), "the images are named twice; remove --data");
+        let data = options.images.clone().or_else(|| run.data.clone());
+        let run = RunOptions { workers: options.workers, data, ..run.clone() };
         let work = std::path::absolute(options.to.with_added_extension("work"))?;
         let mut config = settings(&run, options, &work)?;
         continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
@@ -104,10 +140,11 @@ impl Job {
         let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
         let read = read.files(&run.schema);
         let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
-        let output = TableFile::new(&options.to, &read)?;
-        let config = run.fetched(config, false)?;
+        let output = Destination::new(&options.to, &read, options.links)?;
+        let mut config = run.fetched(config, false)?;
         let panel = Panel::open(&config, &run)?;
-        let data = unlabelled_data(&config)?;
+        let data = read_data(&mut config, &panel)?;
+        output.check(&data)?;
         of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
         let toml = to_toml(&config)?;
         let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
@@ -118,7 +155,7 @@ impl Job {
     }
 
     /// Asks the voters, and stores the run and the output.
-    fn run(mut self) -> anyhow::Result<(Labelled, Lines)> {
+    fn run(mut self, to: &Path) -> anyhow::Result<Report> {
         let inputs = &self.inputs;
         let records = Vec::from_iter(inputs.train().records());
         let votes = self.panel.consult(inputs, &records, &self.setup)?;
@@ -137,12 +174,36 @@ impl Job {
             true => Revisions::load(&StoredRun::open(dir, inputs.train())?)?,
             false => Revisions::default(),
         };
-        revisions.push(lines.credit.clone(), lines.cells());
+        lines.record_in(&mut revisions);
         revisions.publish(dir, || {
             labelled_run::save_with(inputs, &answered, &labelled, self.writes)?;
-            lines.write(&self.output)
+            self.output.write(inputs, &lines)
         })?;
-        Ok((labelled, lines))
+        let mut summary = Vec::from_iter(labelled.fusion.iter().flat_map(voters::lines));
+        summary.extend(labelled.notes);
+        summary.extend(labelled.known.iter().flat_map(Summary::lines));
+        summary.push(self.output.describe(inputs, &lines, to));
+        Ok(Report { lines, summary })
+    }
+}
+
+fn read_data(config: &mut RunConfig, panel: &Panel) -> Result<Dataset, PrepareError> {
+    let data = unlabelled_data(config);
+    if let Err(PrepareError::Data { source, .. }) = &data
+        && lacks_questions(source)
+        && panel.is_contrastive()
+    {
+        config.data.template = UNREAD_QUESTION.into();
+        return unlabelled_data(config);
+    }
+    data
+}
+
+fn lacks_questions(error: &DataError) -> bool {
+    match error {
+        DataError::NoQuestions { .. } => true,
+        DataError::MissingColumn { missing, .. } => missing.ends_with("for the question"),
+        _ => false,
     }
 }
 
@@ -178,7 +239,7 @@ fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Re
     }
     let mut config = configuration(&request)?;
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
-    ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    ensure!(!config.data.train.is_empty(), "name the images or the data, as in `quorum label photos` or --data FILE");
     schema::check(&config)?;
     config.data.test.clear();
     // Label every row; users can filter by the confidence column.

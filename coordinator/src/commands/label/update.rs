@@ -2,9 +2,9 @@
 
 use super::rows::Lines;
 use super::warn_of_older_rules;
-use crate::commands::output::Inputs;
-use crate::commands::output::table::TableFile;
 use quorum_cluster::logging::notify;
+use quorum_output::Inputs;
+use quorum_output::table::TableFile;
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions};
 use std::path::Path;
@@ -36,7 +36,7 @@ pub(in crate::commands) fn update_file(opened: &mut Reopened, when: Update) -> a
     Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
 }
 
-fn standing(opened: &Reopened) -> anyhow::Result<Standing> {
+pub(super) fn standing(opened: &Reopened) -> anyhow::Result<Standing> {
     Ok(Standing::read(&opened.run.dir, &opened.inputs, &opened.rows)?)
 }
 
@@ -45,6 +45,6 @@ fn write_anew(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let labelled = opened.relabel(&standing(opened)?.labels)?;
     let lines = Lines::new(&opened.inputs, &labelled)?;
     let mut revisions = Revisions::load(&opened.run)?;
-    revisions.push(lines.credit.clone(), lines.cells());
+    lines.record_in(&mut revisions);
     revisions.publish(&opened.run.dir, || lines.write(&output))
 }

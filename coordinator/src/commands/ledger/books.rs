@@ -1,4 +1,4 @@
-//! A run's ledger together with its questions, which every `coordinator ledger` command reads.
+//! A run's ledger together with its questions, which every `quorum ledger` command reads.
 
 use super::entry::Entry;
 use crate::commands::view::{Looked, look};

@@ -1,4 +1,4 @@
-//! `coordinator ledger … export`: all responses as a table.
+//! `quorum ledger … export`: all responses as a table.
 
 use super::books::Books;
 use super::entry::Entry;

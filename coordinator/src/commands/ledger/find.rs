@@ -1,4 +1,4 @@
-//! `coordinator ledger … find`: lists matching groups, one per line.
+//! `quorum ledger … find`: lists matching groups, one per line.
 
 use super::books::Books;
 use anyhow::ensure;

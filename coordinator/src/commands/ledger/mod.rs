@@ -1,4 +1,4 @@
-//! `coordinator ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a run.
+//! `quorum ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a run.
 
 mod books;
 mod entry;
@@ -10,11 +10,11 @@ mod show;
 mod tally;
 
 use super::options::RunOptions;
-use super::output::{Inputs, Output};
 use anyhow::Context;
 use books::Books;
 use clap::{Args, Subcommand};
 use find::FindOptions;
+use quorum_output::{Inputs, Output};
 use rescore::RescoreOptions;
 use std::path::PathBuf;
 
@@ -53,15 +53,17 @@ pub enum Ask {
 pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<()> {
     let open = |labels| Books::open(&options.run_dir, run.data.as_deref(), labels);
     match &options.ask {
-        Ask::Show { step, slot: prompt_index } => super::print::show(&show::group(&open(None)?, *step, *prompt_index)?),
-        Ask::Find(find_options) => super::print::show(&find::list(&open(None)?, find_options)?),
+        Ask::Show { step, slot: prompt_index } => {
+            quorum_output::print::show(&show::group(&open(None)?, *step, *prompt_index)?)
+        }
+        Ask::Find(find_options) => quorum_output::print::show(&find::list(&open(None)?, find_options)?),
         Ask::Rescore(rescore_options) => {
             let books = open(rescore_options.labels.as_deref())?;
             // Prompts and lengths of recorded responses cannot change.
             let short = run.short_answer_settings().filter(|set| set.starts_with("vote."));
             let set: Vec<String> = short.chain(run.set.iter().cloned()).collect();
             let rule = rescore::rule(&options.run_dir, &set, rescore_options)?;
-            super::print::show(&rescore::rescore(&books, &rule, rescore_options)?)
+            quorum_output::print::show(&rescore::rescore(&books, &rule, rescore_options)?)
         }
         Ask::Export { parquet } => {
             let moved = run.data.clone().unwrap_or_default();

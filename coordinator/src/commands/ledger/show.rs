@@ -1,4 +1,4 @@
-//! `coordinator ledger … show`: prints one group as human-readable text.
+//! `quorum ledger … show`: prints one group as human-readable text.
 
 use super::books::Books;
 use super::entry::Entry;

@@ -1,4 +1,4 @@
-//! `coordinator probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A sample-only run
+//! `quorum probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A sample-only run
 //! in a temporary directory samples groups for some questions, then for the same questions with blank images.
 
 mod rehearsal;
@@ -56,7 +56,7 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
     let rehearsal = Rehearsal::of(&config, options.prompts, &scratch.0)?;
     run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;
     let seen = seen::read(&scratch.0.join(rehearsal::RUN), &rehearsal)?;
-    super::print::show(&if options.json {
+    quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
         text::text(&seen, columns(&console::Term::stdout()))

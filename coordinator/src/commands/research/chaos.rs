@@ -1,4 +1,4 @@
-//! `coordinator chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must be bitwise identical.
+//! `quorum chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must be bitwise identical.
 
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::{Scratch, cluster, unless_stopped};
@@ -106,7 +106,7 @@ impl Test {
     /// Executes both runs, prints their results and returns whether they are identical.
     fn run(mut self) -> anyhow::Result<bool> {
         let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
-        print(&format!("the undisturbed run; to watch it: coordinator status {} --watch", shell::path(&alone)));
+        print(&format!("the undisturbed run; to watch it: quorum status {} --watch", shell::path(&alone)));
         let began = Instant::now();
         run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
         let seconds = began.elapsed().as_secs_f64();

@@ -1,4 +1,4 @@
-//! `coordinator peers`: two models that teach each other. In each generation both answer the upcoming questions, and each then trains on the other's
+//! `quorum peers`: two models that teach each other. In each generation both answer the upcoming questions, and each then trains on the other's
 //! answers (`teacher.run`). Every stage is a separate run, so the same command resumes after any interruption.
 
 use crate::commands::options::RunOptions;
@@ -80,7 +80,7 @@ fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64
     ensure!(
         first.shown_digest() == second.shown_digest(),
         "the two models do not take the same questions ({} and {}), as their tokens or positions differ: raise \
-         rollout.max_prompt_tokens, or remove the records that `coordinator plan` skips for either",
+         rollout.max_prompt_tokens, or remove the records that `quorum plan` skips for either",
         first.len(),
         second.len()
     );

@@ -2,7 +2,6 @@
 
 use super::source::RunOnDisk;
 use anyhow::Context;
-use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
 use quorum_labels::inputs::RunInputs;
@@ -11,10 +10,8 @@ use quorum_preflight::prepare::known::new_answers;
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::stored_run::RowIndex;
 use quorum_store::rundir::reviewed;
+use std::collections::HashSet;
 use std::path::PathBuf;
-
-/// Number of the latest doubtful rows whose corrections are counted.
-const LATEST: usize = 20;
 
 pub(super) struct Desk {
     pub dir: PathBuf,
@@ -25,6 +22,8 @@ pub(super) struct Desk {
     labels: Vec<KnownLabel>,
     /// Those of its journal that are about present rows.
     pub decisions: Vec<KnownLabel>,
+    /// The times at which several rows were decided in one step, which one undo takes back.
+    batches: HashSet<u64>,
     /// The share of rows that is drawn at random.
     pub random: f64,
     pub on_disk: RunOnDisk,
@@ -40,6 +39,7 @@ impl Desk {
             rows: opened.rows,
             labels: Vec::new(),
             decisions: Vec::new(),
+            batches: HashSet::new(),
             random,
             on_disk,
             is_finished: false,
@@ -61,10 +61,26 @@ impl Desk {
         self.reload()
     }
 
-    /// Takes back the last decision on a row that the person can see.
+    pub fn record_together(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
+        self.record(new)?;
+        self.batches.extend(self.decisions.last().and_then(|last| last.decided));
+        Ok(())
+    }
+
+    /// The decisions of the person's last step.
+    pub fn last_step(&self) -> &[KnownLabel] {
+        let are_together = |a: &KnownLabel, b: &KnownLabel| {
+            a.decided == b.decided && a.decided.is_some_and(|time| self.batches.contains(&time))
+        };
+        self.decisions.chunk_by(are_together).next_back().unwrap_or_default()
+    }
+
+    /// Takes back the last step, among the rows that the person can see.
     pub fn undo(&mut self) -> anyhow::Result<()> {
-        reviewed::undo(&self.dir, |label| self.record_of(&label.item).is_some())
-            .context("the decision still stands")?;
+        for _ in self.last_step() {
+            reviewed::undo(&self.dir, |label| self.record_of(&label.item).is_some())
+                .context("the decision still stands")?;
+        }
         self.reload()
     }
 
@@ -109,30 +125,12 @@ impl Desk {
         text.map_or_else(|| answer.to_owned(), |text| format!("{answer}. {text}"))
     }
 
-    /// How many rows a person has labelled, and what that changed.
-    pub fn progress(&self) -> String {
-        let (by_person, others): (Vec<_>, Vec<_>) = self.review.guesses().partition(|guess| guess.by_person);
-        let rows = count((by_person.len() + others.len()) as u64, self.inputs.train().row_noun());
-        let corrected = by_person.iter().filter(|guess| guess.changed).count();
-        let changed = count(others.iter().filter(|guess| guess.changed).count() as u64, "other");
-        format!("{} of {rows} labelled, {corrected} corrected, {changed} changed", by_person.len())
-    }
-
-    /// How often the latest doubtful rows needed a correction. Further review pays little once this is near 0.
-    pub fn latest(&self) -> Option<String> {
-        let doubtful = self.decisions.iter().rev().filter(|label| label.origin == Origin::Doubtful && !label.skipped);
-        let wrong = Vec::from_iter(doubtful.take(LATEST).map(|label| label.answer != label.shown));
-        let all = wrong.len();
-        let wrong = wrong.iter().filter(|&&wrong| wrong).count();
-        (all > 1).then(|| format!("you corrected {wrong} of the last {all} doubtful rows"))
-    }
-
     /// Closing lines for the terminal; none before the first decision.
     pub fn summary(&self) -> Vec<String> {
         let estimate = self.review.estimate().map(|estimate| estimate.line());
         let written = self.on_disk.written_file().map(|file| format!("updated {file}"));
         let new = new_answers(&self.inputs, &self.decisions);
-        let lines = [Some(self.progress()), estimate, new, written, Some(self.on_disk.next_step())];
+        let lines = [Some(self.describe_checked()), estimate, new, written, Some(self.on_disk.next_step())];
         lines.into_iter().flatten().filter(|_| !self.decisions.is_empty()).collect()
     }
 }

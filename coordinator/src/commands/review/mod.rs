@@ -1,20 +1,22 @@
-//! `coordinator review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in [`quorum_labels::known`].
+//! `quorum review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in [`quorum_labels::known`].
 
 mod desk;
 mod page;
 mod sheet;
 mod source;
+mod status;
 mod typed;
 
 use super::options::RunOptions;
-use super::output::Inputs;
 use super::page::Page;
-use super::{print, work_dir};
+use super::work_dir;
 use anyhow::Context;
 use clap::{Args, value_parser};
 use desk::Desk;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
+use quorum_output::Inputs;
+use quorum_output::print;
 use quorum_preflight::prepare::labels_file::find_run;
 use quorum_store::rundir::reviewed::REVIEW;
 use source::RunOnDisk;
@@ -44,12 +46,14 @@ fn share(text: &str) -> Result<f64, &'static str> {
 }
 
 pub(super) fn review(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
-    let dir = &find_run(&options.run).unwrap_or_else(|| options.run.clone());
+    let dir = &find_run(&options.run)
+        .or_else(|| super::label::find_labelling(&options.run))
+        .unwrap_or_else(|| options.run.clone());
     let (mut on_disk, mut opened) = RunOnDisk::open(dir, run.data.as_deref())?;
     let protected = Inputs::of(&opened.inputs.config).run(dir);
     let _lock = work_dir::lock(&dir.join(REVIEW), "lock")
         .with_context(|| format!("cannot write to {}; review a writable copy of the run", dir.display()))?
-        .with_context(|| format!("another `coordinator review` is using {}; finish or stop it first", dir.display()))?;
+        .with_context(|| format!("another `quorum review` is using {}; finish or stop it first", dir.display()))?;
     opened.run.keep_recovered_rows()?;
     opened.changes().iter().for_each(|note| notify(note));
     on_disk.read_edits(&mut opened);
@@ -64,8 +68,7 @@ pub(super) fn review(run: &RunOptions, options: &ReviewOptions) -> anyhow::Resul
             desk.summary()
         }
         None => {
-            let task =
-                format!("review {}", count(desk.review.guesses().count() as u64, desk.inputs.train().row_noun()));
+            let task = format!("review {}", count(desk.review.guesses().count() as u64, desk.noun()));
             Page::bind(options.http.as_deref())?.serve(desk, &task, |desk| desk.summary())?
         }
     };

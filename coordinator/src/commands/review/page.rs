@@ -35,6 +35,11 @@ pub(super) enum Action {
         #[serde(default)]
         confirmed: bool,
     },
+    /// Gives several rows of the grid the same answer.
+    LabelMany {
+        items: Vec<String>,
+        answer: Option<String>,
+    },
     Skip {
         item: String,
     },
@@ -66,6 +71,8 @@ impl Session for Desk {
     const FILES: &[(&str, &str)] = &[
         ("/", include_str!("../../../web/review/index.html")),
         ("/review.js", include_str!("../../../web/review/review.js")),
+        ("/grid.js", include_str!("../../../web/review/grid.js")),
+        ("/zoom.js", include_str!("../../../web/review/zoom.js")),
         ("/review.css", include_str!("../../../web/review/review.css")),
     ];
 
@@ -74,7 +81,7 @@ impl Session for Desk {
     }
 
     fn act(&mut self, action: Option<Action>) -> anyhow::Result<Value> {
-        let record = |item: &str| self.record_of(item).context("this run has no such row; reload the page");
+        let record = |item: &str| self.require_record(item);
         // A stale action from a second tab or a repeated request is ignored.
         let if_due = |item: &str| self.due().filter(|(due, _)| due.content() == item);
         let decision = match action.filter(|_| !self.is_finished) {
@@ -84,6 +91,7 @@ impl Session for Desk {
             }
             Some(Action::Skip { item }) => if_due(&item)
                 .map(|(record, origin)| KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) }),
+            Some(Action::LabelMany { items, answer }) => self.label_many(&items, answer).map(|()| None)?,
             Some(Action::Undo) => self.undo().map(|()| None)?,
             Some(Action::Finish) => self.finish().map(|()| None)?,
             Some(Action::Check { item, answer }) => return Ok(self.check_answer(record(&item)?, &answer)),
@@ -100,6 +108,9 @@ impl Session for Desk {
             "estimate": estimate,
             "accuracy": estimate.map(|estimate| estimate.accuracy()),
             "latest": self.latest(),
+            "checked": self.describe_checked(),
+            "last": self.describe_last(),
+            "advice": self.advise(estimate),
             "random": self.random,
             "row": self.due().filter(|_| !self.is_finished).map(|(record, _)| self.row(record)),
             "next_step": self.is_finished.then(|| self.on_disk.next_step()),
@@ -109,6 +120,18 @@ impl Session for Desk {
 }
 
 impl Desk {
+    fn require_record(&self, item: &str) -> anyhow::Result<&Record> {
+        self.record_of(item).context("this run has no such row; reload the page")
+    }
+
+    /// Saves all of these decisions or none.
+    fn label_many(&mut self, items: &[String], answer: Option<String>) -> anyhow::Result<()> {
+        anyhow::ensure!((1..=TILES).contains(&items.len()), "select 1 to {TILES} images");
+        let decide = |item: &String| self.decision(self.require_record(item)?, answer.clone(), Origin::Picked, false);
+        let decisions = items.iter().map(decide).collect::<anyhow::Result<_>>()?;
+        self.record_together(decisions)
+    }
+
     fn decision(
         &self,
         record: &Record,
@@ -141,6 +164,7 @@ impl Desk {
             "images": images.unwrap_or_default(),
             "options": Vec::from_iter(options.iter().take(if is_short { KEYS } else { LIKELIEST }).map(option)),
             "label": guess.filter(|guess| guess.by_person).map(|guess| self.spelled_out(record, guess.answer.unwrap_or("none of these"))),
+            "answer": guess.and_then(|guess| guess.answer),
             "has_choices": !listed.is_empty(),
             // Rows with the same value share their type-ahead. A row with options of its own has none.
             "answers_of": (self.inputs.uses_list(record) || listed.is_empty()).then(|| guess.map(|guess| guess.pool)),

@@ -1,6 +1,6 @@
 //! The run under review as it is on disk, where a spreadsheet or another `label` may change it at any time.
 
-use crate::commands::at_rest;
+use crate::commands::at_rest::reopen;
 use crate::commands::label::{Update, update_file};
 use anyhow::Context;
 use quorum_cluster::logging::notify;
@@ -25,14 +25,6 @@ pub(super) struct RunOnDisk {
     stamp: Option<Stamp>,
     /// Whether that file has all decisions.
     pub is_written: bool,
-}
-
-fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
-    let (history, mut config) = at_rest::opened(dir)?;
-    if let Some(data) = data {
-        config.data.train = data.display().to_string();
-    }
-    Ok(Reopened::open(dir, history, config)?)
 }
 
 impl RunOnDisk {
@@ -93,11 +85,11 @@ impl RunOnDisk {
             Some(file) if self.is_written => {
                 format!("to use your labels for other images or in training, give --known-labels {file}")
             }
-            Some(file) => format!("to write the new labels into {file}, press Finish in: coordinator review {run}"),
+            Some(file) => format!("to write the new labels into {file}, press Finish in: quorum review {run}"),
             None if self.is_of_label => {
                 let config = shell::path(&self.dir.join(CONFIG));
                 format!(
-                    "write the new labels with: coordinator label --config {config} --known-labels {run} --to {}",
+                    "write the new labels with: quorum label --config {config} --known-labels {run} --to {}",
                     free_name()
                 )
             }

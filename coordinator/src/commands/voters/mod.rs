@@ -86,18 +86,21 @@ impl Panel {
         Ok(Self { voters: voters.into_iter().zip(kinds).collect() })
     }
 
+    /// Whether all voters only match images to captions.
+    pub fn is_contrastive(&self) -> bool {
+        self.voters.iter().all(|(_, kind)| matches!(kind, Kind::Local(model) if model.is_contrastive()))
+    }
+
     /// Asks each voter about the records that it has not answered before.
     pub fn consult(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
         let mut turns = Vec::from_iter(0..self.voters.len());
         turns.sort_by_key(|&v| self.voters[v].1.turn());
-        let proposes =
-            self.voters.iter().any(|(_, kind)| !matches!(kind, Kind::Local(model) if model.is_contrastive()));
         let is_captioned = |record: &&Record| match &record.field {
             Some(question) => question.is_enumeration(),
             None => !inputs.choices(record).is_empty(),
         };
         ensure!(
-            proposes || records.iter().any(is_captioned),
+            !self.is_contrastive() || records.iter().any(is_captioned),
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
         );
         let mut all = vec![Ballots::new(); self.voters.len()];

@@ -21,7 +21,7 @@ pub(super) fn read_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots
     let instead = match run.history.steps.is_empty() {
         true => "give its own voters instead".to_owned(),
         false => {
-            format!("let its model answer with `coordinator answer {shown} --data … --to FILE`, and give that file")
+            format!("let its model answer with `quorum answer {shown} --data … --to FILE`, and give that file")
         }
     };
     // Rows are in generation order, so later pseudo-labels overwrite earlier ones.

@@ -16,7 +16,7 @@ pub enum MirrorError {
     )]
     Store { place: Bucket, action: String, reason: String },
     #[error(
-        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; then run coordinator resume {place} --run-dir DIR"
+        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; then run quorum resume {place} --run-dir DIR"
     )]
     Fenced { place: Bucket, own: u64, theirs: u64 },
     #[error("{place} holds run {theirs}, this is run {own}: choose another run.mirror, or remove what is there")]

@@ -55,6 +55,11 @@ fn is_formula(cell: &str) -> bool {
     cell.trim_start().starts_with(['=', '+', '-', '@']) && !cell.split_whitespace().all(is_number)
 }
 
+/// The value if a workbook can hold it as a number. Excel keeps 15 digits, so a longer number must be written as text.
+pub fn as_workbook_number(value: &serde_json::Value) -> Option<f64> {
+    value.as_f64().filter(|number| number.abs() < 1e15)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

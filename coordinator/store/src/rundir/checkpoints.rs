@@ -69,7 +69,7 @@ pub fn none_usable(run_dir: &Path, step: u64, retained: &[CheckpointRow]) -> Str
     let whole = checked.iter().find(|(_, fault)| fault.as_ref().is_none_or(|f| f.weights_whole));
     let export = whole.map_or_else(String::new, |(row, _)| {
         format!(
-            "; the weights of {} are intact: `coordinator export {} --to DIR --step {}` saves them, and a new run can start there",
+            "; the weights of {} are intact: `quorum export {} --to DIR --step {}` saves them, and a new run can start there",
             row.name,
             quorum_core::shell::path(run_dir),
             row.steps

@@ -1,4 +1,4 @@
-//! The results of `coordinator compare`, and their effect on a run's outcome.
+//! The results of `quorum compare`, and their effect on a run's outcome.
 
 use super::checkpoints::MANIFEST;
 use super::error::{RunDirError, io_error};

@@ -236,7 +236,7 @@ mod tests {
         Ledger::create(&dir.ledger(), &[Write::Meta { key: "run_id", value: "r".into() }]).unwrap();
         drop(dir);
         let e = RunDir::create(&path).unwrap_err().to_string();
-        assert!(e.contains("coordinator resume"), "{e}");
+        assert!(e.contains("quorum resume"), "{e}");
         fs::write(path.join(CONFIG), b"").unwrap();
         RunDir::open(&path).unwrap();
     }

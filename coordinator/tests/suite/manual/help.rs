@@ -11,18 +11,21 @@ fn every_help_wraps_and_ends_with_an_example_that_parses() {
         assert!(parse(&example).unwrap().ignored.warnings().is_empty(), "{example}");
         let help = command.term_width(80).render_long_help().to_string();
         assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
-        assert!(help.split_whitespace().collect::<Vec<_>>().join(" ").ends_with(&example), "{help}");
+        assert!(
+            help.replace("\\\n", "").split_whitespace().collect::<Vec<_>>().join(" ").ends_with(&example),
+            "{help}"
+        );
     }
 }
 
 #[test]
 fn the_top_help_has_every_command_and_the_main_path_on_the_first_screen() {
-    let help = parse("coordinator --help").unwrap_err().to_string();
+    let help = parse("quorum --help").unwrap_err().to_string();
     let line_of = |name: &str| help.lines().position(|line| line.starts_with(&format!("  {name} ")));
     for (name, _) in commands().iter().filter(|(name, _)| !name.contains(' ')) {
         assert!(line_of(name).is_some(), "{name} is under no task: {help}");
     }
-    let path = ["plan", "train", "compare", "export", "coordinator", "label"].map(|name| line_of(name).unwrap());
+    let path = ["plan", "train", "compare", "export", "quorum", "label"].map(|name| line_of(name).unwrap());
     assert!(path.is_sorted() && path[5] < 24 && help.lines().all(|line| line.chars().count() <= 80), "{help}");
     let example = Vec::from_iter(help.lines().skip(path[4]).take_while(|line| !line.is_empty())).concat();
     assert!(parse(&example.replace('\\', "")).unwrap().ignored.warnings().is_empty(), "{example}");
@@ -37,7 +40,7 @@ fn help_shows_only_the_options_of_its_command() {
         ("ledger RUN find", "--json", "--set"),
         ("ledger RUN rescore", "--set", "--model"),
     ] {
-        let help = parse(&format!("coordinator {command} --help")).unwrap_err().to_string();
+        let help = parse(&format!("quorum {command} --help")).unwrap_err().to_string();
         assert!(help.contains(shown) && !help.contains(hidden), "{help}");
     }
 }
@@ -51,9 +54,9 @@ fn every_shared_option_means_the_same_before_and_after_every_command() {
         let value = arg.get_possible_values().last().map_or("3".to_owned(), |value| value.get_name().to_owned());
         let option = if arg.get_action().takes_values() { format!("{flag} {value}") } else { flag.clone() };
         for example in examples.iter().filter(|example| !example.contains(&flag)) {
-            let rest = example.trim_start_matches("coordinator ").split(" > ").next().unwrap();
+            let rest = example.trim_start_matches("quorum ").split(" > ").next().unwrap();
             let read = |line: String| format!("{:?}", parse(&line).unwrap_or_else(|e| panic!("{line}: {e}")));
-            assert_eq!(read(format!("coordinator {option} {rest}")), read(format!("coordinator {rest} {option}")));
+            assert_eq!(read(format!("quorum {option} {rest}")), read(format!("quorum {rest} {option}")));
         }
     }
 }
@@ -71,17 +74,31 @@ fn only_train_and_resume_start_a_worker_by_default() {
         ("--workers 0 resume RUN", 0),
         ("--workers 3 train", 3),
     ] {
-        let run = parse(&format!("coordinator {line}")).unwrap().run;
+        let run = parse(&format!("quorum {line}")).unwrap().run;
         assert_eq!((run.workers, run.run_dir), (workers, None), "{line}");
     }
 }
 
 #[test]
 fn an_option_without_effect_gets_a_warning() {
-    let warnings = |line: &str| parse(&format!("coordinator {line}")).unwrap().ignored.warnings().to_vec();
-    assert_eq!(warnings("export RUN --to DIR --recipe ttrl"), ["--recipe has no effect on `coordinator export`"]);
-    assert_eq!(warnings("ledger RUN --set a=1 find"), ["--set has no effect on `coordinator ledger find`"]);
+    let warnings = |line: &str| parse(&format!("quorum {line}")).unwrap().ignored.warnings().to_vec();
+    assert_eq!(warnings("export RUN --to DIR --recipe ttrl"), ["--recipe has no effect on `quorum export`"]);
+    assert_eq!(warnings("ledger RUN --set a=1 find"), ["--set has no effect on `quorum ledger find`"]);
     for line in ["--trace", "view RUN --data D", "ledger RUN find --question Q", "--inherited --workers 2 rewind RUN"] {
         assert!(warnings(line).is_empty(), "{line}");
     }
+}
+
+#[test]
+fn the_short_help_has_a_dozen_options_at_most_and_all_required_ones() {
+    for (name, mut command) in commands() {
+        let help = command.render_help().to_string();
+        let options = command.get_arguments().filter(|arg| arg.get_long().is_some_and(|long| long != "help"));
+        let visible = options.filter(|arg| !arg.is_hide_set());
+        let (rare, common): (Vec<_>, Vec<_>) = visible.partition(|arg| arg.is_hide_short_help_set());
+        assert!(common.len() <= 12, "{name}: {help}");
+        assert!(rare.iter().all(|arg| !arg.is_required_set()), "{name}: {help}");
+    }
+    let shows_servers = |line: &str| parse(line).unwrap_err().to_string().contains("--engine-nccl");
+    assert!(shows_servers("quorum label --help") && !shows_servers("quorum label -h"));
 }

@@ -39,5 +39,6 @@ fn commands() -> Vec<(String, Command)> {
 
 fn example(command: &Command) -> String {
     let text = command.get_after_help().unwrap_or_else(|| panic!("{command} has no example")).to_string();
-    text.lines().last().unwrap().trim().to_owned()
+    let words = text.split_whitespace().skip(1).filter(|word| *word != "\\");
+    Vec::from_iter(words).join(" ")
 }

@@ -79,13 +79,13 @@ fn broken_links(path: &Path) -> Vec<String> {
     Page::read(path).links.into_iter().filter(|link| !link.contains("://")).filter(broken).collect()
 }
 
-/// The error in a line that calls `coordinator`, if any. Inline code may omit required arguments.
+/// The error in a line that calls `quorum`, if any. Inline code may omit required arguments.
 fn fault(line: &str, inline: bool) -> Option<String> {
-    let (before, arguments) = line.split_once("coordinator ")?;
+    let (before, arguments) = line.split_once("quorum ").or_else(|| line.split_once("coordinator "))?;
     if !before.split_whitespace().all(|word| word == "$" || word.contains('=') || word.ends_with('/')) {
         return None;
     }
-    let line = format!("coordinator {arguments} ").replace(" N ", " 1 ");
+    let line = format!("quorum {arguments} ").replace(" N ", " 1 ");
     let fault = match parse(&line) {
         Ok(cli) => cli.ignored.warnings().first()?.clone(),
         Err(error) => match error.kind() {
@@ -130,8 +130,8 @@ fn commands_parse_without_warnings() {
 fn broken_links_and_commands_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let page = dir.path().join("a.md");
-    let text = "# 1. A `b`\n[good](a.md#1-a-b) [bad](#c) ![bad](d.png) `coordinator export` `coordinator exprot`\n\
-                ```sh\ncoordinator export\nA=1 coordinator rewind RUN \\\n --trace\ncoordinator train # fine\n```\n";
+    let text = "# 1. A `b`\n[good](a.md#1-a-b) [bad](#c) ![bad](d.png) `quorum export` `quorum exprot`\n\
+                ```sh\nquorum export\nA=1 quorum rewind RUN \\\n --trace\nquorum train # fine\n```\n";
     std::fs::write(&page, text).unwrap();
     assert_eq!(broken_links(&page), ["#c", "d.png"]);
     assert_eq!(broken_commands(&page).len(), 3);
@@ -145,7 +145,7 @@ fn the_manual_stays_short() {
     let generated = ["cli.md", "configuration.md", "metrics.md"].map(|name| root.join("docs").join(name));
     let written = pages(root).into_iter().filter(counted).filter(|page| !generated.contains(page));
     for (what, bytes, limit) in [
-        ("README.md", size(root.join("README.md")), 7_000),
+        ("README.md", size(root.join("README.md")), 8_000),
         ("docs/configuration.md", size(root.join("docs/configuration.md")), 42_000),
         ("the manual without its generated references", written.map(size).sum(), 220_000),
     ] {

@@ -5,16 +5,19 @@ use clap::{Arg, CommandFactory};
 
 const REGENERATE: &str = "FREEZE=1 cargo test --workspace --test suite manual::";
 const INTRODUCTION: &str = "\
-The [shared options](#shared-options) can come before or after a command. `--help` shows those that a command uses, with an example, and one without \
-effect gets a warning. `train` and `resume` start a learner and one rollout worker, which uses all cores or all the given devices. Without a command, \
-`coordinator` trains with `--workers 0`.
+The [shared options](#shared-options) can come before or after a command. `-h` shows a command's main options and \
+`--help` all of them. An option without effect gets a warning. `train` and `resume` start a learner and one rollout \
+worker, which uses all cores or all the given devices.
+
+`quorum`, `quorum-vlm` and `coordinator` take the same commands. With options but no command, they train with \
+`--workers 0`. `coordinator` does that without any option too, whereas `quorum` then prints its help.
 
 To start processes yourself, see `learner --help`, `rollout-worker --help` and the [deployment guide](../deploy/README.md).";
 
 fn item(arg: &Arg) -> String {
     let mut name = arg.to_string().replace(['<', '>'], "");
     let choices: Vec<String> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
-    if !choices.is_empty() {
+    if !choices.is_empty() && !arg.is_hide_possible_values_set() {
         name = arg.get_long().map(|long| format!("--{long} ")).unwrap_or_default() + &choices.join("|");
     }
     let help = arg.get_help().unwrap_or_else(|| panic!("{name} has no help")).to_string().replace('<', "\\<");

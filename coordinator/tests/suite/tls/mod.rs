@@ -35,7 +35,7 @@ type Pair = (String, String);
 /// The case's name, the client certificate, the expected server name, the token, and the expected outcome.
 type Case<'a> = (&'a str, Option<Pair>, &'a str, Option<&'a str>, Fate);
 
-/// Runs `coordinator certs` in `dir`.
+/// Runs `quorum certs` in `dir`.
 fn certs(dir: &Path) -> PathBuf {
     let out = Command::new(env!("CARGO_BIN_EXE_coordinator"))
         .arg("certs")

@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// A CA that retains its key, so that it can sign certificates that `coordinator certs` never would.
+/// A CA that retains its key, so that it can sign certificates that `quorum certs` never would.
 pub struct Authority {
     pub ca: String,
     issuer: Issuer<'static, KeyPair>,

@@ -124,8 +124,8 @@ pub fn reference() -> String {
         "# Configuration keys\n\n\
          <!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. -->\n\n\
          Later sources override earlier ones: the defaults, `--preset`, `--config FILE.toml`, `--recipe`, `--short-answers`, the environment variable \
-         `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, and `--set KEY=VALUE`. `coordinator config` prints the result, and \
-         `coordinator config --explain KEY` describes one key with its allowed values.\n\n\
+         `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, and `--set KEY=VALUE`. `quorum config` prints the result, and \
+         `quorum config --explain KEY` describes one key with its allowed values.\n\n\
          Defaults follow the MM-UPT paper, or its code where the paper is silent. The exceptions are nucleus sampling, which is off, and \
          `data.min_pixels`, `data.max_pixels` and `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`.\n\n\
          Keys that are part of the run's *digest* cannot change on resume.\n",

@@ -38,7 +38,7 @@ pub struct RolloutSection {
     /// Where rewards come from.
     pub reward: crate::reward::RewardSource,
     /// Shell command for `rollout.reward = "command"`. It reads one JSON line per group and replies `{"rewards": [...]}`
-    /// (docs/custom-rewards.md).
+    /// (docs/recipes.md).
     pub reward_command: String,
     /// Seconds allowed for each reply of that command. After twice as long the run stops, and can be resumed.
     pub reward_seconds: f64,

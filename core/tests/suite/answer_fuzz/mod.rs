@@ -66,7 +66,7 @@ fn work_is_bounded_by_length_and_verdicts_are_an_equivalence() {
     assert_none(wrong);
 }
 
-/// Uses the rules of stored runs, and ignores the test's environment settings. `coordinator grade` shows which keys changed.
+/// Uses the rules of stored runs, and ignores the test's environment settings. `quorum grade` shows which keys changed.
 #[test]
 fn keys_of_random_answers_stay() {
     let mut rng = ChaCha8Rng::seed_from_u64(4);

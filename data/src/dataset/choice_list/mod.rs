@@ -60,6 +60,29 @@ impl ChoiceList {
         Ok(decorated::name_scenes(list))
     }
 
+    /// Reads the file or folder of this name or, if there is none, answers that are separated by commas.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn from_argument(argument: &str) -> Result<Self, String> {
+        let path = Path::new(argument);
+        // A mistyped path with a comma in it must not turn into two answers.
+        let is_path = path.exists()
+            || folder_names(path).is_some()
+            || ["/", "./", "../", "~/"].iter().any(|start| argument.starts_with(start))
+            || ["txt", "csv", "tsv", "json", "yaml", "yml", "names"].contains(&ending(path).as_str());
+        if is_path || !argument.contains(',') {
+            return Self::read(path);
+        }
+        let names = lines::filled(lines::cells(argument)?.concat());
+        if names.len() < 2 {
+            return Err(
+                "it lists fewer than two answers; write them as apple,pear, in quotes if there is a space".into()
+            );
+        }
+        Ok(Self { answers: names.into_iter().map(|name| vec![name]).collect(), ids: Vec::new() })
+    }
+
     /// Reads a list with its bullets, headings, colours and unsorted folders, as a stored run may have it.
     ///
     /// # Errors

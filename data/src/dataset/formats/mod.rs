@@ -16,7 +16,7 @@ mod webdataset;
 mod whole;
 
 pub(super) use encoding::TextFile;
-pub use sheet::workbook_as_csv;
+pub use sheet::{Worksheet, read_worksheet, workbook_as_csv};
 
 use super::OpenOptions;
 use super::available::Available;

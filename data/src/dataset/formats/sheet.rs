@@ -32,7 +32,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut notes = Vec::new();
     let rows = guarded(path, "an Excel workbook", || {
         check_archive(path, &mut notes)?;
-        first_sheet(path, options, &mut notes)
+        first_sheet(path, options, &mut notes).map(|(_, rows)| rows)
     })?;
     let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
     let mut rows = rows.into_iter().skip(above);
@@ -48,9 +48,22 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 /// # Errors
 /// The file is no workbook, or too large.
 pub fn workbook_as_csv(path: &Path) -> Result<String, DataError> {
+    read_worksheet(path).map(|sheet| sheet.csv)
+}
+
+/// The sheet of a workbook that has its table.
+pub struct Worksheet {
+    pub name: String,
+    /// As [`workbook_as_csv`] gives it.
+    pub csv: String,
+}
+
+/// # Errors
+/// As for [`workbook_as_csv`].
+pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
     guarded(path, "an Excel workbook", || {
         check_archive(path, &mut Vec::new())?;
-        let rows = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
+        let (name, rows) = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
         let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
         let last = rows.keys().next_back().copied().unwrap_or(0);
         for number in 0..=last.min(MAX_ROWS) {
@@ -59,7 +72,7 @@ pub fn workbook_as_csv(path: &Path) -> Result<String, DataError> {
                 cells.map(|cell| if *cell == Cell::NaN { "#VALUE!" } else { cell.as_str().unwrap_or_default() }),
             )?;
         }
-        Ok(String::from_utf8(writer.into_inner()?)?)
+        Ok(Worksheet { name, csv: String::from_utf8(writer.into_inner()?)? })
     })
 }
 
@@ -94,8 +107,8 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-/// If no sheet has an expected column, the first that is not empty.
-fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<Rows, Box<dyn Error>> {
+/// The sheet's name and rows. If no sheet has an expected column, the first that is not empty.
+fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<(String, Rows), Box<dyn Error>> {
     let mut book: Xlsx<_> = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
@@ -121,7 +134,7 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
         }
     }
     notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(name))));
-    Ok(best)
+    Ok((name.to_owned(), best))
 }
 
 fn cell(value: &DataRef) -> Cell {

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,17 +21,25 @@ const INSTALL: &str = "in Quorum's source directory, run: python3 -m pip install
 /// Importing torch from a network file system and opening a GPU take their time.
 const CHECK: Duration = Duration::from_secs(240);
 
+/// The Python of the virtual environment that this program is installed in, or else the one on the PATH. The
+/// environment of `uv tool install` is never on the PATH.
+fn find_python() -> PathBuf {
+    let own = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
+    let is_in_environment = own.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
+    if is_in_environment { own.with_file_name("python3") } else { "python3".into() }
+}
+
 fn command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
     if devices.count() > 1 || devices.first() == Device::CandleCpu {
         return Err(LearnerError::torch(format!("it cannot use {devices}; give each rank one device, cpu or cuda:N")));
     }
-    let mut command = Command::new("python3");
+    let mut command = Command::new(find_python());
     // Without the working directory on its path, where a user's file could pass for a package.
     command.args(["-m", "quorum_torch", verb, PROTOCOL, &devices.to_string()]).env("PYTHONSAFEPATH", "1");
     Ok(command)
 }
 
-/// Whether the `python3` on PATH can compute on this device; the versions of its packages.
+/// Whether Python can compute on this device; the versions of its packages.
 ///
 /// # Errors
 /// What is missing, and how to get it.

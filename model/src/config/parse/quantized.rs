@@ -23,7 +23,7 @@ pub(super) fn refuse(c: &Object) -> Result<(), ModelError> {
         }
         _ => {
             "take the checkpoint in bf16, f16 or f32 that it was made of (usually the same name without the ending -GPTQ, -AWQ, -FP8, -bnb-4bit, …); \
-             of quantised weights only GGUF files of text models are read, by `coordinator import`"
+             of quantised weights only GGUF files of text models are read, by `quorum import`"
         }
     };
     Err(c.error(key, format!("says that the weights are quantised ({method}), which is not supported; {way}")))

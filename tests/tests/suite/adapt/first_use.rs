@@ -42,7 +42,7 @@ fn self_training_shows_only_what_it_did() {
     fs::write(desk.at("few.jsonl"), Vec::from_iter(desk.read("rows.jsonl").lines().take(12)).join("\n")).unwrap();
     let trained = desk.output_of(&format!("{} --out run", ADAPT.replace("rows.jsonl", "few.jsonl")));
     assert!(
-        trained.contains("next: measure it with coordinator compare run --data") && trained.contains(" rows/"),
+        trained.contains("next: measure it with quorum compare run --data") && trained.contains(" rows/"),
         "{trained}"
     );
     let shown = desk.output_of("ledger run show 1 0");

@@ -123,7 +123,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     let desk = Desk::new();
     let whole = desk.train("whole", ADAPT);
     let log = desk.read("whole.log");
-    for expected in ["implies --short-answers and no tiles", "answers in the form", "of 24 kept"] {
+    for expected in ["a few words and looks at each image as a whole", "answers in the form", "of 24 kept"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
     for kind in ["spell", "teach", "pool"] {

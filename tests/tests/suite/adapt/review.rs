@@ -1,4 +1,4 @@
-//! `coordinator review` and `--known-labels`. The page itself is tested in a browser by tests/compare-page.sh.
+//! `quorum review` and `--known-labels`. The page itself is tested in a browser by tests/compare-page.sh.
 
 use super::voters::{COLOURS, colours};
 use super::{ADAPT, Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
@@ -28,11 +28,11 @@ fn people(desk: &Desk, file: &str) -> Vec<(usize, Value)> {
 #[test]
 fn a_killed_review_loses_nothing_and_its_labels_are_used_without_asking_the_voter_again() {
     let desk = Desk::new();
-    assert!(desk.output_of(&format!("{LABEL} --to out.jsonl")).contains("coordinator review out.jsonl.run"));
+    assert!(desk.output_of(&format!("{LABEL} --to out.jsonl")).contains("quorum review out.jsonl.run"));
     assert_ne!(desk.column("out.jsonl", "label"), colours());
     desk.refuses(&format!("{LABEL} --known-labels out.jsonl.run --to new.jsonl"), "nobody has labelled a row");
     let page = Page::open(&desk, "out.jsonl");
-    desk.refuses("review out.jsonl.run", "another `coordinator review`");
+    desk.refuses("review out.jsonl.run", "another `quorum review`");
     let (first, undo) = (page.state(), json!({"action": "undo"}));
     assert_ne!(page.label_next()["row"], first["row"]);
     assert_eq!(page.send(&undo, "http://127.0.0.1:1", &page.token).0, 403);

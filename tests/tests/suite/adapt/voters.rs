@@ -1,4 +1,4 @@
-//! `--voter` and `coordinator label` with local models, files and earlier runs.
+//! `--voter` and `quorum label` with local models, files and earlier runs.
 
 use super::{Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
 use quorum_coordinator::ledger::Browser;

@@ -156,7 +156,7 @@ fn a_killed_answer_resumes_with_the_same_model_data_and_settings_only() {
     let line = format!("answer {SMALL} --data questions.jsonl --samples 4 --to out.jsonl");
     let running = Cluster::spawn(&desk.at("held"), &mut desk.command(&line));
     running.wait_for("six groups", LIMIT, |held| held.exists().then_some(()));
-    desk.refuses(&line, "another `coordinator answer`");
+    desk.refuses(&line, "another `quorum answer`");
     quorum_tests::kill(desk.read("out.jsonl.work/run/lock").trim().parse().unwrap());
     running.kill();
     fs::remove_file(desk.at("hold")).unwrap();

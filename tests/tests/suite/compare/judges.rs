@@ -128,7 +128,7 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     );
 
     let mut page = Page::open(&scene, "second");
-    assert!(refused(&mut scene.compare("labelled.jsonl", &["--by-labels"])).contains("another `coordinator compare`"));
+    assert!(refused(&mut scene.compare("labelled.jsonl", &["--by-labels"])).contains("another `quorum compare`"));
     let mut state = page.post(&finish);
     assert_eq!(state, second);
     for _ in 1..first["size"].as_u64().unwrap() {

@@ -1,4 +1,4 @@
-//! `coordinator compare` with real processes. The labels are the start model's own answers, so every row that differs is a loss.
+//! `quorum compare` with real processes. The labels are the start model's own answers, so every row that differs is a loss.
 
 mod judges;
 
@@ -58,7 +58,7 @@ impl Scene {
         let ruinous =
             ["run.steps=1", "optim.learning_rate=0.003", "optim.warmup_steps=0", "eval.enabled=false", TOKENS];
         let outcome = &Cluster::fresh(&scene.path("run"), 1, &ruinous).finish(LIMIT)["outcome"];
-        assert!(outcome["level"] == "not_measured" && outcome.to_string().contains("coordinator compare"), "{outcome}");
+        assert!(outcome["level"] == "not_measured" && outcome.to_string().contains("quorum compare"), "{outcome}");
         let digits = lines(repository().join("tests/fixtures/answers/options.jsonl"));
         let row = |at: usize| json!({"image": digits[at / 5]["image"], "question": digits[at % 5]["question"]});
         let mut rows = Vec::from_iter((0..ROWS).map(row));

@@ -1,5 +1,6 @@
 //! Voters' files, known labels and review sheets, as people and their tools write them.
 
+mod destinations;
 mod known;
 mod sheets;
 mod voters;

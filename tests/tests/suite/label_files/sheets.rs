@@ -1,4 +1,4 @@
-//! `coordinator review --csv`.
+//! `quorum review --csv`.
 
 use super::{Folder, LABEL, assert_says};
 use std::fs;

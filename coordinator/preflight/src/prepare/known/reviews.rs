@@ -168,7 +168,7 @@ impl Reviewed {
         }
         let labels = source.labels();
         if last_decisions(&labels).is_empty() && !source.is_own && !self.is_also_table {
-            let review = format!("`coordinator review {}`", shell::path(&self.run.dir));
+            let review = format!("`quorum review {}`", shell::path(&self.run.dir));
             return Err(PrepareError::Unfit(match names_file {
                 true => format!(
                     "its column `label` was written by a model, and nobody has labelled a row since; change some of \

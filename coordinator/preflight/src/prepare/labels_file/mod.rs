@@ -1,4 +1,4 @@
-//! The file that `coordinator label` wrote beside its run: reads what a person changed in it, and updates it in place.
+//! The file that `quorum label` wrote beside its run: reads what a person changed in it, and updates it in place.
 
 mod edits;
 mod lineage;
@@ -41,7 +41,7 @@ pub(super) fn file_beside(dir: &Path) -> Option<PathBuf> {
     let is_named = |dir: &PathBuf| dir.extension().is_some_and(|extension| extension == "run");
     let file = [Some(dir.to_owned()), dir.canonicalize().ok()].into_iter().flatten().find(is_named)?.with_extension("");
     let format = file.extension()?.to_ascii_lowercase();
-    ["csv", "jsonl", "parquet"].iter().any(|known| format == *known).then_some(file)
+    ["csv", "jsonl", "parquet", "xlsx"].iter().any(|known| format == *known).then_some(file)
 }
 
 impl StoredRun {

@@ -78,6 +78,9 @@ pub struct Revisions {
     pub(super) all: Vec<Revision>,
     /// The newest that is known to have reached the file.
     pub(super) published: usize,
+    /// Whether the file was written with a column `runner_up`. Otherwise a column of that name is a person's own.
+    #[serde(default)]
+    pub has_runner_up: bool,
 }
 
 impl Revisions {

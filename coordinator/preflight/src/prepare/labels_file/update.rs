@@ -16,6 +16,7 @@ struct Change {
     key: RowKey,
     is_renamed: bool,
     cells: Cells,
+    runner_up: Option<String>,
     stays_cleared: bool,
 }
 
@@ -40,7 +41,8 @@ impl LabelsFile {
         let mut changes = Vec::new();
         for line in self.lines() {
             let now = rows.find(line.key);
-            let cells = match (now.and_then(|now| answers.get(&now.row)), known.get(line.key.item.as_str())) {
+            let answer = now.and_then(|now| answers.get(&now.row));
+            let cells = match (answer, known.get(line.key.item.as_str())) {
                 (Some(answer), _) => Cells::new(answer, list),
                 (None, Some(label)) => Cells::decided(label.answer.as_deref(), list),
                 (None, None) => self.last_by_models(&line),
@@ -51,6 +53,7 @@ impl LabelsFile {
                 index: line.index,
                 key: RowKey { id: names.id.clone(), image: names.image.clone(), ..line.key.clone() },
                 is_renamed: renamed.is_some(),
+                runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
                 stays_cleared: edits.cleared.contains(&line.index) && (!cells.by_person || cells == *line.written),
                 cells,
             });
@@ -80,6 +83,9 @@ impl LabelsFile {
         }
         if self.has_ids {
             self.table.set(line, "label_id", cells.label_id.clone());
+        }
+        if self.revisions.has_runner_up {
+            self.table.set(line, "runner_up", change.runner_up.clone());
         }
         self.table.set(line, "confidence", cells.confidence);
         self.table.set(line, "source", cells.source(credit));

@@ -4,11 +4,11 @@ mod read;
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::commands::output::{Inputs, Output};
 use crate::commands::sheet;
 use anyhow::{Context, bail};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
+use quorum_output::{Inputs, Output};
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 

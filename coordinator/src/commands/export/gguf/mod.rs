@@ -8,7 +8,6 @@ pub(super) mod source;
 
 use super::prompt::Pieces;
 use super::{Audience, Dtype, ExportOptions, Written, written};
-use crate::commands::output;
 use crate::commands::scratch::unless_stopped;
 use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card};
@@ -47,7 +46,7 @@ impl Part {
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     ensure!(!options.adapter, "--format gguf writes the merged model; remove --adapter");
     let converter = Converter::find(options.converter.as_deref())?;
-    let to = output::directory(&options.to).context("--to")?;
+    let to = quorum_output::directory(&options.to).context("--to")?;
     // Beside the output, because the f32 model may not fit in the temporary directory.
     let parent = durable::parent(&to);
     let work = fs::create_dir_all(parent).and_then(|()| tempfile::Builder::new().prefix(".export-").tempdir_in(parent));

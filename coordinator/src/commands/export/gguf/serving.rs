@@ -81,7 +81,7 @@ impl Serving {
 fn warn_if_untried(family: &str) -> Option<String> {
     let warning = format!(
         "the GGUF export of {family} models is untried; compare some of the server's answers with those of \
-         `coordinator answer`"
+         `quorum answer`"
     );
     (!TRIED.contains(&family)).then_some(warning)
 }

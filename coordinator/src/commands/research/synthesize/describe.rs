@@ -28,11 +28,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
         .filter_map(|s| Some((s.row, s.responses.iter().find(|s| !s.cut)?.text.trim())))
         .filter(|(_, t)| !t.is_empty())
         .collect();
-    ensure!(
-        !texts.is_empty(),
-        "the model described nothing: look at {}/describe (coordinator view)",
-        asker.work.display()
-    );
+    ensure!(!texts.is_empty(), "the model described nothing: look at {}/describe (quorum view)", asker.work.display());
     let made = |(record, row): (&&Record, u64)| {
         let question = described(&record.question, texts.get(&row)?);
         let source = json!({"id": record.id, "source_row": record.row, "mode": options.mode.name()});

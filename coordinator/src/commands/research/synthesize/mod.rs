@@ -1,4 +1,4 @@
-//! `coordinator synthesize`: has the model generate new data from existing data. Its sample-only runs are kept next to the output until that is
+//! `quorum synthesize`: has the model generate new data from existing data. Its sample-only runs are kept next to the output until that is
 //! complete, so the same command resumes.
 
 mod ask;
@@ -12,7 +12,6 @@ mod synthesis;
 pub use synthesis::SynthesizeOptions;
 
 use crate::commands::options::RunOptions;
-use crate::commands::output::{Inputs, Output};
 use crate::commands::work_dir;
 use crate::show::print;
 use anyhow::{Context, ensure};
@@ -20,6 +19,7 @@ use ask::Mode;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
+use quorum_output::{Inputs, Output};
 use quorum_preflight::prepare::unusual::of_data;
 use quorum_preflight::prepare::{RunRequest, configuration, training_data};
 use sampled::Asker;

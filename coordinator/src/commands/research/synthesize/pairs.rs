@@ -41,7 +41,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let pairs = read_all(from, &written);
     ensure!(
         !pairs.is_empty(),
-        "the model wrote no question with an answer: look at {}/ask (coordinator view), and try --ask",
+        "the model wrote no question with an answer: look at {}/ask (quorum view), and try --ask",
         asker.work.display()
     );
     print(&format!("{} can be read", count(pairs.len() as u64, "pair")));
@@ -64,7 +64,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let selected: Vec<Made> = pairs.into_iter().zip(0..).filter_map(keep).collect();
     ensure!(
         !selected.is_empty(),
-        "the model is confident of none of its answers: look at {}/check (coordinator view), or lower --sure",
+        "the model is confident of none of its answers: look at {}/check (quorum view), or lower --sure",
         asker.work.display()
     );
     let answerable = selected.len();

@@ -30,7 +30,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let summary = Summary { new: new.len(), answerable: new.len(), ..summary };
     ensure!(
         !new.is_empty(),
-        "the model wrote no new question: look at {work}/ask (coordinator view), and try --ask or --mode"
+        "the model wrote no new question: look at {work}/ask (quorum view), and try --ask or --mode"
     );
     let made = |question: Written, vote: Option<Majority>| Made {
         source: json!({
@@ -58,7 +58,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let (selected, answerable) = clear(new, &asker.ask("answer", &questions, &answering)?, options.band);
     ensure!(
         !selected.is_empty(),
-        "the model agrees with itself on none of the new questions within --band: look at {work}/answer (coordinator view)"
+        "the model agrees with itself on none of the new questions within --band: look at {work}/answer (quorum view)"
     );
     let selected = selected.into_iter().map(|(question, vote)| made(question, Some(vote)));
     Ok((selected.collect(), Summary { answerable, ..summary }))

@@ -2,7 +2,6 @@
 
 use super::plan::{evaluation, settings, training};
 use super::spec::{Data, TableSpec};
-use crate::commands::output;
 use anyhow::Context;
 use quorum_hub::{self as hub, Part};
 use quorum_model::Checkpoint;
@@ -22,8 +21,8 @@ pub(super) struct Inputs {
 impl Inputs {
     /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
     /// the files that were read.
-    pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, output::Inputs)> {
-        let (mut files, mut printed) = (output::Inputs::default(), BTreeSet::new());
+    pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
+        let (mut files, mut printed) = (quorum_output::Inputs::default(), BTreeSet::new());
         let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
             let arguments = if trains { training(spec, data) } else { evaluation(spec, data) };

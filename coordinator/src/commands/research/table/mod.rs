@@ -1,4 +1,4 @@
-//! `coordinator table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a separate run, and finished
+//! `quorum table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a separate run, and finished
 //! ones are reused, so the same command resumes after any interruption.
 
 mod cells;
@@ -11,7 +11,6 @@ mod text;
 mod tuning;
 
 use crate::commands::options::RunOptions;
-use crate::commands::output::Output;
 use crate::commands::subrun::Subruns;
 use crate::show::print;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -22,6 +21,7 @@ use plan::Cell;
 use program::Program;
 use quorum_core::parallel::parallel;
 use quorum_core::text::count;
+use quorum_output::Output;
 use spec::{Data, TableSpec};
 use std::path::PathBuf;
 use tuning::Scores;
@@ -37,7 +37,7 @@ pub struct TableOptions {
 }
 
 pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
-    let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
+    let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: quorum table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
     let has_settings =
         run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());

@@ -6,12 +6,12 @@ use super::inputs::Inputs;
 use super::plan::{Cell, FIRST_RULES, Part, evaluation, keep_pool_rules, model_of, set, settings, suffixed};
 use super::spec::{Data, TableSpec};
 use crate::commands::eval::results::{self, Answered};
-use crate::commands::output::Output;
 use crate::commands::research::synthesize::summary::Summary;
 use crate::commands::scratch::read_json;
 use crate::commands::subrun::{Subruns, run_quietly};
 use anyhow::{Context, ensure};
 use quorum_core::config;
+use quorum_output::Output;
 use quorum_store::rundir::{CONFIG, REPORT};
 use std::path::{Path, PathBuf};
 

@@ -74,7 +74,7 @@ pub(super) struct Stage {
     pub recipe: Option<String>,
     #[serde(default)]
     pub set: Vec<String>,
-    /// Options of `coordinator synthesize`, but for `--to`.
+    /// Options of `quorum synthesize`, but for `--to`.
     pub synthesize: Option<Vec<String>>,
 }
 

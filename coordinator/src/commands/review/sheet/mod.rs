@@ -5,7 +5,6 @@ mod history;
 mod import;
 
 use super::desk::Desk;
-use crate::commands::output::{Inputs, Output};
 use crate::commands::sheet::{self, ITEM};
 use anyhow::{Context, ensure};
 use history::{Entry, History};
@@ -13,6 +12,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{KnownLabel, NONE_OF_THESE, Origin};
+use quorum_output::{Inputs, Output};
 use quorum_preflight::prepare::matching::item_as_letters;
 use quorum_store::record::images::{joined, names};
 use quorum_store::rundir::reviewed::REVIEW;

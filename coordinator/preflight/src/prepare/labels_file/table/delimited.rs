@@ -3,7 +3,12 @@
 use super::{Column, Line, text};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use quorum_store::record::escape::guard_cell;
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io;
+
+/// New values by row and then by column, both counted from 0.
+pub(super) type Changes = BTreeMap<usize, BTreeMap<usize, Value>>;
 
 pub(super) const BOM: &[u8] = b"\xef\xbb\xbf";
 /// The header is among this many first rows.
@@ -56,22 +61,32 @@ impl Delimited {
         names.filter_map(|name| Some((name, column(&self.rows[self.header], name)?))).collect()
     }
 
+    /// The cells in which `lines` differ from the file.
+    pub fn find_changes(&self, lines: &[Line]) -> Changes {
+        let columns = self.columns();
+        let mut changes = Changes::new();
+        for ((index, row), line) in self.rows.iter().enumerate().skip(self.header + 1).zip(lines) {
+            for &(name, at) in &columns {
+                let new = line.get(name).unwrap_or(&Value::Null);
+                if text(new).unwrap_or_default() != cell(row, at) {
+                    changes.entry(index).or_default().insert(at, new.clone());
+                }
+            }
+        }
+        changes
+    }
+
     pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {
         let start = if self.is_marked { BOM.to_vec() } else { Vec::new() };
         let mut builder = csv::WriterBuilder::new();
         let mut writer =
             builder.flexible(true).delimiter(self.delimiter).terminator(self.terminator).from_writer(start);
-        let (above, below) = self.rows.split_at(self.header + 1);
-        above.iter().try_for_each(|row| writer.write_record(row))?;
-        let columns = self.columns();
-        for (row, line) in below.iter().zip(lines) {
+        let mut changes = self.find_changes(lines);
+        for (index, row) in self.rows.iter().enumerate() {
             let mut row = row.clone();
-            for &(name, at) in &columns {
-                let new = line.get(name).and_then(text).unwrap_or_default();
-                if new != cell(&row, at) {
-                    row.resize(row.len().max(at + 1), String::new());
-                    row[at] = guard_cell(new);
-                }
+            for (at, new) in changes.remove(&index).unwrap_or_default() {
+                row.resize(row.len().max(at + 1), String::new());
+                row[at] = guard_cell(text(&new).unwrap_or_default());
             }
             writer.write_record(row)?;
         }

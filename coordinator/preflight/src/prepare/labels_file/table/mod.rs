@@ -3,6 +3,7 @@
 pub(super) mod by_field;
 mod delimited;
 mod parquet_file;
+mod workbook;
 
 use by_field::ByField;
 use delimited::Delimited;
@@ -12,10 +13,11 @@ use serde_json::{Map, Value};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use workbook::Workbook;
 
 /// The columns of a file without a schema.
-const COLUMNS: [&str; 10] =
-    ["row", "id", "image", "question", "label", "label_id", "confidence", "source", "error", "image_hash"];
+const COLUMNS: [&str; 11] =
+    ["row", "id", "image", "question", "label", "label_id", "confidence", "source", "error", "image_hash", "runner_up"];
 
 /// A column that is read or replaced.
 #[derive(Clone)]
@@ -39,6 +41,7 @@ enum Format {
     Jsonl,
     Csv(Delimited),
     Parquet(ParquetFile),
+    Xlsx(Workbook),
 }
 
 pub(crate) struct Table {
@@ -62,6 +65,7 @@ impl Table {
         let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
             Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels, &mut lines)?),
             Some("parquet") => Format::Parquet(ParquetFile::read(bytes, columns, &mut lines)?),
+            Some("xlsx") => Format::Xlsx(Workbook::read(path, bytes, columns, labels, &mut lines)?),
             _ => {
                 let text = bytes.strip_prefix(delimited::BOM).unwrap_or(&bytes);
                 lines = serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<_, _>>()?;
@@ -99,6 +103,7 @@ impl Table {
         let line = self.by_field.as_ref().map_or(line, |by_field| by_field.line_of(line));
         match &self.format {
             Format::Csv(file) => file.header + 2 + line,
+            Format::Xlsx(file) => file.cells.header + 2 + line,
             Format::Jsonl | Format::Parquet(_) => line + 1,
         }
     }
@@ -118,6 +123,7 @@ impl Table {
         let bytes = match &self.format {
             Format::Csv(file) => file.encode(lines)?,
             Format::Parquet(file) => file.encode(lines)?,
+            Format::Xlsx(file) => file.encode(lines)?,
             Format::Jsonl => {
                 let lines = lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
                 lines.collect::<io::Result<String>>()?.into_bytes()

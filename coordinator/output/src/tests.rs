@@ -11,7 +11,7 @@ fn no_name_of_an_input_is_an_output() {
         fs::create_dir_all(at(name).parent().unwrap()).unwrap();
         fs::write(at(name), "old").unwrap();
     }
-    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/circles/red.png"), at("photo")).unwrap();
+    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/circles/red.png"), at("photo")).unwrap();
     for (target, link) in [("blob", "set/data/test-1.parquet"), ("labels", "soft"), ("set", "set/loop")] {
         symlink(at(target), at(link)).unwrap();
     }

@@ -1,13 +1,19 @@
-//! Output files of commands. They are validated before any work starts, never overwrite an input, and are written atomically.
+//! Output files of commands. They are validated before any work starts, never overwrite an input, and are
+//! written atomically.
 
+pub mod class_folders;
 mod inputs;
-pub(super) mod table;
+pub mod label_studio;
+pub mod print;
+pub mod table;
 #[cfg(test)]
 mod tests;
+mod workbook;
 
-pub(super) use inputs::Inputs;
+pub use inputs::Inputs;
 
 use anyhow::{Context, ensure};
+use quorum_data::Dataset;
 use quorum_store::rundir::reviewed::REVIEW;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -18,7 +24,7 @@ use tempfile::NamedTempFile;
 /// Linux's limit on consecutive symbolic links.
 const MAX_LINKS: usize = 40;
 
-pub(super) struct Output {
+pub struct Output {
     /// The path as the user gave it.
     path: PathBuf,
     target: Target,
@@ -90,7 +96,7 @@ impl Output {
     pub fn announce(&self, text: &str) -> anyhow::Result<()> {
         match self.target {
             Target::Stdout => quorum_cluster::logging::notify(text),
-            _ => super::print::show(&format!("{text}\n"))?,
+            _ => print::show(&format!("{text}\n"))?,
         }
         Ok(())
     }
@@ -124,8 +130,8 @@ impl Output {
     }
 }
 
-/// Validates the path of a new model directory, which `quorum_model` then writes atomically. Returns it with links resolved.
-pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
+/// Validates the path of a new directory, which the caller then writes atomically. Returns it with links resolved.
+pub fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     Inputs::default().protect(path)?;
     let (target, shown) = (resolved(path), path.display());
     if target.exists() {
@@ -136,6 +142,15 @@ pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     let above = target.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(&target);
     tempfile::tempfile_in(above).with_context(|| unwritable(path))?;
     Ok(target)
+}
+
+/// Refuses data that cannot be written as `what`, which has exactly one image in each entry.
+fn require_one_image(data: &Dataset, what: &str) -> anyhow::Result<()> {
+    for record in data.input_rows().records() {
+        let images = record.images.len();
+        ensure!(images == 1, "{what} need one image in each row, but row {} has {images}; write a table", record.row);
+    }
+    Ok(())
 }
 
 fn unwritable(path: &Path) -> String {

@@ -1,6 +1,6 @@
-//! Writes one result per row as JSON lines, CSV or Parquet, with the same columns in each format.
+//! Writes one result per row as JSON lines, CSV, Parquet or an Excel workbook, with the same columns in each format.
 
-use super::{Inputs, Output};
+use super::{Inputs, Output, workbook};
 use anyhow::{Context, bail};
 use quorum_data::schema::ColumnType;
 use quorum_data::table::{Cells, Table};
@@ -17,6 +17,7 @@ enum Format {
     Jsonl,
     Csv,
     Parquet,
+    Xlsx,
 }
 
 type TextOf<'a, R> = Box<dyn Fn(&R) -> Option<String> + 'a>;
@@ -37,7 +38,7 @@ impl<'a, R> Column<'a, R> {
         Self::Text(Box::new(of))
     }
 
-    fn value(&self, row: &R) -> Value {
+    pub(crate) fn value(&self, row: &R) -> Value {
         match self {
             Self::Whole(of) => of(row).into(),
             Self::Real(of) => of(row).into(),
@@ -69,7 +70,8 @@ impl TableFile {
             Some("jsonl") => Format::Jsonl,
             Some("csv") => Format::Csv,
             Some("parquet") => Format::Parquet,
-            _ => bail!("--to {}: the name must end in .jsonl, .csv or .parquet", path.display()),
+            Some("xlsx") => Format::Xlsx,
+            _ => bail!("--to {}: the name must end in .xlsx, .jsonl, .csv or .parquet", path.display()),
         };
         Ok(Self { output: Output::fresh(path, inputs).context("--to")?, format })
     }
@@ -88,17 +90,22 @@ impl TableFile {
                     rows.iter().map(|row| columns.iter().map(|(_, column)| text_of(column.value(row))).collect());
                 Ok(write_csv(File::create(draft)?, std::iter::once(names).chain(rows))?)
             }
+            Format::Xlsx => workbook::write(draft, rows, columns),
             Format::Jsonl => {
                 let mut out = BufWriter::new(File::create(draft)?);
-                let line = |row| Value::from_iter(columns.iter().map(|(name, column)| (*name, column.value(row))));
-                rows.iter().try_for_each(|row| writeln!(out, "{}", line(row)))?;
+                rows.iter().try_for_each(|row| writeln!(out, "{}", to_object(row, columns)))?;
                 Ok(out.flush()?)
             }
         })
     }
 }
 
-fn text_of(value: Value) -> String {
+/// A row as JSON lines have it.
+pub fn to_object<R>(row: &R, columns: &[(&str, Column<R>)]) -> Value {
+    Value::from_iter(columns.iter().map(|(name, column)| (*name, column.value(row))))
+}
+
+pub(crate) fn text_of(value: Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text,

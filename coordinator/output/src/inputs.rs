@@ -15,7 +15,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Extensions of results that would be read as rows in a data folder.
-const TABLES: &[&str] = &["jsonl", "json", "csv", "tsv", "parquet"];
+const TABLES: &[&str] = &["jsonl", "json", "csv", "tsv", "parquet", "xlsx"];
 /// Extensions of a model's files. Other files in its directory, such as results, may be replaced.
 const MODEL: &[&str] = &["safetensors", "json", "jinja", "txt", "model", "md", ""];
 const IMAGES: &[&str] = &["png", "jpg", "jpeg", "webp", "gif", "bmp", "tif", "tiff"];
@@ -23,7 +23,7 @@ const IMAGES: &[&str] = &["png", "jpg", "jpeg", "webp", "gif", "bmp", "tif", "ti
 const IMAGE_HEADER: u64 = 1 << 20;
 
 #[derive(Default)]
-pub(in crate::commands) struct Inputs {
+pub struct Inputs {
     /// Files, and folders with all that is in them.
     paths: Vec<PathBuf>,
     /// Data folders, each with the split that is read; empty for all.
@@ -73,7 +73,7 @@ impl Inputs {
     }
 
     /// Refuses an output that would replace an input, or become part of one.
-    pub(super) fn protect(&self, output: &Path) -> anyhow::Result<()> {
+    pub(crate) fn protect(&self, output: &Path) -> anyhow::Result<()> {
         let (real, shown) = (resolved(output), output.display());
         if real.is_file() {
             if let Some(input) = self.find(&real) {
@@ -82,7 +82,7 @@ impl Inputs {
             let is_filled = real.metadata().is_ok_and(|file| file.len() > 0);
             ensure!(
                 !is_filled || find_run(output).or_else(|| find_run(&real)).is_none(),
-                "{shown} exists, and may hold corrections; choose another file, or let `coordinator review {}` read \
+                "{shown} exists, and may hold corrections; choose another file, or let `quorum review {}` read \
                  them before you move it away",
                 quorum_core::shell::path(output)
             );
@@ -100,6 +100,11 @@ impl Inputs {
             "cannot write {shown}: it is inside the input folder, where it would be read as data; choose a file outside it"
         );
         Ok(())
+    }
+
+    /// Whether this resolved path lies inside a folder of data.
+    pub(crate) fn surrounds(&self, path: &Path) -> bool {
+        self.folders.iter().any(|(folder, _)| path.starts_with(folder))
     }
 
     /// The input that is the same file as `file`.

@@ -1,0 +1,130 @@
+//! Sorts images into one folder for each label, as copies or links. The originals are never moved.
+
+use crate::{Inputs, directory, require_one_image, unwritable};
+use anyhow::{Context, ensure};
+use image::ImageFormat;
+use quorum_cluster::foreign::printable;
+use quorum_cluster::logging::notify;
+use quorum_data::{Dataset, ImageBytes};
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// File systems allow 255 bytes, and a name may still gain a number and an extension.
+const LONGEST_NAME: usize = 200;
+
+pub struct ClassFolders {
+    root: PathBuf,
+    links: bool,
+}
+
+impl ClassFolders {
+    pub fn new(path: &Path, inputs: &Inputs, links: bool) -> anyhow::Result<Self> {
+        let root = directory(path)?;
+        ensure!(
+            !inputs.surrounds(&root),
+            "cannot write {}: it is inside the input folder, where every image would be read twice; choose a folder \
+             outside it",
+            path.display()
+        );
+        Ok(Self { root, links })
+    }
+
+    /// Refuses data whose labels do not fit into folders.
+    pub fn check(&self, data: &Dataset) -> anyhow::Result<()> {
+        ensure!(data.schema().is_none(), "class folders hold one label for each image, not fields; write a table");
+        require_one_image(data, "class folders")?;
+        let records = data.records();
+        ensure!(
+            records.iter().all(|record| record.question == records[0].question),
+            "class folders hold the answers to one question, but the data has several; write a table"
+        );
+        let are_files = records.iter().flat_map(|record| &record.images).all(|image| image.file().is_some());
+        ensure!(are_files || !self.links, "the images are stored inside a data file; leave out --links to copy them");
+        Ok(())
+    }
+
+    /// The folder appears only once it has all images.
+    pub fn write(&self, by_label: &BTreeMap<&str, Vec<&ImageBytes>>) -> anyhow::Result<()> {
+        let failed = || unwritable(&self.root);
+        let parent = self.root.parent().with_context(failed)?;
+        fs::create_dir_all(parent).with_context(failed)?;
+        let scratch = tempfile::tempdir_in(parent).with_context(failed)?;
+        // Only its owner may read the temporary folder itself.
+        let draft = scratch.path().join("draft");
+        fs::create_dir(&draft).with_context(failed)?;
+        let mut names = UniqueNames::default();
+        for (label, images) in by_label {
+            let name = names.claim(label, "");
+            if name != *label {
+                notify(&format!("note: the label `{}` has the folder `{name}`", printable(label, 80)));
+            }
+            self.fill(&draft.join(name), images).with_context(failed)?;
+        }
+        fs::rename(draft, &self.root).with_context(failed)
+    }
+
+    fn fill(&self, folder: &Path, images: &[&ImageBytes]) -> anyhow::Result<()> {
+        fs::create_dir(folder)?;
+        let mut names = UniqueNames::default();
+        for image in images {
+            // This also makes sure that the file is still the image that was labelled.
+            let bytes = image.load()?;
+            let original = image.file().or(image.path.as_deref().map(Path::new)).unwrap_or(Path::new("image"));
+            let stem = original.file_stem().unwrap_or_default().to_string_lossy();
+            let target = folder.join(names.claim(&stem, &choose_ending(original, &bytes)?));
+            match image.file().filter(|_| self.links) {
+                Some(file) => std::os::unix::fs::symlink(file.canonicalize()?, target)?,
+                None => fs::write(target, bytes)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Other tools know an image by its extension, so one that has none gets that of its format.
+fn choose_ending(original: &Path, bytes: &[u8]) -> anyhow::Result<String> {
+    let own = original.extension().and_then(|extension| extension.to_str());
+    let extension = match own.filter(|own| ImageFormat::from_extension(own).is_some()) {
+        Some(own) => own,
+        None => image::guess_format(bytes)?.extensions_str().first().context("the image has an unknown format")?,
+    };
+    Ok(format!(".{extension}"))
+}
+
+/// The names in one folder. They differ in more than case, which macOS and Windows ignore.
+#[derive(Default)]
+struct UniqueNames(HashSet<String>);
+
+impl UniqueNames {
+    fn claim(&mut self, wanted: &str, ending: &str) -> String {
+        let stem = make_safe(wanted);
+        let mut name = format!("{stem}{ending}");
+        let mut number = self.0.len();
+        while !self.0.insert(name.to_lowercase()) {
+            number += 1;
+            name = format!("{stem}-{number}{ending}");
+        }
+        name
+    }
+}
+
+/// A model can answer anything, and its answer must neither leave the folder nor hide in it.
+fn make_safe(text: &str) -> String {
+    let short = &text[..text.floor_char_boundary(LONGEST_NAME)];
+    let name = short.replace(|c: char| c.is_control() || c == '/' || c == '\\', "_");
+    if name.is_empty() || name.starts_with('.') { format!("_{name}") } else { name }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_label_gets_a_visible_folder_of_its_own() {
+        let mut names = UniqueNames::default();
+        let claimed = ["mW", "MW", "../up", "a/b", "a_b", "", "Äpfel"].map(|label| names.claim(label, ""));
+        assert_eq!(claimed, ["mW", "MW-2", "_.._up", "a_b", "a_b-5", "_", "Äpfel"]);
+        assert!(names.claim(&"梨".repeat(200), ".jpeg").len() <= 255);
+    }
+}

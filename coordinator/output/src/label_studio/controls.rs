@@ -1,0 +1,81 @@
+//! The inputs of Label Studio's form: one for the label, or one for each field of a schema.
+
+use crate::table::text_of;
+use quick_xml::escape::escape;
+use quorum_data::schema::{FieldKind, SchemaField};
+use serde_json::{Value, json};
+
+/// What a person chooses or types if the image lacks a field. Known labels use the same word.
+const ABSENT: &str = "absent";
+
+pub(super) struct Control {
+    /// Also the name of its column in the labels and in Label Studio's export.
+    name: String,
+    pub confidence_column: String,
+    heading: String,
+    /// Without any, the answer is typed.
+    choices: Vec<String>,
+    takes_several: bool,
+}
+
+impl Control {
+    pub fn for_label(choices: Vec<String>) -> Self {
+        Self {
+            name: "label".into(),
+            confidence_column: "confidence".into(),
+            heading: "$question".into(),
+            choices,
+            takes_several: false,
+        }
+    }
+
+    pub fn for_field(field: &SchemaField) -> Self {
+        let takes_several = matches!(field.kind, FieldKind::Tags(_));
+        let mut choices = match &field.kind {
+            FieldKind::Boolean => vec![true.to_string(), false.to_string()],
+            FieldKind::Enumeration(values) => values.iter().cloned().map(text_of).collect(),
+            FieldKind::Tags(tags) => tags.clone(),
+            FieldKind::Text | FieldKind::Number | FieldKind::Integer | FieldKind::Date => Vec::new(),
+        };
+        if field.is_nullable && !choices.is_empty() && !takes_several {
+            choices.push(ABSENT.into());
+        }
+        Self {
+            name: field.name.clone(),
+            confidence_column: field.confidence_column(),
+            heading: field.name.clone(),
+            choices,
+            takes_several,
+        }
+    }
+
+    pub fn to_xml(&self) -> String {
+        let heading = format!("  <Header value=\"{}\"/>\n", escape(&self.heading));
+        let names = format!("name=\"{}\" toName=\"image\"", escape(&self.name));
+        if self.choices.is_empty() {
+            return format!("{heading}  <TextArea {names} editable=\"true\" maxSubmissions=\"1\"/>\n");
+        }
+        let mode = if self.takes_several { "multiple" } else { "single" };
+        let mut xml = format!("{heading}  <Choices {names} choice=\"{mode}\" showInline=\"true\">\n");
+        for choice in &self.choices {
+            xml += &format!("    <Choice value=\"{}\"/>\n", escape(choice));
+        }
+        xml + "  </Choices>\n"
+    }
+
+    /// Its part of the prediction for a line of the labels, if that line has a label for it.
+    pub fn predict(&self, line: &Value) -> Option<Value> {
+        let texts = match line[&self.name].clone() {
+            Value::Null if line[&self.confidence_column].is_null() => return None,
+            Value::Null => vec![ABSENT.to_owned()],
+            Value::Array(tags) if tags.is_empty() => return None,
+            Value::Array(tags) => tags.into_iter().map(text_of).collect(),
+            value => vec![text_of(value)],
+        };
+        Some(if self.choices.is_empty() {
+            json!({"from_name": self.name, "to_name": "image", "type": "textarea", "value": {"text": texts}})
+        } else {
+            json!({"from_name": self.name, "to_name": "image", "type": "choices", "value": {"choices": texts}})
+        })
+    }
+}

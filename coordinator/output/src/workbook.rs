@@ -1,0 +1,37 @@
+//! Writes a table as an Excel workbook.
+
+use crate::table::{Column, text_of};
+use anyhow::Context;
+use quorum_store::record::escape::as_workbook_number;
+use rust_xlsxwriter::{Format, Workbook};
+use serde_json::Value;
+use std::path::Path;
+
+/// In characters.
+const COLUMN_WIDTH: f64 = 18.0;
+
+pub(crate) fn write<R>(path: &Path, rows: &[R], columns: &[(&str, Column<R>)]) -> anyhow::Result<()> {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet();
+    let bold = Format::new().set_bold();
+    // In a cell of this format, Excel leaves a correction such as `007` or `4-6` as it was typed.
+    let as_text = Format::new().set_num_format("@");
+    for (index, (name, column)) in (0..).zip(columns) {
+        sheet.write_string_with_format(0, index, *name, &bold)?;
+        sheet.set_column_width(index, COLUMN_WIDTH)?;
+        for (line, row) in (1..).zip(rows) {
+            let value = column.value(row);
+            let number = as_workbook_number(&value);
+            let written = match (value, number) {
+                (Value::Null, _) => continue,
+                (Value::Bool(truth), _) => sheet.write_boolean(line, index, truth),
+                (_, Some(number)) => sheet.write_number(line, index, number),
+                (value, None) => sheet.write_string_with_format(line, index, text_of(value), &as_text),
+            };
+            written.with_context(|| format!("`{name}` on line {} does not fit a workbook; write CSV", line + 1))?;
+        }
+    }
+    sheet.set_freeze_panes(1, 0)?;
+    sheet.autofilter(0, 0, rows.len().try_into()?, columns.len().saturating_sub(1).try_into()?)?;
+    Ok(workbook.save(path)?)
+}

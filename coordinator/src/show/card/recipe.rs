@@ -1,0 +1,51 @@
+//! The card's section with the run's settings.
+
+use super::{Facts, last};
+use quorum_core::config::{RunConfig, to_table};
+use quorum_core::text::count;
+use quorum_store::record::escape::fenced;
+use std::fmt::Write;
+use toml::{Table, Value};
+
+pub(super) fn section(out: &mut String, config: &RunConfig, facts: &Facts) {
+    let mut shown = config.published();
+    shown.run.dir = String::new();
+    let data = &mut shown.data;
+    for path in [
+        &mut shown.model.path,
+        &mut data.train,
+        &mut data.train_labels,
+        &mut data.test,
+        &mut data.image_root,
+        &mut shown.teacher.run,
+        &mut shown.forgetting.questions,
+    ] {
+        *path = last(path);
+    }
+    shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
+    shown.teacher.known_labels.iter_mut().for_each(|source| *source = last(source));
+    shown.replay.sources.iter_mut().for_each(|source| *source = last(source));
+    let mut table = to_table(&shown).unwrap_or_default();
+    table.remove("cluster");
+    remove_defaults(&mut table, &to_table(&RunConfig::default()).unwrap_or_default());
+    let text = toml::to_string(&table).unwrap_or_default();
+    let _ = writeln!(
+        out,
+        "## Recipe\n\n{}, {}, seed {}. These settings differ from Quorum's defaults. Paths are shortened.\n\n{}",
+        count(facts.steps, "step"),
+        count(facts.samples, if config.objective.kind.samples() { "sampled response" } else { "learned response" }),
+        config.run.seed,
+        fenced("toml", &text)
+    );
+}
+
+/// Versions of rules stay, because theirs are the only defaults that a later release may change.
+fn remove_defaults(settings: &mut Table, defaults: &Table) {
+    settings.retain(|key, value| match (value, defaults.get(key)) {
+        (Value::Table(section), Some(Value::Table(defaults))) => {
+            remove_defaults(section, defaults);
+            !section.is_empty()
+        }
+        (value, default) => key == "rules" || default != Some(value),
+    });
+}

@@ -1,0 +1,111 @@
+// The review page's grid: the images that have one answer, which a person confirms or moves many at a time.
+'use strict';
+// `request` asks the server, `send` saves a decision, `openPage` shows other images and `openItem` a single one.
+function createGrid({ request, send, openPage, openItem }) {
+  const { $, image, element, percent, clicked } = Page;
+  let shown = { group: null, page: 0, tiles: [] };
+  let focused = 0;
+  // Where a selection with Shift begins.
+  let anchor = 0;
+
+  const tiles = () => [...$('tiles-of').children];
+  const selected = () => shown.tiles.filter((tile) => tile.isSelected);
+  const unchecked = () => shown.tiles.filter((tile) => !tile.by_person);
+  const currentAnswer = () => shown.groups.find(({ group }) => String(group) === String(shown.group))?.answer;
+
+  async function show(wanted = shown) {
+    const next = await request({ action: 'grid', group: wanted.group, page: wanted.page });
+    const answers = next.tiles.length ? await request({ action: 'answers', item: next.tiles[0].item }) : [];
+    shown = next;
+    anchor = 0;
+    $('group').replaceChildren(...shown.groups.map(({ group, answer, rows, question }) =>
+      new Option(`${answer ?? 'no answer'} (${rows})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
+    $('group').value = JSON.stringify(shown.group);
+    const targets = answers.filter(([name]) => name !== currentAnswer());
+    $('target').replaceChildren(
+      new Option('Choose an answer', ''),
+      ...targets.map((names) => new Option(names.slice(0, 2).join(', '), JSON.stringify(names[0]))),
+      new Option('None of these', 'null'));
+    $('page').textContent = `page ${shown.page + 1} of ${shown.pages}`;
+    $('before').disabled = shown.page === 0;
+    $('after').disabled = shown.page + 1 >= shown.pages;
+    $('tiles-of').replaceChildren(...shown.tiles.map(makeTile));
+    showSelection();
+    loadImages(shown, tiles()).catch(() => {});
+  }
+
+  function makeTile(tile, at) {
+    const properties = {
+      type: 'button',
+      className: tile.by_person ? 'yours' : '',
+      onclick: (event) => select(at, event.shiftKey),
+      ondblclick: () => openItem(tile.item),
+      onfocus: () => { focused = at; },
+    };
+    const confidence = element('small', {}, tile.by_person ? 'checked' : percent(tile.confidence));
+    return element('button', properties, element('div', {}), confidence, element('span', { dir: 'auto' }));
+  }
+
+  // One image at a time, so that a decision never waits behind them.
+  async function loadImages(page, buttons) {
+    for (const [at, button] of buttons.entries()) {
+      if (shown !== page || $('tools').hidden) return;
+      const { images, question, name, error } = await request({ action: 'row', item: page.tiles[at].item });
+      button.title = button.lastChild.textContent = name;
+      button.firstChild.append(images.length ? await image(images[0]) : error ?? question);
+      page.tiles[at].isVisible = !error;
+      showSelection();
+    }
+  }
+
+  function select(at, isRange) {
+    const isSelected = isRange || !shown.tiles[at].isSelected;
+    if (!isRange) anchor = at;
+    for (const tile of shown.tiles.slice(Math.min(anchor, at), Math.max(anchor, at) + 1)) tile.isSelected = isSelected;
+    showSelection();
+  }
+
+  const toConfirm = () => (selected().length ? selected() : unchecked());
+
+  function showSelection() {
+    const count = selected().length;
+    tiles().forEach((button, at) => { button.ariaPressed = Boolean(shown.tiles[at].isSelected); });
+    const all = unchecked().length ? `Confirm all ${unchecked().length}` : 'All are checked';
+    $('confirm').textContent = count ? `Confirm ${count} selected` : all;
+    // Nobody can confirm an image that has not appeared yet.
+    $('confirm').disabled = !currentAnswer() || !toConfirm().length || !toConfirm().every((tile) => tile.isVisible);
+    $('move').textContent = count ? `Move ${count} selected` : 'Move';
+    $('move').disabled = !count || !$('target').value;
+  }
+
+  function focus(at = focused) {
+    focused = Math.max(0, Math.min(shown.tiles.length - 1, at));
+    tiles()[focused]?.focus();
+  }
+
+  function go(group, page) {
+    focused = 0;
+    openPage({ group, page: Math.max(0, page) });
+  }
+  const turn = (pages) => go(shown.group, shown.page + pages);
+  const decide = (chosen, answer) => send({ action: 'label_many', items: chosen.map((tile) => tile.item), answer });
+
+  // What a key does in the grid. Space is left to the browser, which clicks the focused tile.
+  function findCommand({ key, target }) {
+    if (target.tagName === 'SELECT') return undefined;
+    if (key === 'Enter' && target.parentNode === $('tiles-of')) return () => openItem(shown.tiles[focused].item);
+    const columns = getComputedStyle($('tiles-of')).gridTemplateColumns.split(' ').length;
+    if (key === 'ArrowUp' && focused < columns) return () => $('group').focus();
+    const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -columns, ArrowDown: columns }[key];
+    return step ? () => focus(focused + step) : { PageUp: () => turn(-1), PageDown: () => turn(1) }[key];
+  }
+
+  $('before').onclick = clicked(() => turn(-1));
+  $('after').onclick = clicked(() => turn(1));
+  $('confirm').onclick = clicked(() => decide(toConfirm(), currentAnswer()));
+  $('move').onclick = clicked(() => decide(selected(), JSON.parse($('target').value)));
+  $('target').onchange = showSelection;
+  $('group').onchange = () => go(JSON.parse($('group').value), 0);
+
+  return { show, focus, findCommand };
+}

@@ -1,0 +1,112 @@
+//! Reads Label Studio's JSON export as a flat table, with a row for each annotation that a person submitted.
+//! Predictions, drafts and skipped tasks give no label.
+
+use super::cells::Cell;
+use super::formats::{self, Projection, Row, Sink, Table};
+use crate::error::DataError;
+use std::ops::ControlFlow;
+
+/// The columns in which labels are looked for by default. In a task's data, they are not an annotator's.
+const LABEL_COLUMNS: [&str; 2] = ["label", "answer"];
+
+type Cells = Vec<(String, Cell)>;
+
+/// Whether a table with these columns is such an export.
+pub(super) fn is_export(columns: &[String]) -> bool {
+    ["data", "annotations"].iter().all(|name| columns.iter().any(|column| column == name))
+}
+
+struct Annotation {
+    line: u64,
+    /// The task's own values, such as the image's name.
+    data: Cells,
+    /// What the person entered, by the name of the control.
+    answers: Cells,
+}
+
+pub(super) struct Annotations {
+    rows: Vec<Annotation>,
+    pub columns: Vec<String>,
+}
+
+impl Annotations {
+    /// `None` if the table only has the same column names, or is damaged. Reading it as it is then says why.
+    pub fn read(table: &dyn Table) -> Result<Option<Self>, DataError> {
+        let mut rows = Vec::new();
+        let mut are_tasks = true;
+        table.scan(&[("data", formats::IMPLIED), ("annotations", formats::IMPLIED)], &mut |row| {
+            let line = row.line.unwrap_or(row.number + 1);
+            let Some(task) = row.cells.ok().filter(|task| !task.column("data").fields().is_empty()) else {
+                are_tasks = false;
+                return ControlFlow::Break(());
+            };
+            for answers in list_submitted(&task) {
+                rows.push(Annotation { line, data: task.column("data").fields().to_vec(), answers });
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(are_tasks.then(|| Self::new(rows)))
+    }
+
+    fn new(mut rows: Vec<Annotation>) -> Self {
+        let controls = list_names(rows.iter().flat_map(|row| &row.answers));
+        for row in &mut rows {
+            row.data.retain(|(name, _)| !controls.contains(name) && !LABEL_COLUMNS.contains(&&*name.to_lowercase()));
+            // A project's only control is its label, whatever it is called.
+            if controls.len() <= 1 {
+                let answer = row.answers.first().map(|(_, answer)| answer.clone());
+                row.answers.push((LABEL_COLUMNS[0].into(), answer.unwrap_or_default()));
+            }
+        }
+        let columns = list_names(rows.iter().flat_map(|row| row.data.iter().chain(&row.answers)));
+        Self { rows, columns }
+    }
+}
+
+impl Table for Annotations {
+    fn scan(&self, _: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        for (number, row) in (0..).zip(&self.rows) {
+            let cells = Cell::Map(row.data.iter().chain(&row.answers).cloned().collect());
+            if sink(Row { number, line: Some(row.line), cells: Ok(cells), reread: None }).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn list_names<'a>(cells: impl Iterator<Item = &'a (String, Cell)>) -> Vec<String> {
+    let mut names = Vec::new();
+    for (name, _) in cells {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// The answers of each annotation that counts. A task without any has one empty list, so that it still is a row.
+fn list_submitted(task: &Cell) -> Vec<Cells> {
+    let is_set = |annotation: &Cell, flag: &str| annotation.column(flag).as_str() == Some("true");
+    let mut annotations = Vec::from_iter(task.column("annotations").items());
+    annotations.retain(|annotation| !is_set(annotation, "was_cancelled"));
+    if annotations.iter().any(|annotation| is_set(annotation, "ground_truth")) {
+        annotations.retain(|annotation| is_set(annotation, "ground_truth"));
+    }
+    if annotations.is_empty() {
+        return vec![Cells::new()];
+    }
+    let read_answers = |annotation: &Cell| annotation.column("result").items().iter().filter_map(read_answer).collect();
+    annotations.into_iter().map(read_answers).collect()
+}
+
+fn read_answer(result: &Cell) -> Option<(String, Cell)> {
+    let value = result.get("value")?;
+    // An answer with coordinates is about a region, not about the image.
+    if value.any(&["x", "points", "rle"]).is_some() {
+        return None;
+    }
+    let answers = value.any(&["choices", "text", "number", "datetime", "rating"])?;
+    let answer = if let [only] = answers.items() { only } else { answers };
+    Some((result.get("from_name")?.as_str()?.to_owned(), answer.clone()))
+}
