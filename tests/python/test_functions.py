@@ -1,0 +1,134 @@
+"""`label`, `train`, `compare` and `export` on tiny models."""
+
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Literal
+
+import pandas as pd
+import psutil
+import pytest
+import quorum_vlm as quorum
+from pydantic import BaseModel
+
+COLOURS = ["red", "green", "blue"]
+TASK = {"question": "Which colour?", "choices": COLOURS}
+
+
+def test_a_folder_is_labelled_without_leaving_files(capsys):
+    labels = pd.DataFrame(quorum.label("photos", voters="votes.csv", **TASK))
+    assert list(labels.label) == COLOURS * 2
+    assert labels.confidence.dtype == float
+    assert "votes.csv" in capsys.readouterr().err
+    assert {path.name for path in Path().iterdir()} <= {"photos", "votes.csv", "smolvlm", "siglip", "cache"}
+    quorum.label("photos", voters="votes.csv", progress=False, **TASK)
+    assert capsys.readouterr().err == ""
+
+
+def test_paths_frames_and_bytes_give_the_same_labels_in_their_own_order():
+    Path("elsewhere").mkdir()
+    Path("photos/1.png").rename("elsewhere/0.png")
+    paths = ["photos/2.png", "elsewhere/0.png", "photos/0.png", "photos/2.png"]
+    inputs = [
+        map(Path, paths),
+        pd.DataFrame({"path": paths, "weight": [1.0, None, 2.0, 3.0]}, index=[9, 3, 5, 1]),
+        [{"image": Path(path).read_bytes()} for path in paths],
+    ]
+    results = [pd.DataFrame(quorum.label(data, voters="siglip", choices=COLOURS)) for data in inputs]
+    assert list(results[0].id) == list(results[1].id) == paths
+    assert results[0].image_hash.nunique() == 3
+    columns = ["image_hash", "label", "confidence", "runner_up"]
+    assert results[0][columns].notna().all(axis=None)
+    assert all(result[columns].equals(results[0][columns]) for result in results)
+
+
+def test_a_pydantic_model_gives_typed_columns():
+    class Item(BaseModel):
+        colour: Literal["red", "green", "blue"]
+        total: float
+
+    for schema in (Item, Item.model_json_schema()):
+        rows = quorum.label("photos", voters="votes.csv", schema=schema)
+        assert Item.model_validate(rows[1], strict=True) == Item(colour="green", total=1.5)
+
+
+def test_synonyms_and_known_labels_count_and_the_labels_can_be_exported():
+    frame = pd.DataFrame({"image": ["photos/0.png", "photos/1.png"], "mine": [None, "blue"]})
+    choices = [["crimson", "red"], "green", "blue"]
+    quorum.label(frame, voters="votes.csv", question="Which?", choices=choices, known_labels="mine", to="labels.csv")
+    folders = quorum.export("labels.csv", "sorted", links=True)
+    assert sorted(str(path) for path in folders.glob("*/*")) == ["sorted/blue/1.png", "sorted/crimson/0.png"]
+    assert (folders / "blue/1.png").samefile("photos/1.png")
+
+
+@pytest.mark.parametrize(
+    ("data", "options", "message"),
+    [
+        ("missing", {}, "^--data: .*missing"),
+        ("photos", {"settings": {"pool.neighbors": 0}}, "pool.neighbours"),
+        ("photos", {"flags": ["--nonsense"]}, "unexpected argument '--nonsense'"),
+        ([], {}, "no rows"),
+        (["photos/0.png", "gone.png"], {}, "row 1 .* no file gone.png"),
+        (pd.DataFrame({"picture": ["a"]}), {}, "needs a column `image`"),
+    ],
+)
+def test_a_mistake_raises_its_message(data, options, message):
+    with pytest.raises(quorum.QuorumError, match=message):
+        quorum.label(data, voters="votes.csv", **TASK, **options)
+
+
+def test_a_model_is_trained_compared_and_exported():
+    paths = sorted(Path("photos").iterdir())
+    settings = {"run.epochs": 0, "run.steps": 2, "train.lora.targets": ["k_proj"]}
+    arguments = {"model": "smolvlm", "voters": ["votes.csv"], "out": "runs/mine", "settings": settings, **TASK}
+    report = quorum.train(paths[:4], **arguments)
+    assert report["steps"] == 2
+    assert quorum.train(paths[:4], **arguments)["weights_sha256"] == report["weights_sha256"]
+    with pytest.raises(quorum.QuorumError):
+        quorum.train(paths[1:5], **arguments)
+
+    held_out = pd.DataFrame({"image": paths[4:], "answer": ["green", "blue"]})
+    result = quorum.compare("runs/mine", held_out, by_labels=True)
+    assert (result["rows"], result["judge"], result["outcome"]["level"]) == (2, "labels", "cannot_tell")
+    assert "k_proj" in (quorum.export("runs/mine", "adapter", adapter=True) / "adapter_config.json").read_text()
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "train('photos', model='smolvlm', question='Which?', out='run', settings={'run.epochs': 100000})",
+        "label([{'image': 'photos/0.png', 'question': f'Is it {n}?'} for n in range(3000)], voters='smolvlm')",
+    ],
+)
+def test_an_interrupt_stops_every_process(call):
+    def is_alive(process):
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+
+    # As in a notebook, Python alone gets the signal and lives on.
+    script = f"""
+import quorum_vlm, signal, time
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try:
+    quorum_vlm.{call}
+except KeyboardInterrupt:
+    print("interrupted", flush=True)
+    time.sleep(300)
+"""
+    python = psutil.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True)
+    try:
+        deadline = time.monotonic() + 120
+        while True:
+            children = python.children(recursive=True)
+            names = [process.info["name"] for process in psutil.process_iter(["name"]) if process in children]
+            if "rollout-worker" in names:
+                break
+            assert time.monotonic() < deadline and python.poll() is None
+            time.sleep(0.05)
+        python.send_signal(signal.SIGINT)
+        assert python.stdout.readline() == "interrupted\n"
+        _, remaining = psutil.wait_procs(children, timeout=10)
+        assert not any(map(is_alive, remaining))
+    finally:
+        python.kill()
