@@ -99,6 +99,9 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.keyboard.type('nine');
   await press('Enter', 37);
   check(last().id === second && last().answer === 'nine' && last().origin === 'picked' && await page.locator('#grid').isVisible(), 'an image of the grid is corrected');
+  await page.locator('#tiles-of img').nth(23).waitFor();
+  check(!(await page.locator('#confirm').textContent()).includes('24'), 'images below the window are not confirmed');
+  await page.setViewportSize({ width: 1100, height: 1600 });
   await page.getByText('Confirm all 24').click();
   await labelled(61);
   check(journal().slice(-24).every((decision) => decision.answer === decision.shown), 'a whole page is confirmed at once');
@@ -106,7 +109,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.locator('#tiles-of button').nth(2).click();
   await page.locator('#tiles-of button').nth(0).click({ modifiers: ['Shift'] });
   await page.locator('#target').selectOption({ label: 'six' });
-  await page.getByText('Move 3 selected').click();
+  await page.getByText('Move 3').click();
   await labelled(40);
   check(journal().slice(-3).every((decision) => decision.answer === 'six'), 'a selection moves to another answer');
   await press('Control+z', 37);

@@ -66,7 +66,7 @@ def test_synonyms_and_known_labels_count_and_the_labels_can_be_exported():
 @pytest.mark.parametrize(
     ("data", "options", "message"),
     [
-        ("missing", {}, "^--data: .*missing"),
+        ("missing", {}, "missing: not found"),
         ("photos", {"settings": {"pool.neighbors": 0}}, "pool.neighbours"),
         ("photos", {"flags": ["--nonsense"]}, "unexpected argument '--nonsense'"),
         ([], {}, "no rows"),

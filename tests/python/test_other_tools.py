@@ -61,7 +61,8 @@ def test_label_studio_accepts_the_tasks_and_its_exports_come_back(options, colum
     tasks = json.loads(Path("tasks.json").read_text())
     assert len(tasks) == 6
     for number, task in enumerate(tasks):
-        assert interface.validate_task(task)
+        # The SDK crashes on a whole task with predictions, so its parts are validated one by one.
+        assert interface.validate_task({"data": task["data"]})
         assert interface.validate_prediction(task["predictions"][0])
         task.update(id=number + 1, annotations=[])
     # A person gives the first image the answers of the third.

@@ -6,6 +6,7 @@ use image::ImageFormat;
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
 use quorum_data::{Dataset, ImageBytes};
+use quorum_preflight::prepare::known::MODEL_LABELLED;
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,6 +54,7 @@ impl ClassFolders {
         // Only its owner may read the temporary folder itself.
         let draft = scratch.path().join("draft");
         fs::create_dir(&draft).with_context(failed)?;
+        fs::write(draft.join(MODEL_LABELLED), "").with_context(failed)?;
         let mut names = UniqueNames::default();
         for (label, images) in by_label {
             let name = names.claim(label, "");

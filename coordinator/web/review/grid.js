@@ -3,6 +3,8 @@
 // `request` asks the server, `send` saves a decision, `openPage` shows other images and `openItem` a single one.
 function createGrid({ request, send, openPage, openItem }) {
   const { $, image, element, percent, clicked } = Page;
+  // The share of a tile that must be on the screen for it to count as seen.
+  const IN_VIEW = 0.75;
   let shown = { group: null, page: 0, tiles: [] };
   let focused = 0;
   // Where a selection with Shift begins.
@@ -10,8 +12,17 @@ function createGrid({ request, send, openPage, openItem }) {
 
   const tiles = () => [...$('tiles-of').children];
   const selected = () => shown.tiles.filter((tile) => tile.isSelected);
-  const unchecked = () => shown.tiles.filter((tile) => !tile.by_person);
+  // Nobody can confirm an image that has not loaded, or that they have not scrolled to.
+  const seen = () => shown.tiles.filter((tile) => tile.isLoaded && tile.wasInView && !tile.by_person);
   const currentAnswer = () => shown.groups.find(({ group }) => String(group) === String(shown.group))?.answer;
+
+  const watcher = new IntersectionObserver((entries) => {
+    for (const { target, intersectionRatio } of entries) {
+      const tile = shown.tiles[tiles().indexOf(target)];
+      if (tile && intersectionRatio >= IN_VIEW) tile.wasInView = true;
+    }
+    showSelection();
+  }, { threshold: IN_VIEW });
 
   async function show(wanted = shown) {
     const next = await request({ action: 'grid', group: wanted.group, page: wanted.page });
@@ -23,13 +34,17 @@ function createGrid({ request, send, openPage, openItem }) {
     $('group').value = JSON.stringify(shown.group);
     const targets = answers.filter(([name]) => name !== currentAnswer());
     $('target').replaceChildren(
-      new Option('Choose an answer', ''),
+      new Option('Choose…', ''),
       ...targets.map((names) => new Option(names.slice(0, 2).join(', '), JSON.stringify(names[0]))),
       new Option('None of these', 'null'));
     $('page').textContent = `page ${shown.page + 1} of ${shown.pages}`;
+    $('pages').hidden = shown.pages < 2;
     $('before').disabled = shown.page === 0;
     $('after').disabled = shown.page + 1 >= shown.pages;
     $('tiles-of').replaceChildren(...shown.tiles.map(makeTile));
+    $('tiles-of').scrollTop = 0;
+    watcher.disconnect();
+    tiles().forEach((button) => watcher.observe(button));
     showSelection();
     loadImages(shown, tiles()).catch(() => {});
   }
@@ -53,7 +68,7 @@ function createGrid({ request, send, openPage, openItem }) {
       const { images, question, name, error } = await request({ action: 'row', item: page.tiles[at].item });
       button.title = button.lastChild.textContent = name;
       button.firstChild.append(images.length ? await image(images[0]) : error ?? question);
-      page.tiles[at].isVisible = !error;
+      page.tiles[at].isLoaded = !error;
       showSelection();
     }
   }
@@ -65,16 +80,14 @@ function createGrid({ request, send, openPage, openItem }) {
     showSelection();
   }
 
-  const toConfirm = () => (selected().length ? selected() : unchecked());
+  const toConfirm = () => (selected().length ? selected() : seen());
 
   function showSelection() {
     const count = selected().length;
     tiles().forEach((button, at) => { button.ariaPressed = Boolean(shown.tiles[at].isSelected); });
-    const all = unchecked().length ? `Confirm all ${unchecked().length}` : 'All are checked';
-    $('confirm').textContent = count ? `Confirm ${count} selected` : all;
-    // Nobody can confirm an image that has not appeared yet.
-    $('confirm').disabled = !currentAnswer() || !toConfirm().length || !toConfirm().every((tile) => tile.isVisible);
-    $('move').textContent = count ? `Move ${count} selected` : 'Move';
+    $('confirm').textContent = count ? `Confirm ${count} selected` : `Confirm all ${seen().length} shown`;
+    $('confirm').disabled = !currentAnswer() || !toConfirm().length;
+    $('move').textContent = count ? `Move ${count}` : 'Move';
     $('move').disabled = !count || !$('target').value;
   }
 
@@ -88,7 +101,11 @@ function createGrid({ request, send, openPage, openItem }) {
     openPage({ group, page: Math.max(0, page) });
   }
   const turn = (pages) => go(shown.group, shown.page + pages);
-  const decide = (chosen, answer) => send({ action: 'label_many', items: chosen.map((tile) => tile.item), answer });
+
+  function decide(chosen, answer) {
+    focused = 0;
+    send({ action: 'label_many', items: chosen.map((tile) => tile.item), answer });
+  }
 
   // What a key does in the grid. Space is left to the browser, which clicks the focused tile.
   function findCommand({ key, target }) {

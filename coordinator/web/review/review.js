@@ -17,7 +17,7 @@
     const images = await Promise.all(next.images.map(image));
     if (next.answers_of === null || next.answers_of !== answers.of) answers = { of: next.answers_of, all: await request({ action: 'answers', item: next.item }) };
     row = next;
-    Zoom.show(images);
+    Zoom.show(images, Boolean(row.fields));
     $('picture').hidden = !images.length;
     $('about').textContent = [row.name, row.error, row.label && 'a person’s label: ' + row.label].filter(Boolean).join(' · ');
     $('question').textContent = row.fields?.find((field) => field.item === row.item)?.question ?? row.question;

@@ -24,14 +24,12 @@ const Zoom = (() => {
     pane.scrollTo(across * pane.scrollWidth - x, down * pane.scrollHeight - y);
   }
 
-  // Another field of the same image leaves the zoom and the position as they are.
-  function show(images) {
-    const shown = [...pane.children];
-    if (shown.length === images.length && shown.every((image, at) => image.src === images[at].src)) return;
+  // Documents need the same zoom one after another, so `keepsZoom` leaves it and the position as they are.
+  function show(images, keepsZoom) {
     for (const image of images) image.draggable = false;
     pane.replaceChildren(...images);
     pane.style.setProperty('--images', images.length);
-    setLevel(0);
+    setLevel(keepsZoom ? level : 0);
   }
 
   pane.addEventListener('pointerdown', () => { dragged = 0; });

@@ -8,7 +8,16 @@ use std::process::Command;
 fn quorum(home: &Path, line: &str) -> Command {
     let mut command = Command::new(executable("quorum"));
     command.args(line.split_whitespace()).current_dir(home);
+    command.env("QUORUM_SET", "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0");
     command
+}
+
+/// A working directory with one image in `photos`.
+fn make_home() -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join("photos")).unwrap();
+    std::fs::copy(repository().join("tests/fixtures/circles/red.png"), home.path().join("photos/red.png")).unwrap();
+    home
 }
 
 #[test]
@@ -32,27 +41,25 @@ fn each_name_has_its_own_version_and_completions() {
 }
 
 #[test]
-fn an_error_names_the_data_as_it_was_typed() {
-    let home = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink(repository().join("assets/model"), home.path().join("model")).unwrap();
+fn messages_name_the_data_as_it_was_typed() {
+    let home = make_home();
+    std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), home.path().join("model")).unwrap();
     for (line, expected) in [
-        ("label --data missing --voter model", "error: --data: "),
-        ("label missing --voter model", "error: missing: "),
-        ("label --set data.train=missing --voter model", "error: data.train: "),
+        ("train --data missing --model model", "error: --data: "),
+        ("train --set data.train=missing --model model", "error: data.train: "),
+        ("label photos --voter model --to labels.csv", "photos: 1 file"),
         // Here a child process reads the data.
-        ("answer --data missing --model model", "error: --data: "),
-        ("label missing --data other --voter model", "named twice"),
+        ("answer --data photos --model model --short-answers --to answers.csv", "--data: 1 file"),
+        ("label photos --data other --voter model --to other.csv", "named twice"),
     ] {
-        let output = quorum(home.path(), line).arg("--to=out.csv").output().unwrap();
+        let output = quorum(home.path(), line).arg("--question=Which?").output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "{line}: {output:?}");
     }
 }
 
 #[test]
 fn a_contrastive_voter_needs_no_question_and_progress_can_be_json() {
-    let home = tempfile::tempdir().unwrap();
-    std::fs::create_dir(home.path().join("photos")).unwrap();
-    std::fs::copy(repository().join("tests/fixtures/circles/red.png"), home.path().join("photos/red.png")).unwrap();
+    let home = make_home();
     let label = |voter: &str| {
         let mut command = quorum(home.path(), "label photos --choices red,blue --to out.csv --progress json --voter");
         command.arg(repository().join("tests/fixtures").join(voter));

@@ -20,7 +20,7 @@ impl Folder {
 
     /// Each file in class folders, as `CLASS/NAME`.
     fn list_sorted(&self, root: &str) -> Vec<String> {
-        let classes = fs::read_dir(self.at(root)).unwrap().flatten();
+        let classes = fs::read_dir(self.at(root)).unwrap().flatten().filter(|entry| entry.path().is_dir());
         let files = classes.flat_map(|class| fs::read_dir(class.path()).unwrap().flatten());
         let mut names =
             Vec::from_iter(files.map(|f| f.path().strip_prefix(self.at(root)).unwrap().display().to_string()));
@@ -37,6 +37,7 @@ fn class_folders_hold_copies_or_links_and_follow_corrections() {
     assert_eq!(fs::read(folder.at("copies/lime/1.png")).unwrap(), fs::read(folder.at("photos/1.png")).unwrap());
     assert!(!folder.at("copies/lime/1.png").is_symlink());
     assert_eq!(folder.review("copies").items().len(), 4);
+    assert_says(&folder.label(&format!("{VOTE} --known-labels copies")).unwrap(), "models sorted these folders");
 
     folder.label_to("labels.csv").unwrap();
     let corrected = folder.read("labels.csv").replace("3.png,Which?,apple", "3.png,Which?,pear");

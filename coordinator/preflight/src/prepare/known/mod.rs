@@ -14,7 +14,7 @@ pub(super) use order::merge_decisions;
 pub(super) use reviews::adapt;
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 
-pub use tables::check_for_slips;
+pub use tables::{MODEL_LABELLED, check_for_slips};
 
 use super::error::PrepareError;
 use super::file_of;

@@ -16,6 +16,9 @@ use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, st
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
+/// A hidden file in the class folders that Quorum has written.
+pub const MODEL_LABELLED: &str = ".model-labelled";
+
 /// What a person wrote about a row.
 pub(super) struct Written {
     pub text: String,
@@ -146,6 +149,11 @@ pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String
         Some(Written { text: class.to_owned(), place: name(at), is_folder: true })
     })?;
     found.notes.extend(check_folders(&folder, &classes, has_list));
+    if Path::new(dir).join(MODEL_LABELLED).exists() {
+        let warning = "warning: models sorted these folders, and every image in them now counts as checked by a \
+                       person; if you have not checked them all, give the run that you reviewed instead";
+        found.notes.push(warning.into());
+    }
     Ok(found)
 }
 
