@@ -86,6 +86,27 @@ fn a_worker_started_by_hand_answers_for_replay_and_then_serves_the_run() {
     members.into_iter().for_each(|member| drop(member.join().unwrap()));
 }
 
+#[test]
+fn a_listed_answer_is_not_replayed_for_the_users_own_images() {
+    let desk = Desk::new();
+    std::os::unix::fs::symlink(repository().join("assets/model"), desk.at("digits")).unwrap();
+    let rows = (0..8).map(|i| json!({"image": format!("{i}.png"), "question": "What is the sum?", "response": "7"}));
+    fs::write(desk.at("task.jsonl"), String::from_iter(rows.map(|row| format!("{row}\n")))).unwrap();
+    let replay = |run: &str, listed: &str| {
+        let train = "train --model digits --data task.jsonl --set objective.kind=sft --set run.epochs=2 \
+                     --set replay.share=0.5 --set replay.sources=['own']";
+        desk.train(run, &format!("{train} --set data.choices=[['{listed}'],['zebra']]"));
+        let rows = read_replayed(&desk, run).remove(0);
+        Vec::from_iter(rows.iter().map(|row| row["response"].as_str().unwrap().to_owned()))
+    };
+    let all = replay("all", "giraffe");
+    let numbers = |text: &str| Vec::from_iter(text.split(|c: char| !c.is_alphanumeric()).flat_map(str::parse::<u32>));
+    let count = |number: &u32| all.iter().filter(|text| numbers(text).contains(number)).count();
+    let rarest = all.iter().flat_map(|text| numbers(text)).min_by_key(count).unwrap();
+    let others = Vec::from_iter(all.iter().filter(|text| !numbers(text).contains(&rarest)).cloned());
+    assert_eq!(replay("others", &rarest.to_string()), others);
+}
+
 fn hash_file(desk: &Desk, name: &str) -> String {
     quorum_data::ImageBytes::new(fs::read(desk.at(name)).unwrap(), None).hash()
 }
