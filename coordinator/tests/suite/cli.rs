@@ -281,6 +281,6 @@ fn a_column_of_labels_is_asked_of_the_held_out_questions_alone() {
         "data.answer_column=lable",
     ];
     let text = String::from_utf8(coordinator(&[&PORTS[..], &own].concat()).stderr).unwrap();
-    assert!(text.lines().count() == 2 && text.lines().all(|l| l.starts_with("error: data.t")), "{text}");
+    assert!(text.lines().count() == 2 && text.lines().all(|l| l.starts_with("error: --")), "{text}");
     assert!(text.contains("train.jsonl") && text.contains("for the question, no column `lable`"), "{text}");
 }

@@ -31,7 +31,7 @@ fn missing_model_directory_is_named() {
     let dir = format!("run.dir={}", scratch.path().join("run").display());
     fails_with(
         &["--workers", "1", "--preset", "digits", "--set", &dir, "--model", "no/such/model"],
-        &["no/such/model", "model.path"],
+        &["no/such/model", "--model: "],
     );
 }
 
@@ -56,7 +56,7 @@ fn missing_data_is_named() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = format!("run.dir={}", scratch.path().join("run").display());
     let digits = ["--workers", "1", "--preset", "digits", "--set", &dir];
-    fails_with(&[&digits[..], &["--data", "no/such.parquet"]].concat(), &["no/such.parquet", "data.train"]);
+    fails_with(&[&digits[..], &["--data", "no/such.parquet"]].concat(), &["no/such.parquet", "--data: "]);
 }
 
 #[test]

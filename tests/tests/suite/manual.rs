@@ -79,10 +79,10 @@ fn belongings(home: &Path, page: &str) {
 /// Corrects the first label of an output of `label`, as the reader would have.
 fn correct_a_label(file: &Path) {
     let text = fs::read_to_string(file).unwrap();
-    let (before, label_and_rest) = text.split_once(&format!("{QUESTION},")).unwrap();
+    let (before, label_and_rest) = text.split_once("?,").unwrap();
     let (label, rest) = label_and_rest.split_once(',').unwrap();
     let other = if label == "red" { "blue" } else { "red" };
-    fs::write(file, format!("{before}{QUESTION},{other},{rest}")).unwrap();
+    fs::write(file, format!("{before}?,{other},{rest}")).unwrap();
 }
 
 /// Runs a line of a page, shortened. Returns its output if it fails.

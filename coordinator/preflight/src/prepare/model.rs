@@ -29,7 +29,7 @@ pub(super) fn weights(
     };
     let stored = checkpoint.stored()?;
     for note in checkpoint.notes().iter().chain(stored.notes()) {
-        tracing::warn!("model.path: {note}");
+        tracing::warn!("{}: {note}", quorum_cluster::typed::reword("model.path"));
     }
     let mut hashers: BTreeMap<PathBuf, blake3::Hasher> = BTreeMap::new();
     stored.check(layout, |path, part| {

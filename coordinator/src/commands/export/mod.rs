@@ -131,6 +131,9 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
         return super::label::export_labels(&dir, options.data.as_deref(), &options.to, options.links);
     }
     ensure!(!options.links, "--links is for an output of `quorum label`; a model is always copied");
+    if options.data.is_some() {
+        quorum_cluster::logging::notify("warning: --data has no effect on the export of a model");
+    }
     if options.format == Format::Gguf {
         return gguf::export(options);
     }

@@ -147,7 +147,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     assert!(stdout(&mut desk.command("ledger whole rescore")).contains("every reward matches"));
     for list in ["red\ngreen\n", "red, crimson\ngreen\nblue\n"] {
         fs::write(desk.at("choices.txt"), list).unwrap();
-        desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "data.choices");
+        desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "different: --choices");
         desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
     }
 }

@@ -33,7 +33,7 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     let (desk, train) = (Desk::new(), format!("{TRAIN} --voter siglip --voter other"));
     let whole = desk.train("whole", &train);
     let log = desk.read("whole.log");
-    for expected in ["recipe ensemble implies", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
+    for expected in ["recipe ensemble expects", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
     fs::remove_dir_all(desk.at("cache")).unwrap();
@@ -51,7 +51,7 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     assert_eq!(quorum_tests::report(&desk.at("killed"))["weights_sha256"], whole);
     assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
     assert!(!desk.at("killed/voters").exists());
-    desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "teacher.voters");
+    desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "different: --voter");
 
     // Every setting affects the weights, and no voter is queried again unless necessary.
     let again = format!("{train} --set teacher.run=whole");

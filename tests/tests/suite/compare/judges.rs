@@ -108,7 +108,7 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     };
     let first = page.post(&finish);
     assert!(first["outcome"].is_null() && first["judged"] == 0, "no result before the end: {first}");
-    assert_eq!(first["row"].as_object().unwrap().len(), 5, "item, question, images, left, right");
+    assert_eq!(first["row"].as_object().unwrap().len(), 6, "item, name, question, images, left, right");
     let (own, token, action) = (&*page.address, &*page.token, judge(&first["row"]));
     for (headers, status) in
         [([own, own, "guess"], 401), ([own, "localhost:1", token], 403), (["a.test", "a.test", token], 403)]

@@ -14,7 +14,7 @@ impl Folder {
         self.run(&format!("{LABEL} {VOTE} --to {to}"))
     }
 
-    fn review(&self, file: &str) -> Page {
+    fn open_page(&self, file: &str) -> Page {
         Page::start(coordinator(&["review", file]).current_dir(self.0.path()))
     }
 
@@ -36,7 +36,7 @@ fn class_folders_hold_copies_or_links_and_follow_corrections() {
     assert_eq!(folder.list_sorted("copies"), ["apple/0.png", "apple/3.png", "lime/1.png"]);
     assert_eq!(fs::read(folder.at("copies/lime/1.png")).unwrap(), fs::read(folder.at("photos/1.png")).unwrap());
     assert!(!folder.at("copies/lime/1.png").is_symlink());
-    assert_eq!(folder.review("copies").items().len(), 4);
+    assert_eq!(folder.open_page("copies").items().len(), 4);
     assert_says(&folder.label(&format!("{VOTE} --known-labels copies")).unwrap(), "models sorted these folders");
 
     folder.label_to("labels.csv").unwrap();
@@ -70,7 +70,7 @@ fn a_destination_that_would_mix_with_other_files_is_refused() {
 fn a_review_updates_a_workbook_and_one_undo_takes_back_many_labels() {
     let folder = Folder::new(&["apple", "apple", "apple"]);
     folder.label_to("labels.xlsx").unwrap();
-    let page = folder.review("labels.xlsx");
+    let page = folder.open_page("labels.xlsx");
     let label_many = |names: &[&str], answer: &str| {
         let items = Vec::from_iter(names.iter().map(|name| page.items().get(*name).cloned().unwrap_or(json!("gone"))));
         json!({"action": "label_many", "items": items, "answer": answer})
@@ -118,7 +118,7 @@ fn the_last_column_has_the_runner_up_until_a_person_decides() {
     folder.label(VOTE).unwrap();
     assert_eq!(folder.column("runner_up"), "pear -");
     assert_eq!(folder.lines("out.jsonl")[0].as_object().unwrap().keys().next_back().unwrap(), "runner_up");
-    let page = folder.review("out.jsonl");
+    let page = folder.open_page("out.jsonl");
     page.post(json!({"action": "label", "item": page.items()["0.png"], "answer": "pear", "picked": true}));
     page.finish();
     assert_eq!(folder.column("runner_up"), "- -");

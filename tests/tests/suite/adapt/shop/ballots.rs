@@ -19,7 +19,7 @@ fn a_changed_folder_costs_only_the_new_photograph_and_a_changed_model_all() {
     desk.rename("photos/0.png", "photos/z0.png");
     desk.photograph("photos", 10);
     let notes = Page::open(&desk, "old.csv").pick("z0.png", "blue").notes.clone();
-    assert!(["`1.png`", "`z0.png`", "`10.png`", "review 5 rows"].iter().all(|part| notes.contains(part)), "{notes}");
+    assert!(["`1.png`", "`z0.png`", "`10.png`", "review 5 images"].iter().all(|part| notes.contains(part)), "{notes}");
     desk.output_of(&format!("{label} --to fresh.csv"));
     desk.put("same.csv", "");
     desk.rename("old.csv.run", "same.csv.run");
