@@ -69,8 +69,9 @@ pub(super) fn memory_limit() -> Option<u64> {
 
 /// The calling thread's [`Thread::id`].
 pub(crate) fn thread_id() -> u32 {
+    // The function `gettid` needs glibc 2.30, and the wheel must run on 2.28.
     // SAFETY: takes no pointers.
-    unsafe { libc::gettid() }.unsigned_abs()
+    unsafe { libc::syscall(libc::SYS_gettid) as u32 }
 }
 
 /// Runs `handler` on every thread of this process and returns the threads.
