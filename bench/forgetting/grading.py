@@ -3,12 +3,12 @@
 import math
 import re
 
-from questions import Row, Split, read_lines
+from questions import Row, read_lines
 from work import Work
 
 Z = 1.96
 # What each kind of question measures: the share of right answers, or of bare names of fruit.
-MEASURES = {"fruit": "fruit", "word": "words", "other": "names"}
+MEASURES = {"fruit": "fruit", "word": "words", "other": "names", "unrelated": "unrelated_names"}
 
 
 def normalise(text: str) -> str:
@@ -34,15 +34,17 @@ def find_paired_interval(gained: int, lost: int, rows: int) -> tuple[float, floa
     return 100 * (up - down - half), 100 * (up - down + half)
 
 
-def grade(work: Work, name: str, split: Split) -> Row:
+def grade(work: Work, name: str, split: str) -> Row:
     """Each measure in percent, with its change from the start model."""
     fruit = re.split(r", |\n", (work.grocery / "choices.txt").read_text().strip())
-    truths = read_lines(work.data / f"{split.name}.truth.jsonl")
+    truths = read_lines(work.data / f"{split}.truth.jsonl")
     start = [score(response, truth, fruit) for response, truth in zip(work.answer("start", split), truths, strict=True)]
     own = [score(response, truth, fruit) for response, truth in zip(work.answer(name, split), truths, strict=True)]
     line: Row = {}
     for kind, measure in MEASURES.items():
         rows = [index for index, truth in enumerate(truths) if truth["kind"] == kind]
+        if not rows:
+            continue
         gained = sum(own[row] and not start[row] for row in rows)
         lost = sum(start[row] and not own[row] for row in rows)
         low, high = find_paired_interval(gained, lost, len(rows))

@@ -8,11 +8,17 @@ from typing import Any
 
 Row = dict[str, Any]
 
-# Neither the check for forgetting nor replay asks any of these.
+# Neither the check for forgetting nor replay asks any of these, but replay has their topics in other words.
 OTHER_QUESTIONS = [
     "Which colour is this fruit or vegetable? Answer with the colour only.",
     "How many pieces can you see? Answer with a number only.",
     "What shape does it have? Answer with one word.",
+]
+# Replay does not have these topics either.
+UNRELATED_QUESTIONS = [
+    "How does it taste? Answer with one word.",
+    "Which country does this fruit or vegetable come from? Answer with the country only.",
+    "In which season is it harvested? Answer with one word.",
 ]
 WORD_QUESTION = "Which word is written here? Answer with the word only."
 TUNING_PHOTOGRAPHS = 200
@@ -31,6 +37,7 @@ class Split:
 
 VALIDATION = Split("validation", others=40, words=100, words_folder="svt_train")
 TEST = Split("test", others=100, words=300, words_folder="svt_test")
+UNRELATED = "unrelated"
 
 
 def read_lines(path: Path) -> list[Row]:
@@ -63,6 +70,14 @@ def write_split(split: Split, grocery: Path, words: Path, to: Path) -> None:
     write_lines(to / f"{split.name}.jsonl", [{"image": row["image"], "question": row["question"]} for row in rows])
 
 
+def write_unrelated(data: Path) -> None:
+    """The unrelated questions, about the test photographs that get the other questions."""
+    photographs = [row["image"] for row in read_lines(data / "test.truth.jsonl") if row["kind"] == "fruit"]
+    rows = [{"image": image, "question": text} for image in photographs[: TEST.others] for text in UNRELATED_QUESTIONS]
+    write_lines(data / f"{UNRELATED}.jsonl", rows)
+    write_lines(data / f"{UNRELATED}.truth.jsonl", [row | {"kind": UNRELATED} for row in rows])
+
+
 def lay_out(grocery: Path, words: Path, to: Path) -> None:
     if to.exists():
         return
@@ -70,6 +85,7 @@ def lay_out(grocery: Path, words: Path, to: Path) -> None:
     (draft / "images").mkdir(parents=True, exist_ok=True)
     for split in (VALIDATION, TEST):
         write_split(split, grocery, words, draft)
+    write_unrelated(draft)
     tuning = read_lines(grocery / "train.jsonl")[:TUNING_PHOTOGRAPHS]
     for row in tuning:
         copy_image(grocery / row["image"], draft, Path(row["image"]).name)

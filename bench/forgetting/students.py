@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from grading import grade
-from questions import TEST, VALIDATION, Row, read_lines, write_lines
+from questions import TEST, UNRELATED, VALIDATION, Row, read_lines, write_lines
 from work import Work, to_flags
 
 TUNING_EPOCHS = 2
@@ -53,12 +53,12 @@ def measure_variant(work: Work, variant: str) -> Row:
         work.train(name, write_soft_targets(work), ["--int8", "--recipe", "ensemble", *flags])
     elif variant != "start":
         work.teach(name, work.data / "tuning.jsonl", "ensemble", [f"run.epochs={TUNING_EPOCHS}", *VARIANTS[variant]])
-    return {"model": variant} | grade(work, name, VALIDATION)
+    return {"model": variant} | grade(work, name, VALIDATION.name)
 
 
 def measure_recipe(work: Work, recipe: str) -> Row:
     if recipe == "start":
-        return {"model": recipe} | grade(work, recipe, TEST)
+        return {"model": recipe} | grade(work, recipe, TEST.name) | grade(work, recipe, UNRELATED)
     work.teach(recipe, work.grocery / "train.jsonl", recipe)
-    line = {"model": recipe} | grade(work, recipe, TEST)
+    line = {"model": recipe} | grade(work, recipe, TEST.name) | grade(work, recipe, UNRELATED)
     return line | {"training_cpu_minutes": round(work.count_seconds(recipe) / 60), "check": work.check(recipe)["level"]}

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from questions import Row, Split, read_lines
+from questions import Row, read_lines
 
 SMOLVLM = "HuggingFaceTB/SmolVLM-256M-Instruct"
 SIGLIP = "google/siglip2-base-patch16-224"
@@ -75,12 +75,12 @@ class Work:
         result: Row = json.loads((self.out / name / "report.json").read_text())["forgetting"]
         return result
 
-    def answer(self, name: str, split: Split) -> list[str]:
+    def answer(self, name: str, split: str) -> list[str]:
         """The responses of a run's model, or of the start model."""
         model: list[str | Path] = [self.out / name]
         if name == "start":
             model = ["--model", SMOLVLM, "--short-answers", "--set=data.tiles=false"]
-        to = self.out / f"{name}.{split.name}.jsonl"
+        to = self.out / f"{name}.{split}.jsonl"
         if not to.exists():
-            self.run(to.stem, ["answer", *model, "--int8", "--data", self.data / f"{split.name}.jsonl", "--to", to])
+            self.run(to.stem, ["answer", *model, "--int8", "--data", self.data / f"{split}.jsonl", "--to", to])
         return [row["response"] or "" for row in read_lines(to)]

@@ -29,9 +29,9 @@ const REPLAY_QUESTIONS: [&str; 16] = [
     "What pattern does it have? Answer with one word.",
     "How would its surface feel? Reply with a single word.",
     "Which colours can you see?",
-    "How heavy does it look? Answer with one word.",
+    "Describe the shape of the main object in one word.",
     "How is it arranged? Answer with one word.",
-    "What is it used for? Answer with one verb.",
+    "Is its shape round, oval, long or flat? Answer with one word.",
     "From which angle is this seen? Answer in a few words.",
 ];
 
