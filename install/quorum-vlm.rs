@@ -3,4 +3,6 @@
 #[path = "../coordinator/bin/quorum.rs"]
 mod quorum;
 
-use quorum::main;
+fn main() -> std::process::ExitCode {
+    quorum::main()
+}
