@@ -14,7 +14,8 @@ add() { "$scratch/venv/bin/pip" install -q --disable-pip-version-check --no-comp
 if [ $# -eq 0 ]; then
     add maturin==1.17.3
     # With the tests' profile and features, only the executables' own main files are compiled.
-    "$scratch/venv/bin/maturin" build --profile test --features cpu,quorum-engine/candle --auditwheel skip --out "$scratch"
+    CARGO=$checkout/tests/cargo-for-maturin.sh "$scratch/venv/bin/maturin" build --profile test \
+        --features cpu,quorum-engine/candle --auditwheel skip --out "$scratch"
     set -- "$scratch"/*.whl
 fi
 add "$1" pytest pandas pydantic pillow openpyxl psutil
@@ -26,4 +27,4 @@ fi
 
 cd "$scratch"
 unset QUORUM_BIN
-PATH=$scratch/venv/bin:/usr/bin:/bin pytest -q -p no:cacheprovider -m "$selection" "$checkout/tests/python"
+PATH=$scratch/venv/bin:/usr/bin:/bin pytest -q --tb=short -p no:cacheprovider -m "$selection" "$checkout/tests/python"
