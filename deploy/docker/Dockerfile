@@ -1,4 +1,4 @@
-# Images of Quorum's three executables, with the bundled model, data and recipes.
+# Images of Quorum's executables, with the bundled model, data and recipes.
 #   docker build -f deploy/docker/Dockerfile --target cpu  -t quorum:cpu  .
 #   docker build -f deploy/docker/Dockerfile --target cuda -t quorum:cuda .
 #   docker build -f deploy/docker/Dockerfile --target torch -t quorum:torch .

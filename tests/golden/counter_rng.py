@@ -1,4 +1,4 @@
-"""The counter-based random numbers of docs/resume.md once more, from their definitions: ChaCha8 under keys derived with BLAKE3."""
+"""The counter-based random numbers once more, from their definitions: ChaCha8 under keys derived with BLAKE3."""
 
 import struct
 
