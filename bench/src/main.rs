@@ -57,7 +57,8 @@ enum Command {
     Rewards(rewards::Args),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
     Collapse(collapse::Args),
-    /// What `quorum probe` foretells of six data sets, what training then gains on them, and the rank correlation. One JSON line each.
+    /// What `quorum probe` foretells of six data sets, what training then gains on them, and the rank correlation. One
+    /// JSON line each.
     Probe(probe::Args),
     /// Write generated arithmetic word problems: unlabelled training questions, labelled validation and test questions.
     WordProblems(word_problems::Args),

@@ -1,5 +1,5 @@
-//! Whether `quorum probe` orders data sets as training then does. Six are made of the bundled questions, and each is trained on by a short form of the
-//! bundled recipe.
+//! Whether `quorum probe` orders data sets as training then does. Six are made of the bundled questions, and each is
+//! trained on by a short form of the bundled recipe.
 
 use crate::gain::Gained;
 use crate::programs::{build, coordinator, finish};

@@ -15,7 +15,8 @@ use tokio_rustls::server::TlsStream;
 /// Finished handshakes that wait to be served.
 const QUEUE: usize = 64;
 
-/// The DNS name in every worker or learner certificate from `quorum certs`. Clients that connect by IP address verify this name.
+/// The DNS name in every worker or learner certificate from `quorum certs`. Clients that connect by IP address verify
+/// this name.
 pub const MEMBER_NAME: &str = "quorum-member";
 
 /// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with `insecure`.

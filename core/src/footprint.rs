@@ -1,4 +1,5 @@
-//! Bounds on the processes' memory use. The allocating code and the estimate of `quorum plan` share them, so the two cannot diverge.
+//! Bounds on the processes' memory use. The allocating code and the estimate of `quorum plan` share them, so the two
+//! cannot diverge.
 
 /// Number of rows into which small packs or prompts are batched. Samples and log-probs do not depend on it.
 pub const ROWS: usize = 384;

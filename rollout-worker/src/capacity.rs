@@ -1,5 +1,6 @@
-//! An engine's lease capacity: memory for `cluster.prompts_per_lease` prompts with all responses at full length. A prompt releases its share as
-//! its responses end, and free capacity is leased again. This keeps the batch full and within the bound of `quorum plan`.
+//! An engine's lease capacity: memory for `cluster.prompts_per_lease` prompts with all responses at full length. A
+//! prompt releases its share as its responses end, and free capacity is leased again. This keeps the batch full and
+//! within the bound of `quorum plan`.
 
 use tokio::sync::watch;
 

@@ -44,7 +44,8 @@ pub struct Options {
     /// Only try the server of --engine-url: asked by `quorum doctor`.
     #[arg(long, hide = true)]
     pub check_engine: bool,
-    /// Only print the operations a second of each matrix product, given as ROWS,INNER,COLUMNS,MILLISECONDS: asked by `quorum plan`.
+    /// Only print the operations a second of each matrix product, given as ROWS,INNER,COLUMNS,MILLISECONDS: asked by
+    /// `quorum plan`.
     #[arg(long, hide = true, value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
     pub time_products: Vec<u16>,
     /// Total threads of all engines; 0 = one per core. Never affects results.

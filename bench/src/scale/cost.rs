@@ -1,4 +1,5 @@
-//! The cost model: seconds of a step from tokens, FLOPs and bytes. Closed formulas, no simulation; `deploy/scaling.md` explains each.
+//! The cost model: seconds of a step from tokens, FLOPs and bytes. Closed formulas, no simulation; `deploy/scaling.md`
+//! explains each.
 
 use serde::Serialize;
 

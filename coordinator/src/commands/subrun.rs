@@ -1,5 +1,5 @@
-//! How commands start runs of their own: each is a child `quorum --continue` on a configuration file. The child starts the run or resumes it,
-//! and refuses if its settings, model or data have changed.
+//! How commands start runs of their own: each is a child `quorum --continue` on a configuration file. The child starts
+//! the run or resumes it, and refuses if its settings, model or data have changed.
 
 use super::options::RunOptions;
 use super::scratch::checked;

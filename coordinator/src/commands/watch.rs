@@ -1,5 +1,5 @@
-//! `quorum status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe it prints a line when something
-//! changes.
+//! `quorum status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe
+//! it prints a line when something changes.
 
 use super::asking::Asking;
 use crate::show::{news, screen, sentence};

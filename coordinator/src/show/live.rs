@@ -1,5 +1,5 @@
-//! Renders the output of `quorum status` as a terminal screen, or as one line for pipes. Pure. The metrics match those of the dashboard and the
-//! progress line.
+//! Renders the output of `quorum status` as a terminal screen, or as one line for pipes. Pure. The metrics match those
+//! of the dashboard and the progress line.
 
 use super::line::{bar, wrapped, wrapped_metrics};
 use super::progress::{evaluated, spent, step_metrics};

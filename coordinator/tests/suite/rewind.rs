@@ -1,4 +1,5 @@
-//! A learner that is not bitwise reproducible continues after `quorum rewind`, or automatically on a GPU. Real tonic, fake arithmetic.
+//! A learner that is not bitwise reproducible continues after `quorum rewind`, or automatically on a GPU. Real tonic,
+//! fake arithmetic.
 
 use crate::fake;
 

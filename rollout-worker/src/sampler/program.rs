@@ -218,7 +218,8 @@ fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
     Child::spawn_group(&mut shell)
 }
 
-/// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what docs/gpu.md asks for and the command leaves out.
+/// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what
+/// docs/gpu.md asks for and the command leaves out.
 fn completed(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));

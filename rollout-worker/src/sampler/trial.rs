@@ -1,4 +1,5 @@
-//! Tests a server with the calls that a run makes, for `quorum doctor`. The server reloads the model that it was started with.
+//! Tests a server with the calls that a run makes, for `quorum doctor`. The server reloads the model that it was
+//! started with.
 
 use super::copies::Copies;
 use super::dialect::{Source, Version, Wrong};

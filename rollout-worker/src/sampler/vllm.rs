@@ -1,4 +1,5 @@
-//! vLLM's routes and flags, which tests/vllm_source.py checks against its source. The server must be started as in docs/gpu.md; errors name any missing setting.
+//! vLLM's routes and flags, which tests/vllm_source.py checks against its source. The server must be started as in
+//! docs/gpu.md; errors name any missing setting.
 
 use super::dialect::{Ask, Dialect, DialectSpec, LONG, Labelled, Response, SHORT, Source, Version, Wrong, post};
 use super::http::Http;

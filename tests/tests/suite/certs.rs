@@ -1,4 +1,5 @@
-//! `quorum certs`: the commands that it prints are run as they are, in a shell, from a directory with a space in its name.
+//! `quorum certs`: the commands that it prints are run as they are, in a shell, from a directory with a space in its
+//! name.
 
 use quorum_tests::{executable, executables, repository};
 use std::path::Path;

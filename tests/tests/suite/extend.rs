@@ -1,4 +1,5 @@
-//! `quorum extend`: an extended run ends bit-identical to one that had those steps from the start, and reports the extension.
+//! `quorum extend`: an extended run ends bit-identical to one that had those steps from the start, and reports the
+//! extension.
 
 use quorum_tests::{Cluster, executable, kill, repository};
 use serde_json::Value;

@@ -1,4 +1,5 @@
-//! `quorum ledger` and `quorum probe` on real runs: rescoring reproduces the rewards, and predictions match what was sampled.
+//! `quorum ledger` and `quorum probe` on real runs: rescoring reproduces the rewards, and predictions match what was
+//! sampled.
 
 use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;

@@ -1,4 +1,5 @@
-//! Run totals: samples, skipped prompts, the newest step and the speed. Shown by `quorum status` and the dashboard; no decision uses them.
+//! Run totals: samples, skipped prompts, the newest step and the speed. Shown by `quorum status` and the dashboard; no
+//! decision uses them.
 
 use super::command::Committing;
 use super::epoch::Epoch;

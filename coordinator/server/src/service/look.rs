@@ -1,5 +1,5 @@
-//! The run's status over HTTP or gRPC (`quorum status`): the actor's status plus the run's health. The servers linger briefly after
-//! the run ends, so that a client that polls every second sees the end.
+//! The run's status over HTTP or gRPC (`quorum status`): the actor's status plus the run's health. The servers linger
+//! briefly after the run ends, so that a client that polls every second sees the end.
 
 use super::Shared;
 use crate::web::Source;

@@ -1,5 +1,5 @@
-//! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until that is complete, so the
-//! same command resumes.
+//! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until
+//! that is complete, so the same command resumes.
 
 pub(super) mod rows;
 

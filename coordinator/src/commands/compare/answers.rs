@@ -1,4 +1,5 @@
-//! A model's answers as a file in the format of `quorum answer`: generated once, supplied by the user, or taken from the pseudo-labels.
+//! A model's answers as a file in the format of `quorum answer`: generated once, supplied by the user, or taken from
+//! the pseudo-labels.
 
 use super::files::entries;
 use crate::commands::answer::rows::Row;

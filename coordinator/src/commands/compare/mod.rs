@@ -1,5 +1,5 @@
-//! `quorum compare`: measures without labels whether a run's model improved. Both models answer, and a judge grades a random sample of the rows on
-//! which they differ. The statistics are in [`quorum_labels::comparison`].
+//! `quorum compare`: measures without labels whether a run's model improved. Both models answer, and a judge grades a
+//! random sample of the rows on which they differ. The statistics are in [`quorum_labels::comparison`].
 
 mod answers;
 mod fields;

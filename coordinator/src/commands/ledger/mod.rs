@@ -1,4 +1,5 @@
-//! `quorum ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a run.
+//! `quorum ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a
+//! run.
 
 mod books;
 mod entry;

@@ -1,4 +1,5 @@
-//! `quorum ledger … rescore` for the pool stage: the pseudo-labels that other settings would give, from the teacher's recorded answers.
+//! `quorum ledger … rescore` for the pool stage: the pseudo-labels that other settings would give, from the teacher's
+//! recorded answers.
 
 use super::books::Books;
 use super::tally::Right;

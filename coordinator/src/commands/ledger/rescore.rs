@@ -1,4 +1,5 @@
-//! `quorum ledger … rescore`: recomputes the recorded groups' rewards under another rule, or verifies them under the run's own.
+//! `quorum ledger … rescore`: recomputes the recorded groups' rewards under another rule, or verifies them under the
+//! run's own.
 
 use super::books::Books;
 use super::entry::Entry;

@@ -1,5 +1,6 @@
-//! `quorum probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A sample-only run
-//! in a temporary directory samples groups for some questions, then for the same questions with blank images.
+//! `quorum probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A
+//! sample-only run in a temporary directory samples groups for some questions, then for the same questions with blank
+//! images.
 
 mod rehearsal;
 mod seen;

@@ -1,4 +1,5 @@
-//! `quorum chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must be bitwise identical.
+//! `quorum chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must
+//! be bitwise identical.
 
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::{Scratch, cluster, unless_stopped};

@@ -1,5 +1,6 @@
-//! `quorum peers`: two models that teach each other. In each generation both answer the upcoming questions, and each then trains on the other's
-//! answers (`teacher.run`). Every stage is a separate run, so the same command resumes after any interruption.
+//! `quorum peers`: two models that teach each other. In each generation both answer the upcoming questions, and each
+//! then trains on the other's answers (`teacher.run`). Every stage is a separate run, so the same command resumes after
+//! any interruption.
 
 use crate::commands::options::RunOptions;
 use crate::commands::run::HALTED;

@@ -1,4 +1,5 @@
-//! `quorum review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in [`quorum_labels::known`].
+//! `quorum review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in
+//! [`quorum_labels::known`].
 
 mod desk;
 mod page;

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// gRPC address that workers and the learner connect to. A non-loopback address needs TLS and a token (`quorum certs`),
-    /// or `cluster.insecure`.
+    /// gRPC address that workers and the learner connect to. A non-loopback address needs TLS and a token
+    /// (`quorum certs`), or `cluster.insecure`.
     pub listen: String,
     /// HTTP address of the dashboard, its API, `/metrics` and `/healthz`.
     pub http: String,

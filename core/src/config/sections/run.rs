@@ -13,8 +13,8 @@ pub struct RunSection {
     /// Passes over the training data, if `run.steps` is not set. Of the two keys, the one from the higher-priority source wins. A
     /// run's resolved configuration has the resulting steps, and 0 here.
     pub epochs: f64,
-    /// Earlier lengths of the run, written by `quorum extend`. Each step keeps the learning-rate schedule it was trained
-    /// with.
+    /// Earlier lengths of the run, written by `quorum extend`. Each step keeps the learning-rate schedule it was
+    /// trained with.
     pub extended_from: Vec<u64>,
     /// Run directory, which must not contain another run. Empty = `runs/<time>-<seed>`.
     pub dir: String,

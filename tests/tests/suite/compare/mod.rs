@@ -1,4 +1,5 @@
-//! `quorum compare` with real processes. The labels are the start model's own answers, so every row that differs is a loss.
+//! `quorum compare` with real processes. The labels are the start model's own answers, so every row that differs is a
+//! loss.
 
 mod judges;
 

@@ -1,5 +1,5 @@
-//! `quorum synthesize`: has the model generate new data from existing data. Its sample-only runs are kept next to the output until that is
-//! complete, so the same command resumes.
+//! `quorum synthesize`: has the model generate new data from existing data. Its sample-only runs are kept next to the
+//! output until that is complete, so the same command resumes.
 
 mod ask;
 mod describe;

@@ -22,7 +22,8 @@ impl Inputs {
     /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
     /// the files that were read.
     pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
-        let (mut files, mut printed) = (quorum_output::Inputs::default(), BTreeSet::new());
+        let mut files = quorum_output::Inputs::default();
+        let mut printed = BTreeSet::new();
         let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
             let arguments = if trains { training(spec, data) } else { evaluation(spec, data) };

@@ -1,5 +1,5 @@
-//! `quorum table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a separate run, and finished
-//! ones are reused, so the same command resumes after any interruption.
+//! `quorum table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a
+//! separate run, and finished ones are reused, so the same command resumes after any interruption.
 
 mod cells;
 mod chart;
