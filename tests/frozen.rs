@@ -10,7 +10,8 @@ pub fn frozen(name: &str, found: &str) {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     let changed = stored.lines().zip(found.lines()).filter(|(before, now)| before != now);
     let changed: Vec<String> = changed.map(|(before, now)| format!("  was {before}\n  is  {now}")).collect();
-    let (before, now) = (stored.lines().count(), found.lines().count());
+    let before = stored.lines().count();
+    let now = found.lines().count();
     assert!(
         changed.is_empty() && before == now,
         "tests/frozen/{name}.txt: {} lines changed, {before} were there and {now} are. If that is meant, run the test with FREEZE=1 and look at the diff.\n{}",

@@ -53,7 +53,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     println!("set,row,n,accuracy,gain,low,high,differing,draws_improved,draws_worse");
     for set in sorted(&args.out, |set| set.join("start.jsonl").is_file())? {
         let test = Dataset::open(&set.join("data/test.jsonl"), &OpenOptions::default())?;
-        let (n, start) = (test.len(), graded(&set.join("start.jsonl"), &test, &grader)?);
+        let n = test.len();
+        let start = graded(&set.join("start.jsonl"), &test, &grader)?;
         for file in sorted(&set, |file| file.extension().is_some_and(|extension| extension == "jsonl"))? {
             let row = graded(&file, &test, &grader)?;
             let differing = start.iter().zip(&row).filter(|(a, b)| differ(&grader, a.0.as_deref(), b.0.as_deref()));
@@ -64,7 +65,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             let accuracy = row.iter().filter(|(_, right)| *right).count() as f64 / n as f64;
             let points =
                 [accuracy, gain.change, gain.interval[0], gain.interval[1]].map(|x| format!("{:.1}", 100.0 * x));
-            let (improved, worse) = (draws(Level::Improved), draws(Level::Worse));
+            let improved = draws(Level::Improved);
+            let worse = draws(Level::Worse);
             println!("{},{},{n},{},{},{improved},{worse}", name(&set), name(&file), points.join(","), judged.len());
         }
     }

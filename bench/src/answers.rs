@@ -50,7 +50,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         pairs.into_iter().partition(|p| p.a.contains('\\') || p.b.contains('\\'));
     for (answers, pairs) in [("plain", &plain), ("latex", &latex)] {
         ensure!(!pairs.is_empty(), "there are no {answers} pairs");
-        let (began, mut compared) = (cpu_seconds(), 0);
+        let began = cpu_seconds();
+        let mut compared = 0;
         while cpu_seconds() - began < args.seconds {
             for p in pairs {
                 black_box(equivalent(black_box(&p.a), black_box(&p.b)));

@@ -135,7 +135,9 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 
 /// Returns a seed model that was warmed up without augmentations, creating it if needed.
 fn narrow(out: &Path) -> anyhow::Result<PathBuf> {
-    let (fresh, warm, model) = (out.join("fresh-model"), out.join("warmup"), out.join("narrow-model"));
+    let fresh = out.join("fresh-model");
+    let warm = out.join("warmup");
+    let model = out.join("narrow-model");
     if model.exists() {
         return Ok(model);
     }

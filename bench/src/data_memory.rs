@@ -106,7 +106,8 @@ fn planned_bytes(dir: &Path) -> anyhow::Result<f64> {
 }
 
 fn peak_bytes(dir: &Path) -> anyhow::Result<f64> {
-    let (log, mut peak) = (dir.join("log"), None);
+    let log = dir.join("log");
+    let mut peak = None;
     let mut child = Child::spawn(command("train", dir)?.stdout(Stdio::null()).stderr(File::create(&log)?))?;
     let status = poll_for(DEADLINE, || {
         peak = peak.max(peak_rss_kb(&fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default()));

@@ -41,7 +41,9 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 fn measure(name: &'static str, precision: Precision, versions: &[Vec<u8>]) -> anyhow::Result<Line> {
-    let (mut ratios, mut made, mut applied) = (Vec::new(), 0.0, 0.0);
+    let mut ratios = Vec::new();
+    let mut made = 0.0;
+    let mut applied = 0.0;
     for pair in versions.windows(2) {
         let [old, new] = pair else { continue };
         ensure!(old.len() == new.len(), "the checkpoints are of different models");

@@ -50,9 +50,11 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let vision = config.vision.as_ref().context("V has no vision tower")?;
     let processor = ImageProcessor::from_json("defaults", b"{}", vision)?;
     // The engine cuts them into memory that it keeps.
-    let (mut times, mut rows) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut rows = Vec::new();
     for _ in 0..=args.repeats.max(1) {
-        let (mut decoding, mut encoding) = (0.0, 0.0);
+        let mut decoding = 0.0;
+        let mut encoding = 0.0;
         for bytes in &files {
             let start = cpu_seconds();
             std::hint::black_box(blake3::hash(bytes));

@@ -5,7 +5,8 @@ pub fn timings(repeats: usize, mut work: impl FnMut() -> anyhow::Result<()>) -> 
     work()?;
     let mut times = [Vec::new(), Vec::new()];
     for _ in 0..repeats.max(1) {
-        let (start, clock) = (cpu_seconds(), std::time::Instant::now());
+        let start = cpu_seconds();
+        let clock = std::time::Instant::now();
         work()?;
         times[0].push((cpu_seconds() - start) * 1e3);
         times[1].push(clock.elapsed().as_secs_f64() * 1e3);

@@ -96,7 +96,8 @@ fn step(args: &Args, mode: Mode) -> anyhow::Result<Line> {
     let start = Instant::now();
     let (config, engine, mut weights) = open(args, mode)?;
     let load_seconds = start.elapsed().as_secs_f64();
-    let (layout, parts) = (Layout::of(&config), engine.partition().clone());
+    let layout = Layout::of(&config);
+    let parts = engine.partition().clone();
     let mut trainer = Trainer::new(engine, args.lanes, AdamW::default()).with_checkpointing(args.checkpointing);
     let prompts: Vec<EncodedPrompt> = (0..args.prompts).map(|i| prompt(args.prompt_tokens, i)).collect();
     let completions: Vec<Vec<u32>> = (0..args.prompts * args.samples).map(|i| ids(args.new_tokens, 1000 + i)).collect();

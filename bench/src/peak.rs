@@ -95,7 +95,8 @@ macro_rules! chains {
     ($name:ident, $features:literal, $lanes:literal, $set:ident, $fma:ident) => {
         #[target_feature(enable = $features)]
         fn $name(turns: usize) -> usize {
-            let (x, y) = ($set(black_box(0.5)), $set(black_box(1.0)));
+            let x = $set(black_box(0.5));
+            let y = $set(black_box(1.0));
             let mut sums = [(); CHAINS].map(|()| $set(black_box(2.0)));
             for _ in 0..turns {
                 for sum in &mut sums {

@@ -82,7 +82,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         args.rounds
     );
     println!("| | Quorum, ms | share of peak | peer, ms | peer ÷ Quorum |\n|---|---|---|---|---|");
-    let (this, repeats) = (std::env::current_exe()?, args.repeats.to_string());
+    let this = std::env::current_exe()?;
+    let repeats = args.repeats.to_string();
     let bf16 = |word| args.bf16.then_some(word);
     let python = args.python.as_deref().map(if args.vllm { Peer::Vllm } else { Peer::Torch });
     let peer = python.or(args.before.as_deref().map(Peer::Before)).context("name a peer: --python or --before")?;
@@ -158,12 +159,16 @@ pub fn threads(args: &ThreadsArgs) -> anyhow::Result<()> {
 /// The median of some ratios, with the lowest and the highest.
 fn spread(mut ratios: Vec<f64>) -> String {
     ratios.sort_by(f64::total_cmp);
-    let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
+    let low = ratios[0];
+    let high = ratios[ratios.len() - 1];
     format!("**{:.2}** [{low:.2}, {high:.2}]", median(ratios))
 }
 
 fn row(rounds: usize, work: &str, mut ours: Command, peer: &str, mut theirs: Command) -> anyhow::Result<()> {
-    let (mut own, mut other, mut ratios, mut shares) = (vec![], vec![], vec![], vec![]);
+    let mut own = vec![];
+    let mut other = vec![];
+    let mut ratios = vec![];
+    let mut shares = vec![];
     for round in 0..rounds {
         // Alternate the order, so that a machine that slows down favours neither side.
         let (a, b) = if round % 2 == 0 {

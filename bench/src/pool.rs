@@ -38,16 +38,16 @@ fn rows(count: usize, width: usize) -> Vec<Row> {
 
 /// Prints one JSON line a size. `per_row_ratio` is the CPU time of a row against the first size's: 1 if time grows linearly.
 pub fn run(args: &Args) -> anyhow::Result<()> {
-    let (rule, threads) = (
-        PoolSection { prior: 1.0, neighbours: 5, keep: 0.7, ..PoolSection::default() },
-        std::thread::available_parallelism()?,
-    );
+    let rule = PoolSection { prior: 1.0, neighbours: 5, keep: 0.7, ..PoolSection::default() };
+    let threads = std::thread::available_parallelism()?;
     let mut first = None;
     for &count in &args.rows {
         let rows = rows(count, args.width);
-        let (began, cpu) = (Instant::now(), cpu_seconds());
+        let began = Instant::now();
+        let cpu = cpu_seconds();
         let labels = pseudo_labels(&rows, &rule, threads.get());
-        let (seconds, cpu) = (began.elapsed().as_secs_f64(), cpu_seconds() - cpu);
+        let seconds = began.elapsed().as_secs_f64();
+        let cpu = cpu_seconds() - cpu;
         let near = labels.iter().flatten().filter(|label| label.neighbours.len() == 5).count();
         ensure!(near == count, "only {near} of {count} rows were averaged with their neighbours");
         let per_row = cpu / count as f64;

@@ -102,7 +102,9 @@ impl Change {
 /// Prints one JSON line a data set, and one with the rank correlations of the gains with the share of groups that would teach.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     build()?;
-    let (mut teach, mut greedy, mut cool) = (Vec::new(), Vec::new(), Vec::new());
+    let mut teach = Vec::new();
+    let mut greedy = Vec::new();
+    let mut cool = Vec::new();
     for (name, change) in if args.further { &FURTHER[..] } else { &SETS } {
         let dir = args.out.join(name);
         let mut sets = SHORT.map(str::to_owned).to_vec();
@@ -140,7 +142,8 @@ fn spearman(a: &[f64], b: &[f64]) -> f64 {
         all.iter().map(|one| all.iter().map(|other| f64::from(one > other) - f64::from(one < other)).sum()).collect()
     };
     let dot = |x: &[f64], y: &[f64]| x.iter().zip(y).map(|(x, y)| x * y).sum::<f64>();
-    let (a, b) = (ranks(a), ranks(b));
+    let a = ranks(a);
+    let b = ranks(b);
     dot(&a, &b) / (dot(&a, &a) * dot(&b, &b)).sqrt()
 }
 

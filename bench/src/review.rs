@@ -68,7 +68,9 @@ impl Reviewer {
 
     /// The moments of `LABELS`, then that at which the impatient reviewer stops. Also returns the labels.
     fn session(&mut self, seed: u64, random: f64) -> anyhow::Result<(Vec<Moment>, Vec<KnownLabel>)> {
-        let (mut labels, mut moments, mut stopped) = (Vec::new(), Vec::new(), None);
+        let mut labels = Vec::new();
+        let mut moments = Vec::new();
+        let mut stopped = None;
         self.review.shuffle(seed);
         loop {
             self.review.decide(&labels);
@@ -93,7 +95,8 @@ pub fn find_true_answers(inputs: &RunInputs, review: &Review) -> anyhow::Result<
     let true_answer = |row: u64| {
         let record = inputs.training_record(row)?;
         let names = inputs.choices(record).synonyms().into_iter().map(|mut names| names.swap_remove(0));
-        let (label, grader) = (inputs.training_label(row)?, inputs.grader(Some(record)));
+        let label = inputs.training_label(row)?;
+        let grader = inputs.grader(Some(record));
         Some((row, names.into_iter().find(|name| grader.read(name).is_some_and(|read| label.accepts_answer(&read)))?))
     };
     let truth = review.guesses().map(|guess| true_answer(guess.row)).collect::<Option<HashMap<_, _>>>();
@@ -107,7 +110,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     config.data.train_labels = args.truth.display().to_string();
     let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
     let truth = find_true_answers(&inputs, &review)?;
-    let (rows, mut reviewer) = (truth.len(), Reviewer { inputs, review, truth });
+    let rows = truth.len();
+    let mut reviewer = Reviewer { inputs, review, truth };
     if let Some(file) = &args.labels_to {
         write_lines(file, &reviewer.session(0, CHOICES[0].1)?.1[..50])?;
     }
@@ -118,7 +122,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             (0..draws as u64).map(|seed| Ok(reviewer.session(seed, random)?.0)).collect::<anyhow::Result<Vec<_>>>()?;
         for (at, labels) in LABELS.map(|labels| labels.to_string()).into_iter().chain(["stopped".into()]).enumerate() {
             let errors = || sessions[..args.draws].iter().map(|moments| moments[at].errors);
-            let (mean, most) = (errors().sum::<usize>() as f64 / args.draws as f64, errors().max().unwrap_or(0));
+            let mean = errors().sum::<usize>() as f64 / args.draws as f64;
+            let most = errors().max().unwrap_or(0);
             let [low, high] = interval(&Vec::from_iter((0..rows).map(|i| f64::from(i as f64 >= mean.round()))), SCORE)
                 .map(|end| 100.0 * end);
             let intervals =
@@ -126,13 +131,13 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             let over = |of: fn(&([usize; 2], usize)) -> usize| {
                 intervals.iter().map(of).sum::<usize>() as f64 / intervals.len() as f64
             };
-            let (coverage, width) = (
-                over(|([low, high], errors)| usize::from(low <= errors && errors <= high)),
-                over(|([low, high], _)| high - low),
-            );
+            let coverage = over(|([low, high], errors)| usize::from(low <= errors && errors <= high));
+            let width = over(|([low, high], _)| high - low);
             let estimate =
                 if intervals.is_empty() { ",".into() } else { format!("{:.1},{width:.0}", 100.0 * coverage) };
-            let (name, draws, accuracy) = (&args.name, args.draws, 100.0 * (1.0 - mean / rows as f64));
+            let name = &args.name;
+            let draws = args.draws;
+            let accuracy = 100.0 * (1.0 - mean / rows as f64);
             println!(
                 "{name},{choice},{labels},{rows},{draws},{mean:.1},{most},{accuracy:.1},{low:.1},{high:.1},{},{estimate}",
                 intervals.len()
@@ -158,13 +163,15 @@ const WIDTH: usize = 768;
 /// Writes DIR/run, with images of 32 pixels and two voters. Both spread their vote over eight answers, and the second
 /// has features.
 pub fn pool(args: &PoolArgs) -> anyhow::Result<()> {
-    let (data, run) = (args.dir.join("rows.parquet"), args.dir.join("run"));
+    let data = args.dir.join("rows.parquet");
+    let run = args.dir.join("run");
     let noise = |name, i: usize, n: usize| {
         let mut stream = Stream::named(name, &[i as u64]);
         Vec::from_iter((0..n).map(|j| stream.uniform(j as u64) as f32))
     };
     let record = |i: usize| {
-        let (mut png, [a, b, c, ..]) = (Cursor::new(Vec::new()), i.to_le_bytes());
+        let mut png = Cursor::new(Vec::new());
+        let [a, b, c, ..] = i.to_le_bytes();
         image::RgbImage::from_pixel(32, 32, image::Rgb([a, b, c])).write_to(&mut png, image::ImageFormat::Png)?;
         Ok(Record {
             question: "<image>Which?".into(),
@@ -176,9 +183,11 @@ pub fn pool(args: &PoolArgs) -> anyhow::Result<()> {
     quorum_data::writer::write_parquet(&data, &(0..args.rows).map(record).collect::<anyhow::Result<Vec<_>>>()?)?;
     let name = |class: usize| format!("kind{}x", class % CLASSES);
     let mut config = config::load(None, &["data.train=rows".into(), "teacher.voters=['first', 'second']".into()])?;
-    (config.data.train, config.run.dir) = (data.display().to_string(), run.display().to_string());
+    config.data.train = data.display().to_string();
+    config.run.dir = run.display().to_string();
     config.data.choices = (0..CLASSES).map(|class| vec![name(class)]).collect();
-    let (toml, data) = (to_toml(&config)?, unlabelled_data(&config)?);
+    let toml = to_toml(&config)?;
+    let data = unlabelled_data(&config)?;
     let inputs = RunInputs::new(config, toml, data, None, Model::default());
     let centres = Vec::from_iter((0..CLASSES).map(|class| noise("centre", class, WIDTH)));
     let answer = |i: usize| {

@@ -141,7 +141,8 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
     let numbers = |s: &Sample| s.tokens.iter().map(|&t| t as f32).chain(s.logprobs.clone()).collect::<Vec<_>>();
     let drawn: Vec<f32> = groups.iter().flatten().flat_map(numbers).collect();
     // The last token is drawn and not read; a prompt is read once for all of its samples.
-    let (new, length) = (shape.new as usize, prompts[0].ids.len());
+    let new = shape.new as usize;
+    let length = prompts[0].ids.len();
     let rows = Rows {
         text: prompts.len() * length + responses * (new - 1),
         head: responses * new,

@@ -30,7 +30,8 @@ pub struct Args {
 /// (`warm`), and the `wall` time to compute.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
-    let (model, dir) = (Checkpoint::open(&args.model)?, tempfile::tempdir()?);
+    let model = Checkpoint::open(&args.model)?;
+    let dir = tempfile::tempdir()?;
     let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
     let source = FrozenSource::new(model.stored()?, &parts);
     let cache = FeatureCache::new(dir.path().into(), u64::MAX);
@@ -50,7 +51,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         true => Ok(engine.embed_images(&images)?.concat()),
         false => Ok(engine.image_features(&[], &images)?),
     };
-    let ((features, cold, wall), (_, warm, _)) = (timed(n, see)?, timed(n, see)?);
+    let (features, cold, wall) = timed(n, see)?;
+    let (_, warm, _) = timed(n, see)?;
     ensure!(engine.frozen_tower_passes() == n as u64, "two images are equal, or the cache did not keep them");
     if let Some(path) = &args.features {
         let bytes = Vec::from_iter(features.iter().flat_map(|x| x.to_le_bytes()));
@@ -63,7 +65,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 
 /// The result of `work`, and its CPU and wall seconds divided by `n`.
 fn timed<T>(n: usize, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64, f64)> {
-    let (cpu, wall) = (cpu_seconds(), Instant::now());
+    let cpu = cpu_seconds();
+    let wall = Instant::now();
     let result = work()?;
     Ok((result, (cpu_seconds() - cpu) / n as f64, wall.elapsed().as_secs_f64() / n as f64))
 }

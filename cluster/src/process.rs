@@ -50,7 +50,9 @@ impl Child {
 
     fn start(command: &mut Command, leads_group: bool) -> io::Result<Self> {
         let mut child = command.spawn()?;
-        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
+        let stderr = child.stderr.take();
         Ok(Self { stdin, stdout, stderr, id: child.id(), leads_group, state: State::Unreaped(child) })
     }
 
@@ -146,7 +148,8 @@ pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
     dies_with_us(command, libc::SIGKILL);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Child::spawn(command).map_err(|e| e.to_string())?;
-    let (out, errors) = (child.stdout.take().map(read_in_background), child.stderr.take().map(read_in_background));
+    let out = child.stdout.take().map(read_in_background);
+    let errors = child.stderr.take().map(read_in_background);
     let Some(status) = child.wait(timeout) else {
         child.kill_and_wait();
         return Err(format!("it did not finish within {} s", timeout.as_secs()));

@@ -109,7 +109,8 @@ async fn accept(
 ) {
     loop {
         let (connection, peer) = listener.accept().await;
-        let (acceptor, done) = (acceptor.clone(), done.clone());
+        let acceptor = acceptor.clone();
+        let done = done.clone();
         // The connection's own timeout ends a stalled handshake.
         tokio::spawn(async move {
             match acceptor.accept(connection).await {

@@ -30,7 +30,8 @@ impl Watchdog {
     pub fn start(ticks: Arc<AtomicU64>, seconds: f64, error: String) -> std::io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let watch = move || {
-            let (mut seen, mut still) = (0, Duration::ZERO);
+            let mut seen = 0;
+            let mut still = Duration::ZERO;
             while stopped.recv_timeout(LOOK) == Err(mpsc::RecvTimeoutError::Timeout) {
                 let now = ticks.load(Ordering::Relaxed);
                 still = if std::mem::replace(&mut seen, now) == now { still + LOOK } else { Duration::ZERO };

@@ -20,7 +20,8 @@ pub(crate) fn watch<T: Default + Send + Sync + 'static>(
     update: Update<T>,
 ) -> Result<watch::Receiver<T>, ClientError> {
     let wrong = |reason: String| ClientError::File { what, path: path.display().to_string(), reason };
-    let (mut content, mut last) = (T::default(), read(path));
+    let mut content = T::default();
+    let mut last = read(path);
     update(&mut content, &last.clone().map_err(wrong)?).map_err(|reason| wrong(reason.into()))?;
     let (sender, receiver) = watch::channel(content);
     let file = path.to_owned();

@@ -72,7 +72,8 @@ mod tests {
 
     fn anchors(share: f32, questions: usize) -> Anchors {
         let mut config = RunConfig::default();
-        (config.rollout.anchor_share, config.rollout.prompts_per_step) = (share, 10);
+        config.rollout.anchor_share = share;
+        config.rollout.prompts_per_step = 10;
         Anchors::of(&config, questions)
     }
 
@@ -104,7 +105,8 @@ mod tests {
             "not clear"
         );
         assert_eq!(retention("11111111", ""), None, "given up");
-        let (one, two) = (of("1111"), of("2222"));
+        let one = of("1111");
+        let two = of("2222");
         assert_eq!(Retention::of([(&one, &one), (&one, &two), (&two, &two)]), Retention { clear: 3, retained: 2 });
     }
 }

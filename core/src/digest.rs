@@ -48,7 +48,8 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
 /// # Errors
 /// Reading fails.
 pub fn sha256_of(reader: &mut impl std::io::Read) -> std::io::Result<String> {
-    let (mut hash, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; 1 << 20];
     loop {
         match reader.read(&mut buffer)? {
             0 => return Ok(hash.finish_hex()),

@@ -197,7 +197,8 @@ impl SequenceLoss {
 /// The divisor of a gradient batch: total tokens, number of sequences, or sequences × `length_limit`.
 /// `lengths` covers all sequences of the batch on all ranks; empty sequences count too.
 pub fn normaliser(aggregation: Aggregation, lengths: impl IntoIterator<Item = usize>, length_limit: usize) -> f64 {
-    let (mut sequences, mut tokens) = (0u64, 0u64);
+    let mut sequences = 0u64;
+    let mut tokens = 0u64;
     for n in lengths {
         sequences += 1;
         tokens += n as u64;
@@ -296,7 +297,8 @@ pub fn grpo(s: &Sequence<'_>, rule: &GrpoRule, normaliser: f64) -> Result<Sequen
 
 /// Returns ratio · logπ, a one-sample estimate of the negative entropy of π, and its derivative with respect to logπ.
 fn negative_entropy(logp: f32, old: f32) -> (f64, f64) {
-    let (logp, old) = (f64::from(logp), f64::from(old));
+    let logp = f64::from(logp);
+    let old = f64::from(old);
     let ratio = (logp - old).clamp(-LOG_RATIO_LIMIT, LOG_RATIO_LIMIT).exp();
     (ratio * logp, ratio * (logp + 1.0))
 }
@@ -372,7 +374,8 @@ fn importance(s: &Sequence<'_>, rule: &GrpoRule) -> Vec<f64> {
     let Some(sampler) = s.sampler.filter(|_| rule.correction != Correction::None) else {
         return vec![1.0; s.logp.len()];
     };
-    let (cap, floor) = (f64::from(rule.importance_cap), f64::from(rule.importance_floor));
+    let cap = f64::from(rule.importance_cap);
+    let floor = f64::from(rule.importance_floor);
     let sampled = Sequence { logp: s.old, old: sampler, ..*s };
     log_ratios(&sampled, rule.ratio).into_iter().map(|l| rule.correction.weight(l.exp(), cap, floor)).collect()
 }

@@ -69,12 +69,14 @@ pub fn dpo(
     pairs: f64,
 ) -> Result<[SequenceLoss; 2], ObjectiveError> {
     for one in [better, worse] {
-        let (want, got) = (one.logp.len(), one.reference.len());
+        let want = one.logp.len();
+        let got = one.reference.len();
         if got != want {
             return Err(ObjectiveError::Length { what: "reference log-probs", got, want });
         }
     }
-    let (beta, wrong) = (f64::from(rule.beta), f64::from(rule.label_smoothing));
+    let beta = f64::from(rule.beta);
+    let wrong = f64::from(rule.label_smoothing);
     let margin = beta * (better.lead() - worse.lead());
     // −(1 − ε) log σ(m) − ε log σ(−m); its slope is σ(m) − (1 − ε).
     let loss = (1.0 - wrong) * softplus(-margin) + wrong * softplus(margin);

@@ -134,7 +134,8 @@ impl TaskKind {
 
     /// How responses are sampled.
     pub fn sampling(self, config: &RunConfig) -> Sampling {
-        let (rollout, eval) = (&config.rollout, &config.eval);
+        let rollout = &config.rollout;
+        let eval = &config.eval;
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
         match self.settings_kind(config) {
             Self::Train | Self::Blind | Self::Anchor => Sampling {
@@ -200,7 +201,9 @@ mod tests {
     #[test]
     fn views_grow_over_their_ramp() {
         let mut config = RunConfig::default();
-        (config.view.rotate, config.view.ramp_steps, config.teacher.view_strength) = (12.0, 4, 0.5);
+        config.view.rotate = 12.0;
+        config.view.ramp_steps = 4;
+        config.teacher.view_strength = 0.5;
         let turned = |kind: TaskKind, step| kind.augmentation(&config, step).rotate;
         assert_eq!([0, 1, 3, 4, 90].map(|step| turned(TaskKind::Train, step)), [3.0, 6.0, 12.0, 12.0, 12.0]);
         assert_eq!((turned(TaskKind::Teach, 0), turned(TaskKind::EvalGreedy, 0)), (6.0, 12.0));

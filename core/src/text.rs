@@ -17,7 +17,9 @@ pub fn plural(n: u64, noun: &str) -> String {
 
 /// Wraps `head` followed by `text` at `width` characters without splitting words. Lines after the first are indented by `indent` spaces.
 pub fn hanging(head: &str, text: &str, indent: usize, width: usize) -> String {
-    let (mut out, mut used, mut begun) = (head.to_owned(), head.chars().count(), false);
+    let mut out = head.to_owned();
+    let mut used = head.chars().count();
+    let mut begun = false;
     for word in text.split(' ') {
         let length = word.chars().count();
         if begun && used + 1 + length > width {

@@ -58,7 +58,10 @@ pub struct Completion {
 impl Completion {
     /// An empty completion with the given sample index.
     pub fn blank(sample: u32) -> Self {
-        let (tokens, logprobs, text, spans) = Default::default();
+        let tokens = Default::default();
+        let logprobs = Default::default();
+        let text = Default::default();
+        let spans = Default::default();
         Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None, spans, masked: Vec::new() }
     }
 

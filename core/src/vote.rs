@@ -217,7 +217,8 @@ impl VoteRecord {
 
     /// Whether the largest cluster leads the second by at least `deviations` standard deviations, assuming that both answers are equally likely.
     pub fn leads_by(&self, deviations: u32) -> bool {
-        let (first, second) = (u64::from(self.votes(0)), u64::from(self.votes(1)));
+        let first = u64::from(self.votes(0));
+        let second = u64::from(self.votes(1));
         first.abs_diff(second).pow(2) >= u64::from(deviations).pow(2) * (first + second)
     }
 

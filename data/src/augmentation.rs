@@ -90,7 +90,8 @@ struct Affine {
 
 impl Affine {
     fn draw(stream: &mut Stream, config: &AugmentationConfig, width: u32, height: u32) -> Self {
-        let (width, height) = (f64::from(width), f64::from(height));
+        let width = f64::from(width);
+        let height = f64::from(height);
         let shift = f64::from(config.shift.clamp(0.0, 1.0));
         let shift = [around(stream, 0, shift) * width, around(stream, 1, shift) * height];
         let angle = around(stream, 2, f64::from(config.rotate_degrees.clamp(0.0, 180.0))).to_radians();
@@ -100,7 +101,8 @@ impl Affine {
     }
 
     fn source(&self, x: f64, y: f64) -> (f64, f64) {
-        let (dx, dy) = (x - self.centre[0] - self.shift[0], y - self.centre[1] - self.shift[1]);
+        let dx = x - self.centre[0] - self.shift[0];
+        let dy = y - self.centre[1] - self.shift[1];
         (self.centre[0] + self.cos * dx + self.sin * dy, self.centre[1] - self.sin * dx + self.cos * dy)
     }
 }
@@ -109,7 +111,8 @@ impl Affine {
 fn sin_cos(x: f64) -> (f64, f64) {
     let square = x * x;
     let series = |first: f64, start: u32| {
-        let (mut term, mut sum) = (first, first);
+        let mut term = first;
+        let mut sum = first;
         for k in 0..9 {
             let n = f64::from(start + 2 * k);
             term *= -square / (n * (n + 1.0));
@@ -124,9 +127,12 @@ fn sin_cos(x: f64) -> (f64, f64) {
 fn bilinear(image: &RgbImage, x: f64, y: f64) -> [f64; 3] {
     let x = x.clamp(0.0, f64::from(image.width() - 1));
     let y = y.clamp(0.0, f64::from(image.height() - 1));
-    let (left, top) = (x.floor() as u32, y.floor() as u32);
-    let (right, below) = ((left + 1).min(image.width() - 1), (top + 1).min(image.height() - 1));
-    let (fx, fy) = (x - f64::from(left), y - f64::from(top));
+    let left = x.floor() as u32;
+    let top = y.floor() as u32;
+    let right = (left + 1).min(image.width() - 1);
+    let below = (top + 1).min(image.height() - 1);
+    let fx = x - f64::from(left);
+    let fy = y - f64::from(top);
     let corners = [(left, top), (right, top), (left, below), (right, below)].map(|(cx, cy)| image.get_pixel(cx, cy).0);
     let weights = [(1.0 - fx) * (1.0 - fy), fx * (1.0 - fy), (1.0 - fx) * fy, fx * fy];
     [0, 1, 2].map(|channel| corners.iter().zip(weights).map(|(c, w)| f64::from(c[channel]) * w).sum())
@@ -183,7 +189,8 @@ mod tests {
         let config = AugmentationConfig { rotate_degrees: 180.0, ..still() };
         for seed in 0..32 {
             let stream = || Stream::named("view", &[seed]);
-            let (affine, angle) = (Affine::draw(&mut stream(), &config, 8, 8), around(&mut stream(), 2, 180.0));
+            let affine = Affine::draw(&mut stream(), &config, 8, 8);
+            let angle = around(&mut stream(), 2, 180.0);
             assert!((affine.sin.atan2(affine.cos).to_degrees() - angle).abs() < 1e-6, "{angle}");
         }
     }

@@ -122,7 +122,8 @@ fn unreadable(error: image::ImageError) -> DecodeError {
 }
 
 fn few_enough(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-    let (bytes, max) = (bytes.len() as u64, limits.max_bytes);
+    let bytes = bytes.len() as u64;
+    let max = limits.max_bytes;
     if bytes > max { Err(DecodeError::TooManyBytes { bytes, max }) } else { Ok(()) }
 }
 
@@ -138,7 +139,8 @@ fn open<'a>(bytes: &'a [u8], limits: &Limits) -> Result<Box<dyn ImageDecoder + '
     reader.limits(allowed);
     let decoder = reader.into_decoder().map_err(unreadable)?;
     let (width, height) = decoder.dimensions();
-    let (pixels, max) = (u64::from(width) * u64::from(height), limits.max_pixels);
+    let pixels = u64::from(width) * u64::from(height);
+    let max = limits.max_pixels;
     if pixels > max {
         return Err(DecodeError::TooManyPixels { width, height, max });
     }
@@ -182,7 +184,8 @@ fn is_marker(byte: u8) -> bool {
 
 /// Any pixel type to RGB with 8 bits.
 fn to_rgb(picture: DynamicImage) -> RgbImage {
-    let (width, height) = (picture.width(), picture.height());
+    let width = picture.width();
+    let height = picture.height();
     let picture = match picture {
         DynamicImage::ImageRgb8(p) => return p,
         other => other,

@@ -48,7 +48,8 @@ fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repe
 pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool, count: usize) -> Vec<usize> {
     let mut seen: HashSet<usize> = prompts_of_step(seed, step, per_step, n, repeats).into_iter().collect();
     let needed = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
-    let (mut out, mut next) = (Vec::new(), step);
+    let mut out = Vec::new();
+    let mut next = step;
     // Every record comes once an epoch: the walk ends.
     while out.len() < needed {
         next += 1;
@@ -164,13 +165,15 @@ mod tests {
 
     #[test]
     fn only_what_would_repeat_is_moved() {
-        let (n, per_step) = (8000, 128);
+        let n = 8000;
+        let per_step = 128;
         let drawn = |seed, step| prompts_of_step(seed, step, per_step, n, true);
         let walked = |seed, step| prompts_of_step(seed, step, per_step, n, false);
         // Computed in Python (tests/golden/counter_rng.py): in the step between two epochs, seed 1 repeats nothing, seed 3 two records, seed 5 one.
         assert_eq!(walked(1, 62), drawn(1, 62));
         for (seed, twice) in [(3, vec![2539, 4562]), (5, vec![7650])] {
-            let (old, new) = (drawn(seed, 62), walked(seed, 62));
+            let old = drawn(seed, 62);
+            let new = walked(seed, 62);
             let mut moved: Vec<usize> = old.iter().zip(&new).filter(|(a, b)| a != b).map(|(a, _)| *a).collect();
             moved.sort_unstable();
             assert_eq!(moved, twice);

@@ -27,7 +27,8 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub fn new(verb: &str, path: &Path) -> Self {
-        let (what, began) = (format!("{verb} {}", path.display()), Instant::now());
+        let what = format!("{verb} {}", path.display());
+        let began = Instant::now();
         Self { what, rows: Cell::new(0), all: None, began, due: Cell::new(began + FIRST) }
     }
 
@@ -52,7 +53,8 @@ impl Progress {
         self.rows.update(|rows| rows + 1);
         (now >= self.due.get()).then(|| {
             self.due.set(now + INTERVAL);
-            let (rows, seconds) = (self.rows.get(), (now - self.began).as_secs_f64());
+            let rows = self.rows.get();
+            let seconds = (now - self.began).as_secs_f64();
             let streamed = || format!("{} so far, {}", count(rows, "row"), row_rate(rows as f64, seconds));
             format!("{}: {}", self.what, self.all.map_or_else(streamed, |all| progress(rows, all, seconds)))
         })

@@ -43,7 +43,8 @@ pub fn number_images<T: Clone>(question: &str, images: Vec<T>) -> (String, Vec<T
     let named = |i: usize| found.iter().any(|(_, n)| *n == i + 1);
     let unnamed: Vec<T> =
         images.iter().enumerate().filter(|(i, _)| !named(*i)).map(|(_, image)| image.clone()).collect();
-    let (mut text, mut at) = (IMAGE_PLACEHOLDER.repeat(unnamed.len()), 0);
+    let mut text = IMAGE_PLACEHOLDER.repeat(unnamed.len());
+    let mut at = 0;
     for (marker, _) in &found {
         text += question.get(at..marker.start).unwrap_or_default();
         text += IMAGE_PLACEHOLDER;

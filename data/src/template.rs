@@ -43,7 +43,8 @@ impl Template {
     /// Quotes the brace that is alone.
     pub fn check(text: &str) -> Result<(), LoneBrace> {
         let alone = |from: &str, problem| Err(LoneBrace { at: from.chars().take(20).collect(), problem });
-        let (mut open, mut rest) = (Vec::new(), text);
+        let mut open = Vec::new();
+        let mut rest = text;
         while let Some(at) = rest.find(['{', '}']) {
             let from = &rest[at..];
             let doubled = from.starts_with("{{") || from.starts_with("}}");
@@ -102,7 +103,9 @@ impl Template {
     pub fn render(&self, cell: impl Fn(&str) -> Option<Shown>) -> String {
         let mut lines = Vec::new();
         for line in &self.0 {
-            let (mut text, mut columns, mut filled) = (String::new(), 0, 0);
+            let mut text = String::new();
+            let mut columns = 0;
+            let mut filled = 0;
             for part in line {
                 match part {
                     Part::Literal(literal) => text.push_str(literal),

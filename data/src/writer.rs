@@ -120,7 +120,9 @@ fn write_images(
     rows: &[Record],
     get: impl Fn(&crate::record::ImageBytes) -> Result<Option<Vec<u8>>, DataError>,
 ) -> parquet::errors::Result<()> {
-    let (mut values, mut definition, mut repetition) = (Vec::new(), Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut definition = Vec::new();
+    let mut repetition = Vec::new();
     for row in rows {
         if row.images.is_empty() {
             definition.push(1);

@@ -114,7 +114,8 @@ fn train(config: &ModelConfig, engine: &Engine, weights: &mut [f32], budget: f64
 fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let usage = "usage: gpu_speed CONFIG_JSON DEVICE [seconds] [train|decode]";
-    let (path, device) = (arguments.next().ok_or(usage)?, arguments.next().ok_or(usage)?);
+    let path = arguments.next().ok_or(usage)?;
+    let device = arguments.next().ok_or(usage)?;
     let budget = arguments.next().map_or(Ok(20.0), |s| s.parse())?;
     let only = arguments.next();
     let device: Devices = device.parse()?;

@@ -261,7 +261,8 @@ impl Loader {
             )));
         }
         devices.check()?;
-        let (plan, threads) = (Plan::new(config, &parts)?, threads.max(1));
+        let plan = Plan::new(config, &parts)?;
+        let threads = threads.max(1);
         let filler = match devices.first() {
             #[cfg(feature = "candle")]
             Device::CandleCpu | Device::Cuda(_) => {

@@ -18,7 +18,9 @@ pub struct Row {
 
 impl Row {
     pub fn new(group: usize, key: &SampleKey) -> Self {
-        let (tokens, logprobs, spans) = Default::default();
+        let tokens = Default::default();
+        let logprobs = Default::default();
+        let spans = Default::default();
         Self { group, tokens, finish: None, spans, logprobs, stream: Stream::of_sample(key) }
     }
 

@@ -151,14 +151,17 @@ fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
 /// The lowest rank that stays when the lightest are taken away until they would weigh more than 1 − `top_p` of all. The highest stays.
 fn least_of_nucleus(mut ranks: &mut [u64], top_p: f32) -> u64 {
     let sum = |ranks: &[u64]| ranks.iter().map(|&rank| weight_of(rank)).sum::<f64>();
-    let (mut budget, mut least) = ((1.0 - f64::from(top_p)) * sum(ranks), ranks.iter().copied().max().unwrap_or(0));
+    let mut budget = (1.0 - f64::from(top_p)) * sum(ranks);
+    let mut least = ranks.iter().copied().max().unwrap_or(0);
     while !ranks.is_empty() {
         let (lighter, &mut middle, heavier) = ranks.select_nth_unstable(ranks.len() / 2);
         let weight = sum(lighter) + weight_of(middle);
         if weight > budget {
-            (ranks, least) = (lighter, middle);
+            ranks = lighter;
+            least = middle;
         } else {
-            (ranks, budget) = (heavier, budget - weight);
+            ranks = heavier;
+            budget = budget - weight;
         }
     }
     least

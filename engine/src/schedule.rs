@@ -65,7 +65,10 @@ fn cut(lengths: impl Iterator<Item = usize>, limit: usize) -> Vec<Range<usize>> 
     let mut rows = 0;
     for (i, n) in lengths.enumerate() {
         match parts.last_mut() {
-            Some(part) if rows + n <= limit => (part.end, rows) = (i + 1, rows + n),
+            Some(part) if rows + n <= limit => {
+                part.end = i + 1;
+                rows = rows + n;
+            }
             _ => {
                 parts.push(i..i + 1);
                 rows = n;

@@ -54,7 +54,8 @@ impl Trainer {
         let owned = owned.start.min(n)..owned.end.clamp(owned.start.min(n), n);
         // Each allocated as zeros: memory that is never written is never resident.
         let lanes = (0..lanes.max(1)).map(|_| Buffer::zeros(n)).collect();
-        let (m, v) = (vec![0.0; owned.len()], vec![0.0; owned.len()]);
+        let m = vec![0.0; owned.len()];
+        let v = vec![0.0; owned.len()];
         advise_huge_pages(&m);
         advise_huge_pages(&v);
         Self { engine, optim, checkpointing: false, sharing: Sharing::Stems, lanes, used: 0, owned, m, v, t: 0 }
@@ -253,7 +254,9 @@ impl Trainer {
         // Move instead of copying into the existing buffers, which would hold both in memory for a while.
         advise_huge_pages(&m);
         advise_huge_pages(&v);
-        (self.m, self.v, self.t) = (m, v, t);
+        self.m = m;
+        self.v = v;
+        self.t = t;
         self.clear();
         Ok(())
     }

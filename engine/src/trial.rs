@@ -9,7 +9,8 @@ const WEIGHTS: usize = 1 << 24;
 /// Multiplies `[rows, inner]` by `[inner, columns]` on up to `threads` threads. Calls `go_on` after each product, and stops when it returns false.
 pub fn multiply([rows, inner, columns]: [usize; 3], threads: usize, mut go_on: impl FnMut() -> bool) {
     let size = (inner * padded(columns)).max(1);
-    let (left, weights) = (vec![0.5; rows * inner], vec![0.25; size * (WEIGHTS / size).clamp(1, 32)]);
+    let left = vec![0.5; rows * inner];
+    let weights = vec![0.25; size * (WEIGHTS / size).clamp(1, 32)];
     let mut out = vec![0.0; rows * columns];
     with_threads(threads, || {
         for right in weights.chunks(size).cycle() {

@@ -63,7 +63,8 @@ fn one(device: usize) -> Result<(), CollectiveError> {
     let start = Instant::now();
     group.barrier("end")?;
     row("barrier", start, true)?;
-    let (start, mut sent) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut sent = 0;
     let mut group = Communicator::form(&new_id()?, 0, 1, device, timeout())?;
     let mut give = |_: u64, len: usize| {
         sent += len;

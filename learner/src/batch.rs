@@ -107,7 +107,8 @@ impl Batch {
         if items.len() != head.items as usize {
             return Err(broken(format!("{} groups arrived, {} were promised", items.len(), head.items)));
         }
-        let (mut read, mut gated) = (Vec::with_capacity(items.len()), 0);
+        let mut read = Vec::with_capacity(items.len());
+        let mut gated = 0;
         for (prompt_index, item) in items.into_iter().enumerate() {
             let (Some(prompt), Some(mut group)) = (item.prompt, item.group) else {
                 return Err(broken(format!("item {prompt_index} lacks its prompt or group")));
@@ -122,8 +123,8 @@ impl Batch {
             {
                 return Err(broken(format!("slot {prompt_index} was sampled by version {}", group.version)));
             }
-            let (worker, instruction_set) =
-                (std::mem::take(&mut group.worker), std::mem::take(&mut group.instruction_set));
+            let worker = std::mem::take(&mut group.worker);
+            let instruction_set = std::mem::take(&mut group.instruction_set);
             let below = below_gate(&group, head.rollbacks, config)?;
             gated += u64::from(below);
             let barred = below || head.rollback_to.is_some();
@@ -251,7 +252,8 @@ fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequenc
             let mut pair = vec![Sequence::of(better.clone(), 1.0), Sequence::of(worse.clone(), -1.0)];
             for sequence in pair.iter_mut().filter(|s| between && s.view != 0) {
                 // The sampler's log-probs belong to the augmented prompt, so they no longer apply.
-                (sequence.view, sequence.sampler) = (0, Vec::new());
+                sequence.view = 0;
+                sequence.sampler = Vec::new();
             }
             (Usage::Train, pair)
         }

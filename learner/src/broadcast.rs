@@ -44,7 +44,9 @@ impl Broadcaster {
             Ok(round) => {
                 self.id = None;
                 let interrupt = self.interrupt();
-                let (device, fabric, session) = (self.device, self.fabric.clone(), session.clone());
+                let device = self.device;
+                let fabric = self.fabric.clone();
+                let session = session.clone();
                 let weights = weights.clone();
                 self.under_way = Some(tokio::spawn(async move {
                     let precision = session.config.train.precision;
@@ -109,7 +111,8 @@ fn send(
     precision: Precision,
     interrupt: Interrupt,
 ) -> Result<(), CollectiveError> {
-    let (start, size) = (Instant::now(), weight_size(precision));
+    let start = Instant::now();
+    let size = weight_size(precision);
     let total = (weights.len() * size) as u64;
     if total != round.weights_bytes {
         return Err(CollectiveError::Arguments {
@@ -127,7 +130,8 @@ fn send(
     broadcast(&mut group, start, total, Way::Send(&mut give))?;
     group.close(start)?;
     metric::WEIGHT_SYNC_BYTES.with(["nccl"]).increment(total);
-    let (version, members) = (round.version, round.members.len());
+    let version = round.version;
+    let members = round.members.len();
     tracing::debug!(version, members, bytes = total, seconds = start.elapsed().as_secs_f64(), "weights broadcast");
     Ok(())
 }

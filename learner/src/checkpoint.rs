@@ -119,7 +119,8 @@ pub fn load(
     parts: &Partition,
     owned: &Range<usize>,
 ) -> Result<Loaded, CheckpointError> {
-    let (layout, file) = (&parts.trainable, weights_file(parts));
+    let layout = &parts.trainable;
+    let file = weights_file(parts);
     let (dir, manifest, state) = open(run_dir, named, FORMAT)?;
     let (moments, has_teacher) = verify(&dir, &manifest, file)?;
     let weights = load_safetensors(&dir.join(file), layout)?;
@@ -141,7 +142,8 @@ fn open(run_dir: &Path, named: &CheckpointRef, format: u32) -> Result<(PathBuf, 
     let dir = run_dir.join("checkpoints").join(name);
     let path = dir.join(MANIFEST);
     let text = fs::read(&path).map_err(io(&path, "read it"))?;
-    let (found, promised) = (sha256_hex(&text), &named.manifest);
+    let found = sha256_hex(&text);
+    let promised = &named.manifest;
     if found != *promised {
         return Err(damaged(&dir, format!("{MANIFEST} has SHA-256 {found}, the ledger says {promised}")));
     }
@@ -229,7 +231,8 @@ fn first_usable<T>(
     load: impl Fn(&CheckpointRef) -> Result<T, CheckpointError>,
 ) -> Result<Option<T>, LearnerError> {
     for one in named {
-        let (name, loaded) = (&one.name, load(one));
+        let name = &one.name;
+        let loaded = load(one);
         if let Err(error) = &loaded {
             quorum_core::metric::CHECKPOINT_FAILURES.with(["verify"]).increment(1);
             tracing::warn!(%error, "checkpoint not used; falling back to an older one");
@@ -302,7 +305,8 @@ fn measured(dir: &Path, files: &[&str]) -> Result<Vec<Entry>, CheckpointError> {
 fn measure(path: &Path) -> Result<Entry, CheckpointError> {
     let mut file = File::open(path).map_err(io(path, "open it"))?;
     let mut hash = Sha256::new();
-    let (mut part, mut bytes) = (vec![0u8; 1 << 20], 0u64);
+    let mut part = vec![0u8; 1 << 20];
+    let mut bytes = 0u64;
     loop {
         let n = file.read(&mut part).map_err(io(path, "read it"))?;
         if n == 0 {

@@ -22,7 +22,9 @@ fn test_params(seed: f32) -> Vec<f32> {
 }
 
 fn write_step(dir: &Path, step: u64) -> Written {
-    let (w, m, v) = (test_params(step as f32), test_params(0.5), test_params(0.25));
+    let w = test_params(step as f32);
+    let m = test_params(0.5);
+    let v = test_params(0.25);
     let state = state(step, step * 2, &params_digest(&w), "run", "config");
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     write(dir, held, OptimState { m: &m, v: &v, t: step * 2 }).unwrap()
@@ -48,7 +50,9 @@ fn a_checkpoint_comes_back_bit_for_bit() {
 #[test]
 fn moments_in_several_files_come_back() {
     let dir = tempfile::tempdir().unwrap();
-    let (w, m, v) = (test_params(1.0), test_params(0.5), test_params(0.25));
+    let w = test_params(1.0);
+    let m = test_params(0.5);
+    let v = test_params(0.25);
     let draft = draft::Draft::begin(dir.path(), 3).unwrap();
     let moments = sharded::write_all(&draft.temporary, 4, OptimState { m: &m, v: &v, t: 6 }).unwrap();
     // Shards consist of whole blocks, and so few parameters fit in one.
@@ -67,7 +71,9 @@ fn moments_in_several_files_come_back() {
 #[test]
 fn a_teacher_of_its_own_weights_comes_back_and_its_damage_is_found() {
     let dir = tempfile::tempdir().unwrap();
-    let (w, teacher, m) = (test_params(1.0), test_params(9.0), test_params(0.5));
+    let w = test_params(1.0);
+    let teacher = test_params(9.0);
+    let m = test_params(0.5);
     let held = Contents {
         parts: &parts(),
         state: &state(4, 8, &params_digest(&w), "run", "config"),
@@ -121,7 +127,8 @@ fn every_flipped_byte_and_every_truncation_is_found() {
 fn older_files_under_their_own_manifest_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().join("checkpoints/step-000002");
-    let (w, older) = (test_params(2.0), test_params(0.125));
+    let w = test_params(2.0);
+    let older = test_params(0.125);
     let state = state(2, 4, &params_digest(&w), "run", "config");
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     let write = |m: &[f32]| write(dir.path(), held, OptimState { m, v: &older, t: 4 }).unwrap();
@@ -179,7 +186,8 @@ fn a_checkpoint_that_cannot_be_written_leaves_nothing_behind() {
     fs::create_dir_all(dir.path().join("checkpoints")).unwrap();
     // A file blocks the directory's path, which is only discovered after all files are written.
     fs::write(dir.path().join("checkpoints/step-000001"), b"").unwrap();
-    let (w, state) = (test_params(1.0), state(1, 2, &params_digest(&test_params(1.0)), "run", "config"));
+    let w = test_params(1.0);
+    let state = state(1, 2, &params_digest(&test_params(1.0)), "run", "config");
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     let error = write(dir.path(), held, OptimState { m: &w, v: &w, t: 2 }).unwrap_err();
     assert!(!error.is_full() && error.to_string().contains("step-000001"), "{error}");

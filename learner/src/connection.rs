@@ -142,7 +142,8 @@ impl Connection {
 
     /// What calls between ranks look at while they wait: the reason to give up, once there is one.
     pub fn interrupt(&self) -> Interrupt {
-        let (heartbeat, stop) = (self.heartbeat.clone(), self.stop.clone());
+        let heartbeat = self.heartbeat.clone();
+        let stop = self.stop.clone();
         Arc::new(move || match heartbeat.pulse() {
             _ if stop.is_cancelled() => Some("asked to stop by a signal".into()),
             Pulse::Beating => None,
@@ -162,7 +163,8 @@ impl Connection {
         let start = Instant::now();
         loop {
             let reply = self.wait(self.session.retry(CALL, self.patience, || {
-                let (link, request) = (self.session.link.clone(), request.clone());
+                let link = self.session.link.clone();
+                let request = request.clone();
                 async move { link.call(CALL, POLL + GRACE, link.learner().form_group(request)).await }
             }))?;
             let missing = || reply.missing.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
@@ -190,7 +192,8 @@ impl Connection {
     /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         loop {
-            let (session, timeout) = (&self.session, self.patience);
+            let session = &self.session;
+            let timeout = self.patience;
             let (head, items) = self.wait(session.retry("NextBatch", timeout, || poll_batch(session, step)))?;
             match head.state() {
                 v1::BatchState::Ready => return Ok(Some((head, items))),

@@ -110,7 +110,8 @@ fn encode_item(
     let mut read = |augmentation: u32| match prompts.entry(augmentation) {
         Entry::Occupied(known) => Ok(known.get().clone()),
         Entry::Vacant(new) => {
-            let (system, text) = (item.prompt.system.as_deref(), scene.text(&item.prompt.text, augmentation));
+            let system = item.prompt.system.as_deref();
+            let text = scene.text(&item.prompt.text, augmentation);
             let encoded = processor.encode_prompt_with_system(system, &text, &scene.augmented(augmentation));
             encoded.map(|prompt| new.insert(Arc::new(prompt)).clone()).map_err(|e| wrong(e.to_string()))
         }
@@ -157,7 +158,8 @@ mod tests {
             worker: String::new(),
             instruction_set: String::new(),
         };
-        let (expected_digest, items) = (String::new(), vec![item]);
+        let expected_digest = String::new();
+        let items = vec![item];
         let batch =
             Batch { step: 0, expected_digest, checkpoint: false, rollback_to: None, rollbacks: 0, gated: 0, items };
         assert_eq!(estimated_tokens(&batch, &[(0, 0, 0), (0, 1, 0)], &RunConfig::default()), [529, 542]);

@@ -43,7 +43,9 @@ impl Learner<'_> {
             return Err(self.refuse(worst, &found.broken));
         }
         if let Some(worst) = mismatch::worst(&found.beyond).filter(|_| self.group.leads()) {
-            let (prompt_index, worker, nats) = (worst.slot, &worst.by.worker, worst.nats);
+            let prompt_index = worst.slot;
+            let worker = &worst.by.worker;
+            let nats = worst.nats;
             tracing::warn!(
                 step = self.step,
                 slot = prompt_index,
@@ -82,7 +84,8 @@ impl Learner<'_> {
         let mut reported = Ok(Vec::new());
         if self.group.leads() {
             reported = c.wait(c.session.retry("Refuse", RETRY_TIMEOUT, || {
-                let (link, request) = (c.session.link.clone(), request.clone());
+                let link = c.session.link.clone();
+                let request = request.clone();
                 async move { link.call("Refuse", COMMIT, link.learner().refuse(request)).await.map(|_| Vec::new()) }
             }));
         }

@@ -165,7 +165,8 @@ impl Group {
         match all.iter().enumerate().find(|(_, other)| other.as_slice() != mine.as_bytes()) {
             None => Ok(()),
             Some((rank, other)) => {
-                let (mine, other) = (mine.to_owned(), String::from_utf8_lossy(other).into_owned());
+                let mine = mine.to_owned();
+                let other = String::from_utf8_lossy(other).into_owned();
                 Err(LearnerError::Apart { what, own: self.share.rank, mine, rank, other })
             }
         }

@@ -97,7 +97,8 @@ impl Learner<'_> {
     /// Names the image or prompt index that failed.
     pub fn encode(&mut self, batch: &Batch) -> Result<Packs, LearnerError> {
         let start = Instant::now();
-        let (mut outline, share) = (outline(batch, &self.config), self.group.share());
+        let mut outline = outline(batch, &self.config);
+        let share = self.group.share();
         // The deal changes the order of sums, which runs on our CPU kernels must keep.
         let balanced = self.config.learner.reduction == Reduction::Fast
             && matches!(self.group.ranks().transport(), "nccl" | "torch");

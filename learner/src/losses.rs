@@ -91,8 +91,8 @@ pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
         let (own, tail) = tail.split_at_checked(usize::try_from(count).ok()?.checked_mul(SEQUENCE)?)?;
         let sequences = own.as_chunks::<SEQUENCE>().0.iter().map(sequence).collect();
         let mismatch = Some(f64::from_bits(mismatch)).filter(|nats| !nats.is_nan());
-        let (entropy, apart) =
-            (f64::from_bits(entropy), Spread { sum: f64::from_bits(sum), kl: f64::from_bits(kl), counts });
+        let entropy = f64::from_bits(entropy);
+        let apart = Spread { sum: f64::from_bits(sum), kl: f64::from_bits(kl), counts };
         packs.push(PackLosses { sequences, entropy, mismatch, apart });
         rest = tail;
     }

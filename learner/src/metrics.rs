@@ -225,7 +225,8 @@ fn show_zeros() {
 /// Shows what is in use on this rank's GPU, by whatever process, and the most that was seen.
 pub fn gpu_memory(rank: usize, bytes: u64) {
     static PEAK: AtomicU64 = AtomicU64::new(0);
-    let (rank, peak) = (rank.to_string(), PEAK.fetch_max(bytes, Ordering::Relaxed).max(bytes));
+    let rank = rank.to_string();
+    let peak = PEAK.fetch_max(bytes, Ordering::Relaxed).max(bytes);
     for (kind, value) in [("allocated", bytes), ("peak", peak)] {
         metric::LEARNER_GPU_MEMORY_BYTES.with([rank.as_str(), kind]).set(value as f64);
     }

@@ -109,7 +109,8 @@ impl Spread {
 
     /// What 99 % of the tokens differ by at most, rounded up to a power of two, or to the `largest` difference.
     pub fn p99(&self, largest: f64) -> f64 {
-        let (all, mut below) = (self.counts.iter().sum::<u64>(), 0);
+        let all = self.counts.iter().sum::<u64>();
+        let mut below = 0;
         let bucket = self.counts[..BUCKETS - 1].iter().position(|count| {
             below += count;
             100 * below >= 99 * all

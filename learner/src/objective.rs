@@ -117,7 +117,8 @@ impl GradientBatch<'_> {
         }
         let of = |table: Option<&'_ [Vec<Vec<f32>>]>, k: usize| table.and_then(|t| t.get(i)?.get(k)).cloned();
         let one = |(k, logp): (usize, &Vec<f32>)| {
-            let (old, reference) = (of(self.old, k), of(self.reference, k));
+            let old = of(self.old, k);
+            let reference = of(self.reference, k);
             self.rule.loss(pack, k, logp, old.as_deref(), reference.as_deref(), self.normaliser)
         };
         scores.logprobs.iter().enumerate().map(one).collect()

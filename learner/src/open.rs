@@ -27,11 +27,13 @@ impl<'g> Learner<'g> {
         let session = connection.session.clone();
         let config = session.config.clone();
         let learner_start = session.reply.learner.clone().unwrap_or_default();
-        let (model_dir, run_dir) = (PathBuf::from(&learner_start.model_dir), PathBuf::from(&learner_start.run_dir));
+        let model_dir = PathBuf::from(&learner_start.model_dir);
+        let run_dir = PathBuf::from(&learner_start.run_dir);
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
         same_files(&session.reply.model_files, &model, &model_dir)?;
         let threads = options.threads(&config);
-        let (parts, policy) = (Partition::of(&model.config, &model.layout, &config.train)?, policy(&config, &model));
+        let parts = Partition::of(&model.config, &model.layout, &config.train)?;
+        let policy = policy(&config, &model);
         metric::LEARNER_ROLLOUT_MISMATCH_BOUND_NATS.with([]).set(config.mismatch_bound());
         let cx = Context {
             config: &config,
@@ -69,7 +71,8 @@ impl<'g> Learner<'g> {
             background: None,
         };
         learner.begin(&checkpoints(&learner_start)).map_err(|e| learner.cause(e))?;
-        let (version, digest) = (learner.step, &learner.digest);
+        let version = learner.step;
+        let digest = &learner.digest;
         tracing::info!(version, committed = learner_start.committed_steps, digest, threads, "learner ready");
         Ok(learner)
     }

@@ -53,7 +53,8 @@ where
 {
     let reply = session
         .retry("Publish", timeout, || {
-            let (chunks, link) = (chunks(), session.link.clone());
+            let chunks = chunks();
+            let link = session.link.clone();
             async move { link.call("Publish", CALL, link.learner().publish(stream::iter(chunks))).await }
         })
         .await?;

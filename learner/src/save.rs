@@ -60,7 +60,8 @@ impl Learner<'_> {
     /// Has the checkpoint that was begun finished beside the loop. Rank 0 then names it by repeating its step's `commit`.
     pub(crate) fn finish_in_background(&mut self, commit: Option<v1::CommitRequest>) {
         let Some(Background::Begun(finish, start)) = self.background.take() else { return };
-        let (session, runtime) = (self.connection.session.clone(), self.connection.runtime().clone());
+        let session = self.connection.session.clone();
+        let runtime = self.connection.runtime().clone();
         let task = self.connection.runtime().spawn_blocking(move || {
             let Written { name: checkpoint, manifest_sha256: checkpoint_manifest, bytes } = finish()?;
             metrics::checkpointed(start.elapsed(), bytes);

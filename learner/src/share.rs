@@ -35,7 +35,8 @@ impl Share {
 pub(crate) fn balance(sizes: &[usize], bins: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..sizes.len()).collect();
     order.sort_by_key(|&i| std::cmp::Reverse(sizes[i]));
-    let (mut held, mut bin_of) = (vec![0; bins.max(1)], vec![0; sizes.len()]);
+    let mut held = vec![0; bins.max(1)];
+    let mut bin_of = vec![0; sizes.len()];
     for i in order {
         bin_of[i] = (0..held.len()).min_by_key(|&bin| held[bin]).unwrap_or(0);
         held[bin_of[i]] += sizes[i];

@@ -107,7 +107,8 @@ impl Transport {
         device: usize,
         timeout: Timeout,
     ) -> Result<Box<dyn Collective>, LearnerError> {
-        let (rank, world) = (world_rank.rank as usize, world_rank.world as usize);
+        let rank = world_rank.rank as usize;
+        let world = world_rank.world as usize;
         tracing::debug!(rank, world, device, id = id.len(), deadline = ?timeout.deadline, "connecting to the other ranks");
         match self {
             #[cfg(feature = "mpi")]

@@ -30,7 +30,8 @@ impl Learner<'_> {
             let Some((head, items)) = self.connection.next_batch(self.step)? else { return Ok(None) };
             // Replayed steps were already trained on, and supervised responses come from the data, so neither can be resampled.
             let sampled = self.config.objective.kind.samples() && head.expected_digest.is_empty();
-            let (vocabulary, forbidden) = (self.model.config.text.vocab_size, &self.policy.forbidden);
+            let vocabulary = self.model.config.text.vocab_size;
+            let forbidden = &self.policy.forbidden;
             let refused = if sampled { unusable(&items, vocabulary, forbidden) } else { Vec::new() };
             if refused.is_empty() {
                 return Ok(Some((head, items)));

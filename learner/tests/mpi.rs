@@ -75,7 +75,8 @@ fn number(name: &str) -> usize {
 
 /// What one rank does.
 fn rank(role: &str) {
-    let (rank, world) = (number("OMPI_COMM_WORLD_RANK"), number("OMPI_COMM_WORLD_SIZE"));
+    let rank = number("OMPI_COMM_WORLD_RANK");
+    let world = number("OMPI_COMM_WORLD_SIZE");
     let deadline = Duration::from_secs(if role == "late" { 2 } else { 60 });
     let claimed_rank = if role == "stranger" { world - 1 - rank } else { rank };
     let mut mpi = Mpi::form(claimed_rank, world, Timeout::new(deadline)).unwrap();
@@ -107,7 +108,8 @@ fn rank(role: &str) {
 }
 
 fn sums(mpi: &mut Mpi) {
-    let (rank, world) = (mpi.rank(), mpi.world());
+    let rank = mpi.rank();
+    let world = mpi.world();
     let one = ranks::alone();
     for reduction in [Reduction::Fixed, Reduction::Fast] {
         if world > 1 {
@@ -134,7 +136,8 @@ fn sums(mpi: &mut Mpi) {
 
 /// Messages of different lengths, empty ones too.
 fn messages(mpi: &mut Mpi, length: usize) {
-    let (rank, world) = (mpi.rank(), mpi.world());
+    let rank = mpi.rank();
+    let world = mpi.world();
     let mine = vec![rank as u8; if rank == 1 { 0 } else { length }];
     let all = mpi.all_gather_bytes(&mine).unwrap();
     assert_eq!(all.len(), world);

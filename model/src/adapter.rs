@@ -63,7 +63,8 @@ fn trained_projection<'a>(
     trainable: &[f32],
 ) -> Result<Vec<(&'a Entry, Vec<f32>)>, ModelError> {
     let Some((a, b, scale)) = parts.projector_adapter() else { return Ok(Vec::new()) };
-    let (projection, stored) = (Projection::of(&model.config, &model.layout)?, model.stored()?);
+    let projection = Projection::of(&model.config, &model.layout)?;
+    let stored = model.stored()?;
     let inside = format!("{}.", projection.module());
     let trained = |entry: &'a Entry| {
         let mut values = stored.load(&Layout::new([(entry.name.clone(), entry.shape.clone())]))?;
@@ -179,7 +180,8 @@ fn config(model: &Checkpoint, lora: &Lora, base: &str) -> Value {
 }
 
 fn check_length(parts: &Partition, trainable: &[f32]) -> Result<(), ModelError> {
-    let (found, expected) = (trainable.len(), parts.trainable.total());
+    let found = trainable.len();
+    let expected = parts.trainable.total();
     if found == expected {
         return Ok(());
     }
@@ -206,18 +208,22 @@ mod tests {
     #[test]
     fn adapters_are_added_where_they_belong() {
         let model = model("qwen2_text");
-        let (parts, base) = (parts(&model, 2, &[]), model.load_weights().unwrap());
+        let parts = parts(&model, 2, &[]);
+        let base = model.load_weights().unwrap();
         let mut params = parts.fresh_adapters(9);
         assert_eq!(merged(&model, &parts, &params).unwrap(), base, "B is zero");
         params.iter_mut().enumerate().for_each(|(i, x)| *x += (i % 7) as f32 * 0.01);
         let whole = merged(&model, &parts, &params).unwrap();
         for e in model.layout.entries() {
-            let (old, new) = (&base[e.range.clone()], &whole[e.range.clone()]);
+            let old = &base[e.range.clone()];
+            let new = &whole[e.range.clone()];
             let Some((a, b)) = parts.adapter(&e.name) else {
                 assert!(old == new, "{} has no adapter", e.name);
                 continue;
             };
-            let (n, a, b) = (e.shape[1], &params[a.range.clone()], &params[b.range.clone()]);
+            let n = e.shape[1];
+            let a = &params[a.range.clone()];
+            let b = &params[b.range.clone()];
             for i in [0, n + 3, old.len() - 1] {
                 let sum = b[i / n * 2] * a[i % n] + b[i / n * 2 + 1] * a[n + i % n];
                 assert!((new[i] - old[i] - 2.5 * sum).abs() < 1e-6, "{} at {i}", e.name);
@@ -230,7 +236,8 @@ mod tests {
     fn what_learned_replaces_what_was() {
         let model = model("qwen2_5_vl");
         let parts = parts(&model, 0, &["vision"]);
-        let (base, params) = (model.load_weights().unwrap(), vec![0.25; parts.trainable.total()]);
+        let base = model.load_weights().unwrap();
+        let params = vec![0.25; parts.trainable.total()];
         let whole = merged(&model, &parts, &params).unwrap();
         for e in model.layout.entries() {
             let same = whole[e.range.clone()] == base[e.range.clone()];
@@ -245,8 +252,10 @@ mod tests {
             ("qwen2_5_vl", "base_model.model.model.language_model.layers.0.self_attn.v_proj.lora_A.weight", true),
             ("qwen3_vl", "base_model.model.model.language_model.layers.0.self_attn.v_proj.lora_A.weight", true),
         ] {
-            let (model, dir) = (model(family), tempfile::tempdir().unwrap());
-            let (parts, to) = (parts(&model, 2, &[]), dir.path().join("adapter"));
+            let model = model(family);
+            let dir = tempfile::tempdir().unwrap();
+            let parts = parts(&model, 2, &[]);
+            let to = dir.path().join("adapter");
             let params = parts.fresh_adapters(1);
             save_adapter(&to, &model, &parts, &params, "base", &[("README.md", "card".to_owned())]).unwrap();
             let file = std::fs::read(to.join("adapter_model.safetensors")).unwrap();
@@ -259,7 +268,8 @@ mod tests {
             assert_eq!(config["target_modules"].is_string(), regex);
             assert!(to.join("README.md").is_file());
         }
-        let (model, dir) = (model("qwen2_text"), tempfile::tempdir().unwrap());
+        let model = model("qwen2_text");
+        let dir = tempfile::tempdir().unwrap();
         let full = Partition::full(model.layout.clone());
         let error = save_adapter(&dir.path().join("a"), &model, &full, &model.load_weights().unwrap(), "", &[]);
         assert!(error.unwrap_err().to_string().contains("train.lora.rank"));

@@ -218,7 +218,9 @@ mod tests {
             assert_eq!(source.bf16(), precision == Precision::Bf16);
             let mut sink = FrozenSink::new(&partition, source.bf16());
             assert_eq!(sink.total(), source.total());
-            let (mut offset, mut hash, mut back) = (0, Sha256::new(), vec![0.0; params.len()]);
+            let mut offset = 0;
+            let mut hash = Sha256::new();
+            let mut back = vec![0.0; params.len()];
             loop {
                 let bytes = source.read(offset, 100);
                 if bytes.is_empty() {

@@ -68,7 +68,8 @@ pub(crate) fn broken_link(dir: &Path, needed: impl Fn(&str) -> bool) -> Option<S
 
 /// The snapshot that `refs/main` names in a folder of the hub's cache, or else the newest.
 fn current_snapshot(dir: &Path) -> Option<PathBuf> {
-    let (snapshots, main) = (dir.join("snapshots"), std::fs::read_to_string(dir.join("refs/main")).unwrap_or_default());
+    let snapshots = dir.join("snapshots");
+    let main = std::fs::read_to_string(dir.join("refs/main")).unwrap_or_default();
     let rank = |name: &String| (name == main.trim(), snapshots.join(name).metadata().and_then(|m| m.modified()).ok());
     names(&snapshots).into_iter().max_by_key(rank).map(|name| snapshots.join(name))
 }

@@ -96,7 +96,8 @@ impl Partition {
             let problem = format!("names no layer of this model: {:?}", train.lora.targets);
             return Err(ModelError::key("configuration", "train.lora.targets", problem));
         }
-        let (projector_rank, width) = (train.lora.projector_rank as usize, config.text.hidden_size);
+        let projector_rank = train.lora.projector_rank as usize;
+        let width = config.text.hidden_size;
         if projector_rank > 0 && config.sees() {
             tensors.extend(projector_tensors(projector_rank, width));
         }

@@ -37,15 +37,19 @@ pub fn rope_positions(
         ))
     };
     let mut axes = [(); 3].map(|()| Vec::with_capacity(ids.len()));
-    let (mut base, mut i, mut grids) = (0i32, 0, grids.iter());
+    let mut base = 0i32;
+    let mut i = 0;
+    let mut grids = grids.iter();
     while i < ids.len() {
         if Some(ids[i]) != image_token {
             axes.iter_mut().for_each(|axis| axis.push(base));
-            (base, i) = (base + 1, i + 1);
+            base = base + 1;
+            i = i + 1;
             continue;
         }
         let &[t, h, w] = grids.next().ok_or_else(mismatch)?;
-        let (h, w) = (h / merge.max(1), w / merge.max(1));
+        let h = h / merge.max(1);
+        let w = w / merge.max(1);
         let cells = t * h * w;
         if cells == 0 || !ids[i..].get(..cells).is_some_and(|run| run.iter().all(|&id| Some(id) == image_token)) {
             return Err(mismatch());
@@ -55,7 +59,8 @@ pub fn rope_positions(
             let at = [cell / (h * w), cell / w % h, cell % w];
             axes.iter_mut().zip(at).for_each(|(axis, c)| axis.push(base + c as i32));
         }
-        (base, i) = (base + t.max(h).max(w) as i32, i + cells);
+        base = base + t.max(h).max(w) as i32;
+        i = i + cells;
     }
     if grids.next().is_some() {
         return Err(mismatch());

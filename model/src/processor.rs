@@ -79,9 +79,11 @@ impl Processor {
                 Some(ImageProcessor::from_json(file, bytes, vision)?)
             }
         };
-        let (image_token, video_token, max_positions) =
-            (config.image_token_id, config.video_token_id, config.text.max_positions);
-        let (options, spec) = (TemplateOptions::default(), config.spec());
+        let image_token = config.image_token_id;
+        let video_token = config.video_token_id;
+        let max_positions = config.text.max_positions;
+        let options = TemplateOptions::default();
+        let spec = config.spec();
         let causal = spec.layers.iter().all(|layer| layer.attention.causal);
         Ok(Self {
             captions: spec.contrast.map(|_| if causal { Captions::AsLongAsTheyAre } else { Captions::Padded }),

@@ -13,7 +13,9 @@ use half::bf16;
 pub fn retained_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> {
     let stored = base.stored()?;
     let rounded = |x: f32| bf16::from_f32(x).to_f32();
-    let (mut retained, mut total, mut before) = (0.0, 0.0, Vec::new());
+    let mut retained = 0.0;
+    let mut total = 0.0;
+    let mut before = Vec::new();
     for entry in base.layout.entries() {
         let mut after = trained.get(entry.range.clone()).unwrap_or_default().iter();
         stored.pieces(entry, |piece| {

@@ -59,7 +59,8 @@ impl TextTokenizer {
         }
         let named = roles::named_tokens(files)?;
         let eos = named.get("eos_token").and_then(Value::as_str).and_then(|t| inner.token_to_id(t));
-        let (mut stop, mut forbidden) = (Vec::new(), Vec::new());
+        let mut stop = Vec::new();
+        let mut forbidden = Vec::new();
         if !config.family.is_contrastive() {
             stop = roles::stop_tokens(files, eos.filter(|&id| (id as usize) < vocab_size), vocab_size)?;
             forbidden = roles::forbidden_tokens(config, &inner, &named, &stop);
@@ -68,7 +69,8 @@ impl TextTokenizer {
             inner.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).collect();
         specials.sort_by_key(|(id, _)| *id);
         let notes = beyond(&inner, vocab_size);
-        let (inner, specials) = (Arc::new(inner), Arc::new(specials));
+        let inner = Arc::new(inner);
+        let specials = Arc::new(specials);
         Ok(Self { inner, stop, forbidden, named, specials, literal: Arc::default(), vocab_size, notes })
     }
 

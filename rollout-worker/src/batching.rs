@@ -69,7 +69,9 @@ impl Generator {
     /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let (mut next, mut batch, mut part) = (None, Vec::new(), 0);
+            let mut next = None;
+            let mut batch = Vec::new();
+            let mut part = 0;
             while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
                 let mut grants = job.tasks.iter().map(|task| &task.leased.grant);
                 let annotated = grants.any(|grant| grant.features || !grant.candidates.is_empty());
@@ -185,7 +187,8 @@ impl Generator {
     /// Samples a job on an inference server.
     fn ask(&self, server: &Served, Job { weights, tasks }: Job) {
         let (tasks, prepared) = self.readable(tasks);
-        let (mut requests, mut positions) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut positions = Vec::new();
         for (lease, (task, p)) in tasks.iter().zip(&prepared).enumerate() {
             requests.extend(self.requests(&task.leased.grant, p));
             positions.extend((0..p.augmentations.len()).map(|augmentation| (lease, augmentation)));

@@ -32,7 +32,8 @@ impl Generator {
             let mut answer = group.map_or_else(|error| Generated::from(&error), to_message);
             if let Generated::Group(group) = &mut answer {
                 let most = logits.iter().copied().fold(f32::MIN, f32::max);
-                (group.scores, group.features) = (logits.iter().map(|logit| logit - most).collect(), image);
+                group.scores = logits.iter().map(|logit| logit - most).collect();
+                group.features = image;
             }
             Ok::<_, Box<Generated>>(answer)
         };

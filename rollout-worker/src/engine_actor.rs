@@ -49,7 +49,8 @@ impl Drop for Counted {
 impl Task {
     /// Returns a task and the receiver of its answer. Dropping the receiver cancels the task.
     pub fn new(leased: LeasedPrompt, share: Share, cancelled: Cancellations) -> (Self, oneshot::Receiver<Generated>) {
-        let ((reply, answer), samples) = (oneshot::channel(), leased.grant.samples.len());
+        let (reply, answer) = oneshot::channel();
+        let samples = leased.grant.samples.len();
         LOAD.queued(samples);
         (Self { leased, share, reply, cancelled, load: Counted { samples, running: false } }, answer)
     }

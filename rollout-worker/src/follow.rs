@@ -43,7 +43,8 @@ pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, c
 }
 
 async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: RelayCache) {
-    let (mut holds, mut outcome) = (None, None);
+    let mut holds = None;
+    let mut outcome = None;
     loop {
         let round = match member.wait(holds, outcome.clone()).await {
             Ok(round) => round,
@@ -61,7 +62,8 @@ async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: Relay
         if round.members.is_empty() {
             continue;
         }
-        let (version, start) = (round.version, Instant::now());
+        let version = round.version;
+        let start = Instant::now();
         let deadline = Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6));
         state.send_replace(Arrival::Coming(version, tokio::time::Instant::now() + deadline));
         let taking = member.clone();

@@ -102,7 +102,8 @@ impl Generator {
     /// Creates a generator that samples the run's model on an engine or a server.
     pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler>) -> Self {
         let sampler = sampler.into();
-        let (forbidden, stop) = (checkpoint.processor.forbidden_tokens(), checkpoint.processor.stop_tokens().to_vec());
+        let forbidden = checkpoint.processor.forbidden_tokens();
+        let stop = checkpoint.processor.stop_tokens().to_vec();
         Self { sampler, checkpoint, config, forbidden, stop, captions: Captions::default() }
     }
 
@@ -241,7 +242,8 @@ impl Generator {
                 continue;
             }
             let mut images = scene.augmented(spec.view);
-            let (system, text) = (prompt.system.as_deref(), scene.text(&prompt.text, spec.view));
+            let system = prompt.system.as_deref();
+            let text = scene.text(&prompt.text, spec.view);
             let prompt = self.checkpoint.processor.encode_prompt_with_system(system, &text, &images)?;
             if !self.sampler.reads_images() {
                 images.clear();

@@ -88,7 +88,8 @@ mod tests {
         assert_eq!((load.waiting(), load.running()), (0, 4));
         std::thread::sleep(Duration::from_millis(20));
         load.ended(4);
-        let (busy, wall) = (load.busy(), start.elapsed());
+        let busy = load.busy();
+        let wall = start.elapsed();
         assert!(busy >= Duration::from_millis(40) && busy <= wall, "{busy:?} of {wall:?}");
         std::thread::sleep(Duration::from_millis(5));
         assert_eq!(load.busy(), busy, "an idle engine adds nothing");

@@ -35,9 +35,13 @@ fn main() -> ExitCode {
 
 /// Floating-point operations a second. The first product, which starts the threads, is not timed.
 fn speed([rows, inner, columns, milliseconds]: [u16; 4], threads: usize) -> f64 {
-    let (shape, mut began, mut products, mut seconds) = ([rows, inner, columns].map(usize::from), None, -1.0, 0.0);
+    let shape = [rows, inner, columns].map(usize::from);
+    let mut began = None;
+    let mut products = -1.0;
+    let mut seconds = 0.0;
     quorum_engine::trial::multiply(shape, threads, || {
-        (products, seconds) = (products + 1.0, began.get_or_insert_with(Instant::now).elapsed().as_secs_f64());
+        products = products + 1.0;
+        seconds = began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
         products == 0.0 || 1000.0 * seconds < f64::from(milliseconds)
     });
     2.0 * shape.iter().product::<usize>() as f64 * products / seconds

@@ -74,7 +74,8 @@ async fn show() {
     loop {
         tokio::time::sleep(SHOWN).await;
         let now = (Instant::now(), LOAD.busy());
-        let (wall, busy) = ((now.0 - began.0).as_secs_f64(), (now.1.saturating_sub(began.1)).as_secs_f64());
+        let wall = (now.0 - began.0).as_secs_f64();
+        let busy = (now.1.saturating_sub(began.1)).as_secs_f64();
         began = now;
         metric::ROLLOUT_IDLE_RATIO.with([worker()]).set((1.0 - busy / wall.max(1e-9)).clamp(0.0, 1.0));
         metric::ROLLOUT_QUEUE_DEPTH.with([worker()]).set(LOAD.waiting() as f64);

@@ -77,7 +77,8 @@ impl Model {
         }
         let model = &self.checkpoint;
         let parts = self.partition(session)?;
-        let (kind, adapters) = (options.server_kind(), parts.lora.is_some());
+        let kind = options.server_kind();
+        let adapters = parts.lora.is_some();
         if kind == ServerKind::Sglang && options.engine_nccl.is_some() {
             return Err(WorkerError::Unserved(FILES_ONLY));
         }
@@ -137,7 +138,8 @@ impl Model {
         threads: usize,
         cache: &RelayCache,
     ) -> Result<Vec<Engine>, WorkerError> {
-        let (model, bf16) = (&self.checkpoint, session.reply.frozen_bf16);
+        let model = &self.checkpoint;
+        let bf16 = session.reply.frozen_bf16;
         let parts = &self.partition(session)?;
         let on = |devices: &Devices| {
             let loader = Engine::loader_on(devices.clone(), &model.config, parts.clone(), bf16, threads);
@@ -180,9 +182,11 @@ impl Model {
 
     /// Which weights are frozen: all of them in a sample-only run.
     fn partition(&self, session: &Session) -> Result<Partition, WorkerError> {
-        let (model, train) = (&self.checkpoint, &session.config.train);
+        let model = &self.checkpoint;
+        let train = &session.config.train;
         if session.reply.sample_only {
-            let (frozen, trainable) = (model.layout.clone(), Arc::new(Layout::new([])));
+            let frozen = model.layout.clone();
+            let trainable = Arc::new(Layout::new([]));
             return Ok(Partition { frozen, trainable, lora: None, precision: train.precision });
         }
         Ok(Partition::of(&model.config, &model.layout, train)?)
@@ -237,7 +241,10 @@ mod tests {
     fn a_server_has_room_for_two_of_the_largest_leases() {
         let mut c = quorum_core::RunConfig::default();
         c.cluster.prompts_per_lease = 3;
-        (c.rollout.group_size, c.judge.samples, c.teacher.samples, c.eval.samples) = (5, 7, 1, 1);
+        c.rollout.group_size = 5;
+        c.judge.samples = 7;
+        c.teacher.samples = 1;
+        c.eval.samples = 1;
         assert_eq!(sequences(&c), 30);
         c.teacher.samples = 6;
         assert_eq!(sequences(&c), 36);

@@ -97,7 +97,8 @@ impl Options {
 
     /// Returns the options of the weight relay.
     pub fn relay(&self) -> RelayOptions {
-        let (listen, dir) = (self.relay.clone(), self.relay_dir.clone());
+        let listen = self.relay.clone();
+        let dir = self.relay_dir.clone();
         RelayOptions { listen, dir, link: self.member.link(), insecure: self.member.insecure }
     }
 

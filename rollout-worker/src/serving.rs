@@ -116,7 +116,9 @@ impl Serving {
     async fn rounds(&self, stop: &Stop) -> Result<End, WorkerError> {
         let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
         let closing = stop.drain.child_token();
-        let (mut busy, mut asks, mut end) = (FuturesUnordered::new(), None, None);
+        let mut busy = FuturesUnordered::new();
+        let mut asks = None;
+        let mut end = None;
         let mut must_sleep = false;
         while end.is_none() || !busy.is_empty() {
             if busy.is_empty() && std::mem::take(&mut must_sleep) {
@@ -126,34 +128,40 @@ impl Serving {
                 asks = Some(Box::pin(self.lease(self.capacity().saturating_mul(idle.len() as u32), None, false)));
             }
             tokio::select! {
-                biased;
-                () = stop.drain.cancelled(), if end.is_none() => (end, asks) = (Some(Ok(End::Drained)), None),
-                Some((engine, done)) = busy.next() => match done {
-                    Ok(()) => idle.push(engine),
-                    // Let the other engines finish and submit. The remaining leases are released with the session.
-                    Err(lost @ WorkerError::Lost(_)) => {
-                        closing.cancel();
-                        (end, asks) = (Some(Err(lost)), None);
-                    }
-                    Err(error) => return Err(error),
-                },
-                Some(leased) = OptionFuture::from(asks.as_mut()) => {
-                    asks = None;
-                    let v1::LeaseReply { leases, run_complete, sleep } = leased?;
-                    must_sleep = sleep;
-                    self.asleep.fetch_and(leases.is_empty(), Ordering::Relaxed);
-                    if run_complete {
-                        end = Some(Ok(End::Over("complete".into())));
-                    } else if leases.is_empty() && busy.is_empty() && !sleep {
-                        tracing::info!("no prompt to answer now; `quorum status` says what the run waits for");
-                    }
-                    // Split the leases among all engines that are idle by now.
-                    for part in leases.chunks(leases.len().div_ceil(idle.len()).max(1)) {
-                        let (Some(engine), part, closing) = (idle.pop(), part.to_vec(), closing.clone()) else { break };
-                        busy.push(async move { (engine, self.round(engine, part, &closing).await) });
-                    }
-                }
+                            biased;
+                            () = stop.drain.cancelled(), if end.is_none() => {
+            end = Some(Ok(End::Drained));
+                            asks = None;
             }
+                            Some((engine, done)) = busy.next() => match done {
+                                Ok(()) => idle.push(engine),
+                                // Let the other engines finish and submit. The remaining leases are released with the session.
+                                Err(lost @ WorkerError::Lost(_)) => {
+                                    closing.cancel();
+                                    end = Some(Err(lost));
+                                    asks = None;
+                                }
+                                Err(error) => return Err(error),
+                            },
+                            Some(leased) = OptionFuture::from(asks.as_mut()) => {
+                                asks = None;
+                                let v1::LeaseReply { leases, run_complete, sleep } = leased?;
+                                must_sleep = sleep;
+                                self.asleep.fetch_and(leases.is_empty(), Ordering::Relaxed);
+                                if run_complete {
+                                    end = Some(Ok(End::Over("complete".into())));
+                                } else if leases.is_empty() && busy.is_empty() && !sleep {
+                                    tracing::info!("no prompt to answer now; `quorum status` says what the run waits for");
+                                }
+                                // Split the leases among all engines that are idle by now.
+                                for part in leases.chunks(leases.len().div_ceil(idle.len()).max(1)) {
+                                    let Some(engine) = idle.pop() else { break };
+                                    let part = part.to_vec();
+                                    let closing = closing.clone();
+                                    busy.push(async move { (engine, self.round(engine, part, &closing).await) });
+                                }
+                            }
+                        }
         }
         let mut left = std::mem::take(&mut *self.submissions.lock().unwrap_or_else(PoisonError::into_inner));
         while left.join_next().await.is_some() {}
@@ -178,7 +186,8 @@ impl Serving {
 
     /// Leases up to `capacity` prompts. A top-up does not wait, and is limited to the given version unless `partial` is set.
     async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
-        let (session, asleep) = (&self.session, self.asleep.load(Ordering::Relaxed));
+        let session = &self.session;
+        let asleep = self.asleep.load(Ordering::Relaxed);
         let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
         session
             .retry("Lease", self.timeout, || async move {
@@ -203,7 +212,8 @@ impl Serving {
         mut leases: Vec<v1::LeaseGrant>,
         closing: &CancellationToken,
     ) -> Result<(), WorkerError> {
-        let (received, full) = (Instant::now(), leases.len() as u32 >= self.capacity());
+        let received = Instant::now();
+        let full = leases.len() as u32 >= self.capacity();
         self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
         leases.first().inspect(|l| about_step(l.step));
         leases.sort_by_key(|l| l.version);
@@ -240,7 +250,8 @@ impl Serving {
         let versions = first.chunk_by(|a, b| a.version == b.version);
         let mut batches: FuturesUnordered<_> = versions.map(|part| begin(part, received)).collect();
         // When each running batch was leased, oldest first.
-        let (mut leased_at, mut asks) = (vec![received; batches.len()], ask(version, Duration::ZERO));
+        let mut leased_at = vec![received; batches.len()];
+        let mut asks = ask(version, Duration::ZERO);
         loop {
             tokio::select! {
                 biased;
@@ -249,7 +260,8 @@ impl Serving {
                     leased_at.remove(leased_at.partition_point(|at| *at < done));
                 }
                 Some(leased) = OptionFuture::from(asks.as_mut()) => {
-                    let (TopUp { more, again }, now) = (leased?, Instant::now());
+                    let TopUp { more, again } = leased?;
+                    let now = Instant::now();
                     self.vitals.leases.fetch_add(more.len() as u32, Ordering::Relaxed);
                     for part in more.chunk_by(|a, b| a.version == b.version) {
                         version = version.max(part[0].version);
@@ -287,7 +299,8 @@ impl Serving {
 
     /// Returns the weights for a lease; `None` if the coordinator no longer has them. Teacher leases are never mixed with others.
     async fn weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
-        let (version, author) = (lease.version, Author::of(lease, &self.session.config));
+        let version = lease.version;
+        let author = Author::of(lease, &self.session.config);
         set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
         let files = self.servers.first().and_then(|server| server.versions.as_deref());
         let weights = match self.weights.lock().await.get_for(&self.session, author, files).await {
@@ -316,7 +329,8 @@ impl Serving {
             self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
             return Ok(());
         };
-        let (mut tasks, answers) = (Vec::with_capacity(leases.len()), FuturesUnordered::new());
+        let mut tasks = Vec::with_capacity(leases.len());
+        let answers = FuturesUnordered::new();
         for (grant, share) in leases {
             let hashes = grant.prompt.as_ref().map_or(&[][..], |p| &p.images);
             match self.images.lock().await.of_prompt(&self.session, hashes).await? {
@@ -348,7 +362,9 @@ impl Serving {
     fn submit(&self, answers: Vec<(v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
         let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
         let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);
-        let (session, vitals, held) = (self.session.clone(), self.vitals.clone(), answers.len() as u32);
+        let session = self.session.clone();
+        let vitals = self.vitals.clone();
+        let held = answers.len() as u32;
         let all: Vec<_> = answers.into_iter().filter_map(|(grant, a)| self.submission(&grant, a, seconds)).collect();
         let mut submissions = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
         while submissions.try_join_next().is_some() {}

@@ -22,7 +22,8 @@ pub async fn submit(session: &Session, submissions: Vec<SubmitRequest>, deadline
 
 /// Packs submissions into calls of at most `bytes`. A larger submission gets its own call.
 fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchRequest> {
-    let (mut calls, mut used) = (Vec::<SubmitBatchRequest>::new(), 0);
+    let mut calls = Vec::<SubmitBatchRequest>::new();
+    let mut used = 0;
     for submission in submissions {
         let size = submission.encoded_len();
         used += size;
@@ -38,7 +39,8 @@ fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchReques
 }
 
 async fn deliver(session: &Session, call: &SubmitBatchRequest, timeout: Duration) {
-    let (link, groups) = (&session.link, call.submissions.len());
+    let link = &session.link;
+    let groups = call.submissions.len();
     let attempt = || async { link.call("SubmitBatch", CALL, link.rollout().submit_batch(call.clone())).await };
     match session.retry("SubmitBatch", timeout, attempt).await {
         Ok(all) => call.submissions.iter().zip(&all.replies).for_each(|(submission, reply)| log(submission, reply)),

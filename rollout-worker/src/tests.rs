@@ -31,8 +31,8 @@ fn config(set: &str) -> RunConfig {
 
 fn generator(set: &str) -> (Generator, Arc<PolicyVersion>) {
     let model = model();
-    let (engine, params) =
-        (Engine::new(&model.config, model.layout.clone(), 1).unwrap(), model.load_weights().unwrap());
+    let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+    let params = model.load_weights().unwrap();
     (Generator::new(model, Arc::new(config(set)), engine), version(0, params))
 }
 
@@ -69,7 +69,8 @@ fn a_prompt_that_breaks_a_batch_fails_alone_and_a_cancelled_batch_is_not_tried_a
 fn self_certainty_is_a_mean_over_tokens() {
     let (generator, weights) = generator("rollout.reward=self_certainty");
     let Generated::Group(group) = generator.answer(&weights, &[leased(2)], &|| false).remove(0) else { panic!() };
-    let (completion, prompt) = (&group.completions[0], model().processor.encode_prompt("Why?", &[]).unwrap());
+    let completion = &group.completions[0];
+    let prompt = model().processor.encode_prompt("Why?", &[]).unwrap();
     let pack = Pack { prompt: &prompt, completions: vec![&completion.tokens] };
     let tokens = generator.sampler.certainty(&weights, &pack, &generator.policy(1.0)).unwrap().remove(0);
     assert_eq!(completion.judged, Some(tokens[0].midpoint(tokens[1])));

@@ -58,7 +58,9 @@ impl WeightStore {
     /// Follows broadcasts on the worker's fabric, if one is configured.
     #[cfg(feature = "nccl")]
     pub fn following(self, session: &Session, options: &Options) -> Self {
-        let (device, elements, cache) = (options.first_device(), self.elements, self.cache.clone());
+        let device = options.first_device();
+        let elements = self.elements;
+        let cache = self.cache.clone();
         let fabric = options.member.fabric.as_deref();
         self.with(fabric.map(|fabric| crate::follow::follow(session, fabric, device, elements, cache)))
     }
@@ -143,11 +145,14 @@ impl WeightStore {
         }
         let start = Instant::now();
         let base = version.checked_sub(1).and_then(|before| self.held.get(&Author::Policy(before)));
-        let (elements, cache, timeout) = (self.elements, &self.cache, self.fetch_timeout());
+        let elements = self.elements;
+        let cache = &self.cache;
+        let timeout = self.fetch_timeout();
         let fetched =
             session.retry("FetchWeights", timeout, || fetch_once(session, version, elements, base, cache)).await?;
         let seconds = start.elapsed().as_secs_f64();
-        let (digest, from) = (&fetched.weights.digest, &fetched.delivery.source);
+        let digest = &fetched.weights.digest;
+        let from = &fetched.delivery.source;
         tracing::debug!(version, %digest, seconds, from, stream = ?fetched.stream, "weights fetched");
         fetched.report(session, seconds).await;
         Ok(fetched.weights)

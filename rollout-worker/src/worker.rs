@@ -121,7 +121,8 @@ pub async fn run_on(
 fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
     tracing::info!(run = session.reply.run_id, epoch = session.reply.epoch, coordinator = session.link.url(), "joined");
     if session.reply.followed {
-        (join.run_id, join.config_digest) = (options.member.run.clone(), String::new());
+        join.run_id = options.member.run.clone();
+        join.config_digest = String::new();
         return;
     }
     join.run_id.clone_from(&session.reply.run_id);

@@ -17,7 +17,8 @@ pub fn start_weights() -> Vec<f32> {
 
 /// The group that a lease asks for: a function of weights, prompt and seeds.
 pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> anyhow::Result<v1::GroupMsg> {
-    let (digest, row) = (quorum_core::digest::params_digest(weights), lease.prompt.as_ref().map_or(0, |p| p.row));
+    let digest = quorum_core::digest::params_digest(weights);
+    let row = lease.prompt.as_ref().map_or(0, |p| p.row);
     let complete = |&v1::SampleSpec { sample, view: augmentation }: &v1::SampleSpec| {
         let key = (&digest, lease.seed, lease.purpose, lease.step, row, sample, augmentation);
         let bytes = *blake3::hash(format!("{key:?}").as_bytes()).as_bytes();
@@ -36,7 +37,9 @@ pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> an
     };
     let completions: Vec<Completion> = lease.samples.iter().map(complete).collect();
     let vote = vote::vote(&vote::answers(&completions, &config.vote, config.rollout.truncated), &config.vote);
-    let (step, prompt_index, version) = (lease.step, lease.slot, lease.version);
+    let step = lease.step;
+    let prompt_index = lease.slot;
+    let version = lease.version;
     Ok(v1::GroupMsg::try_from(&Group {
         step,
         slot: prompt_index,

@@ -78,7 +78,8 @@ unsafe extern "C" fn open(
     unsafe {
         let code = open(vfs, name, file, flags, granted);
         if code == ffi::SQLITE_OK && !name.is_null() {
-            let (path, usual) = (CStr::from_ptr(name).to_string_lossy().into_owned(), *(*file).pMethods);
+            let path = CStr::from_ptr(name).to_string_lossy().into_owned();
+            let usual = *(*file).pMethods;
             OPENED.with_borrow_mut(|opened| opened.insert(file, (path.into(), usual)));
             let faulty =
                 sqlite3_io_methods { xWrite: Some(write), xSync: Some(sync), xTruncate: Some(truncate), ..usual };
@@ -108,11 +109,13 @@ unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, length
     if grows && world(|w| w.faults.contains(&Fault::FullDisk) && !w.dice.one_in(3)) {
         return ffi::SQLITE_FULL;
     }
-    let (mut at, mut rest) = (offset as u64, &before[..]);
+    let mut at = offset as u64;
+    let mut rest = &before[..];
     while !rest.is_empty() {
         let (sector, more) = rest.split_at(rest.len().min((SECTOR - at % SECTOR) as usize));
         world(|w| w.unsynced.push(Unsynced { path: path.clone(), offset: at, before: sector.to_vec() }));
-        (at, rest) = (at + sector.len() as u64, more);
+        at = at + sector.len() as u64;
+        rest = more;
     }
     // SAFETY: SQLite's arguments, handed on.
     unsafe { write(file, bytes, length, offset) }

@@ -95,7 +95,9 @@ impl<'a> Driver<'a> {
             self.calm()?;
         }
         world(|w| {
-            (w.faults, w.fuses, w.cut) = Default::default();
+            w.faults = Default::default();
+            w.fuses = Default::default();
+            w.cut = Default::default();
             ensure!(
                 w.history.has_acknowledgements(),
                 "no worker has logged `group accepted`, which the history goes by"
@@ -116,7 +118,8 @@ impl<'a> Driver<'a> {
         let mut changes = Vec::new();
         world(|w| {
             for _ in 0..w.dice.within(1..4) {
-                let (start, (fault, lasts)) = (w.now + w.dice.millis(0..2000), self.scenario.fault(&mut w.dice));
+                let start = w.now + w.dice.millis(0..2000);
+                let (fault, lasts) = self.scenario.fault(&mut w.dice);
                 changes.extend([(start, fault, true), (start + lasts, fault, false)]);
             }
         });
@@ -148,7 +151,8 @@ impl<'a> Driver<'a> {
             ensure!(now - since <= HANG, "INV-7: nothing has been wrong for {HANG:?}, and the run has got no further");
             self.stats.longest_wait_seconds = self.stats.longest_wait_seconds.max((now - since).as_secs_f64());
             if further > progress {
-                (progress, since) = (further, now);
+                progress = further;
+                since = now;
             }
         }
         Ok(())

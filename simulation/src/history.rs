@@ -42,7 +42,8 @@ impl History {
 
     /// A coordinator has read its ledger.
     pub fn recovered(&mut self, ledger: &quorum_coordinator::ledger::History) -> anyhow::Result<()> {
-        let (steps, acknowledged) = (ledger.steps.len() as u64, self.committed);
+        let steps = ledger.steps.len() as u64;
+        let acknowledged = self.committed;
         ensure!(ledger.epoch > self.epoch, "INV-4: epoch {} follows {}", ledger.epoch, self.epoch);
         ensure!(steps >= acknowledged, "INV-4: {acknowledged} steps were committed, the ledger has {steps}");
         self.epoch = ledger.epoch;
@@ -63,7 +64,8 @@ impl History {
 
     /// An engine is to answer a lease with these weights.
     pub fn leased(&mut self, lease: &v1::LeaseGrant, weights: &[f32]) -> anyhow::Result<()> {
-        let (id, version) = (lease.lease_id, lease.version);
+        let id = lease.lease_id;
+        let version = lease.version;
         let before = self.leases.insert(id, (lease.purpose(), lease.step, lease.slot));
         ensure!(before.is_none(), "INV-5: lease {id} was granted twice");
         let published = self.versions.get(&version).is_some_and(|made| made == weights);
@@ -91,7 +93,8 @@ impl History {
         weights: &[f32],
         config: &RunConfig,
     ) -> anyhow::Result<()> {
-        let (step, rollout) = (head.step, &config.rollout);
+        let step = head.step;
+        let rollout = &config.rollout;
         let groups = || items.iter().filter_map(|item| item.group.as_ref());
         let rows: BTreeSet<u64> = groups().map(|group| group.prompt).collect();
         let expected = rollout.prompts_per_step as usize;

@@ -60,7 +60,8 @@ impl AsyncRead for Wire {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (host, before) = (self.host, buffer.filled().len());
+        let host = self.host;
+        let before = buffer.filled().len();
         if !self.broken {
             ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
             let resets = |fault: &Fault| matches!(fault, Fault::Reset(member) if member.address() == host);

@@ -53,7 +53,8 @@ fn one(line: &str) -> anyhow::Result<RunStats> {
 }
 
 fn all(lines: &[String]) -> anyhow::Result<Vec<RunStats>> {
-    let (start, failed) = (Instant::now(), AtomicBool::new(false));
+    let start = Instant::now();
+    let failed = AtomicBool::new(false);
     let run = |i: usize| match failed.load(Ordering::Relaxed) {
         true => Ok(RunStats::default()),
         false => one(&lines[i]).inspect_err(|_| failed.store(true, Ordering::Relaxed)),

@@ -85,7 +85,8 @@ pub fn coordinator(args: &[&str]) -> Command {
 
 /// The coordinator of a fresh run of `tests/configs/small.toml` in `dir`.
 pub fn small(dir: &Path, workers: u32, sets: &[&str]) -> Command {
-    let (workers, dir_setting) = (workers.to_string(), format!("run.dir={}", dir.display()));
+    let workers = workers.to_string();
+    let dir_setting = format!("run.dir={}", dir.display());
     let mut command =
         coordinator(&["--config", "tests/configs/small.toml", "--workers", &workers, "--set", &dir_setting]);
     command.args(sets.iter().flat_map(|set| ["--set", set]));

@@ -141,8 +141,9 @@ fn of_dashboards(used: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
 }
 
 fn of_alerts(root: &Path) -> Result<Vec<String>> {
-    let (rules, tests, runbook) =
-        (read(&root.join(ALERTS))?, read(&root.join(ALERT_TESTS))?, read(&root.join(RUNBOOK))?);
+    let rules = read(&root.join(ALERTS))?;
+    let tests = read(&root.join(ALERT_TESTS))?;
+    let runbook = read(&root.join(RUNBOOK))?;
     let mut faults = Vec::new();
     for (file, text) in [(ALERTS, &rules), (ALERT_TESTS, &tests)] {
         let code: String = text.lines().filter(|l| !l.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n");

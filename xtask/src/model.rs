@@ -136,7 +136,8 @@ fn vision_config(shape: &Shape) -> Value {
 
 /// No repetition penalty: answers repeat digits.
 fn generation_config(ids: &Ids) -> Result<Value> {
-    let (end, pad) = (ids.get("<|im_end|>")?, ids.get("<|endoftext|>")?);
+    let end = ids.get("<|im_end|>")?;
+    let pad = ids.get("<|endoftext|>")?;
     Ok(
         json!({"bos_token_id": pad, "do_sample": true, "eos_token_id": [end, pad], "pad_token_id": pad, "temperature": 1.0}),
     )

@@ -178,7 +178,8 @@ mod tests {
 
     #[test]
     fn training_is_deterministic_and_round_trips_any_text() {
-        let (a, b) = (train(&texts(), 320).unwrap(), train(&texts(), 320).unwrap());
+        let a = train(&texts(), 320).unwrap();
+        let b = train(&texts(), 320).unwrap();
         assert_eq!(a.to_string(false).unwrap(), b.to_string(false).unwrap());
         for text in ["The digits are 3 and 4.", "naïve 数 12\n\t\\frac{1}{2}"] {
             let ids = a.encode(text, false).unwrap();

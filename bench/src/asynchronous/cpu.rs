@@ -27,8 +27,10 @@ pub fn run(name: &str) -> anyhow::Result<()> {
     let tokens: u32 = requests.iter().map(|r| r.sampling.max_new_tokens).sum();
     let mut decoder = engine.decoder(&weights)?;
     for continuous in [false, true] {
-        let (mut waiting, mut batch) = (&requests[..], Vec::<Rollout>::new());
-        let (start, mut steps) = (cpu_seconds(), 0);
+        let mut waiting = &requests[..];
+        let mut batch = Vec::<Rollout>::new();
+        let start = cpu_seconds();
+        let mut steps = 0;
         while !(waiting.is_empty() && batch.is_empty()) {
             if continuous || batch.is_empty() {
                 let (new, rest) = waiting.split_at(waiting.len().min(BATCH_CAPACITY - batch.len()));

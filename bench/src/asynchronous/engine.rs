@@ -29,7 +29,8 @@ pub struct Timed {
 impl EngineSource for Timed {
     async fn engines(&mut self, session: &Session, _: &Options, _: &RelayCache) -> Result<Engines, WorkerError> {
         let (handle, mut inbox) = EngineHandle::with_inbox(self.batching);
-        let (engine, group) = (*self, made_up(session, 0));
+        let engine = *self;
+        let group = made_up(session, 0);
         tokio::spawn(async move {
             while let Some(job) = inbox.recv().await {
                 engine.decode(job, &mut inbox, &group).await;
@@ -43,7 +44,8 @@ impl Timed {
     async fn decode(self, first: Job, inbox: &mut Receiver<Job>, group: &v1::GroupMsg) {
         // With the tokens that its living responses still lack.
         let mut batch: Vec<(Task, Vec<usize>)> = Vec::new();
-        let (mut new, mut clock) = (first.tasks, Instant::now());
+        let mut new = first.tasks;
+        let mut clock = Instant::now();
         let over = |(task, left): &(Task, Vec<usize>)| left.is_empty() || task.is_unwanted();
         while !(new.is_empty() && batch.is_empty()) {
             let mut rows = PROMPT * new.len();

@@ -93,7 +93,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 /// Simulated seconds of a step of one run.
 async fn step_seconds(args: &Args, train_rate: u32, batching: Batching, lag: u32) -> anyhow::Result<f64> {
     // One more is sampled, so that the last step that counts has one ahead of it, too.
-    let (scratch, steps) = (tempfile::tempdir()?, WARM_UP + args.steps + 1);
+    let scratch = tempfile::tempdir()?;
+    let steps = WARM_UP + args.steps + 1;
     let dir = scratch.path().join("run");
     let mut sets = swarm::made_up_run(&dir, steps, args.prompts, SAMPLES, LEASE);
     sets.extend([format!("rollout.max_lag={lag}"), "cluster.heartbeat_seconds=0.25".into()]);

@@ -208,7 +208,8 @@ mod tests {
             let mut rows = Vec::new();
             for i in 0..images {
                 fs::write(dir.join(format!("{part}/images/{i}.png")), [&png[..], &[i as u8]].concat()).unwrap();
-                let (shape, color) = (SHAPES[i % 3], COLORS[i % 8]);
+                let shape = SHAPES[i % 3];
+                let color = COLORS[i % 8];
                 rows.push((format!("what color is the {shape}?"), color.to_string(), i));
                 rows.push((format!("what is the {color} shape?"), shape.to_string(), i));
                 rows.push(("is there a red shape?".into(), if color == "red" { "yes" } else { "no" }.into(), i));
@@ -233,7 +234,9 @@ mod tests {
         };
         run(&args).unwrap();
         let open = |name: &str| Dataset::open(&out.join(name), &OpenOptions::default()).unwrap();
-        let (warmup, validation, test) = (open("warmup.parquet"), open("validation.parquet"), open("test.parquet"));
+        let warmup = open("warmup.parquet");
+        let validation = open("validation.parquet");
+        let test = open("test.parquet");
         let mut unlabelled = open("unlabelled.parquet");
         assert_eq!([warmup.len(), validation.len(), test.len(), unlabelled.len()], [36, 12, 15, 42]);
         assert!(unlabelled.records().iter().all(|r| r.answer.is_none()));

@@ -28,7 +28,8 @@ impl QuestionKind {
         let words: Vec<&str> = question.split(|c: char| !c.is_ascii_alphabetic()).filter(|w| !w.is_empty()).collect();
         let has = |word: &str| words.contains(&word);
         let named = |list: &[&'static str]| list.iter().copied().find(|w| has(w));
-        let (shape, color) = (named(&SHAPES), named(&COLORS));
+        let shape = named(&SHAPES);
+        let color = named(&COLORS);
         match *words.first()? {
             "what" if has("color") => Some(Self::Color),
             "what" if has("shape") => Some(Self::Shape),

@@ -103,7 +103,8 @@ async fn workers_of_the_fabric_take_a_version_together() {
     }
     for precision in ["f32", "bf16"] {
         let mut scene = Scene::new(&[&format!("train.precision={precision}"), "cluster.relay_fanout=1"]).await;
-        let (mut a, mut b) = (scene.worker("a", FABRIC).await, scene.worker("b", FABRIC).await);
+        let mut a = scene.worker("a", FABRIC).await;
+        let mut b = scene.worker("b", FABRIC).await;
         let mut other = scene.worker("other", "another").await;
         for version in [0, 1, 2] {
             let params = scene.publish(version, 2).await;
@@ -141,7 +142,8 @@ async fn a_member_that_never_comes_costs_the_deadline() {
     let round = hung.await.unwrap().unwrap().into_inner();
     assert_eq!(round.members, ["learner", "a", "gone"]);
     assert_eq!(scene.take(&mut a, 0, &params).await, ("grpc", String::new()));
-    let (deadline, taken) = (Duration::from_secs_f64(round.seconds), start.elapsed());
+    let deadline = Duration::from_secs_f64(round.seconds);
+    let taken = start.elapsed();
     assert!(taken > deadline && taken < deadline + Duration::from_secs(5), "{taken:?} of {deadline:?}");
     // Without the one that hangs the next version goes well.
     let start = Instant::now();
@@ -160,7 +162,8 @@ async fn damaged_bytes_are_refused_and_fetched() {
         return;
     }
     let mut scene = Scene::new(&["cluster.relay_fanout=0"]).await;
-    let (mut a, mut b) = (scene.worker("a", FABRIC).await, scene.worker("b", FABRIC).await);
+    let mut a = scene.worker("a", FABRIC).await;
+    let mut b = scene.worker("b", FABRIC).await;
     damage(2);
     let params = scene.publish(0, 2).await;
     assert_eq!(scene.take(&mut a, 0, &params).await, nccl());

@@ -60,7 +60,9 @@ impl Cluster {
         let run_dir = RunDir::create(&dir.join("run"))?;
         let (ledger, history) = Ledger::open(&run_dir.ledger())?;
         let recovery = recover(&history, None)?;
-        let (weights, run_id, epoch) = (WeightStore::default(), "fanout".to_owned(), history.epoch);
+        let weights = WeightStore::default();
+        let run_id = "fanout".to_owned();
+        let epoch = history.epoch;
         let sockets = bind(&inputs.config.cluster)?;
         let address = sockets.grpc.local_addr()?;
         let handle = start(Parts {

@@ -79,7 +79,11 @@ async fn measure(args: &Args, fanout: u32, page: &PrometheusHandle) -> anyhow::R
     for i in 0..args.workers {
         clients.push(cluster.join(&format!("worker-{i:03}"), rate.map(Fault::Pace)).await?);
     }
-    let (mut last, mut mean, mut direct, mut relayed, mut deepest) = (Vec::new(), Vec::new(), 0.0, 0.0, 0);
+    let mut last = Vec::new();
+    let mut mean = Vec::new();
+    let mut direct = 0.0;
+    let mut relayed = 0.0;
+    let mut deepest = 0;
     for version in 0..args.versions {
         let params = synthetic_params(version, elements);
         let before = (moved(page, "grpc"), moved(page, "relay"));
@@ -121,7 +125,8 @@ async fn spread(clients: Vec<Client>, version: u64) -> anyhow::Result<(Vec<Clien
             (client, got)
         });
     }
-    let (mut clients, mut took) = (Vec::new(), Vec::new());
+    let mut clients = Vec::new();
+    let mut took = Vec::new();
     while let Some(done) = tasks.join_next().await {
         let (client, seconds) = done?;
         took.push(seconds?);

@@ -78,7 +78,8 @@ impl Way {
         let (mut client_read, mut client_write) = client.into_split();
         let (mut server_read, mut server_write) = server.into_split();
         let back = async {
-            let (mut buffer, mut at) = (vec![0; 64 << 10], 0u64);
+            let mut buffer = vec![0; 64 << 10];
+            let mut at = 0u64;
             loop {
                 let n = server_read.read(&mut buffer).await?;
                 if n == 0 {

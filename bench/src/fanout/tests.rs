@@ -41,7 +41,9 @@ async fn a_thousand_damaged_transfers_leave_no_mixed_version() {
     let mut child = cluster.join("child", None).await.unwrap();
     let relay = parent.proxy.as_ref().unwrap().url.clone();
     let bytes = SMALL as u64 * 4;
-    let (mut random, mut relayed, mut direct) = (Random::named("faults", &[]), 0, 0);
+    let mut random = Random::named("faults", &[]);
+    let mut relayed = 0;
+    let mut direct = 0;
     for version in 0..1000 {
         // The rest that a failed relay is given ends here.
         cluster.weights.fanout.join("parent", relay.clone(), None);
@@ -127,7 +129,8 @@ impl Relay for Liar {
     type FetchWeightsStream = Chunks;
 
     async fn fetch_weights(&self, request: Request<v1::FetchWeightsRequest>) -> Result<Response<Chunks>, Status> {
-        let (r, bytes) = (request.into_inner(), self.0.clone());
+        let r = request.into_inner();
+        let bytes = self.0.clone();
         let parts: Vec<_> = bytes
             .chunks(1 << 20)
             .enumerate()

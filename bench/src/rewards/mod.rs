@@ -106,7 +106,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         for variant in &variants {
             let dir = args.out.join(format!("{}-{seed}", variant.name));
             finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
-            let (rewarded, gained) = (reward_summary(&dir, &args.labels)?, Gained::read(&dir, seed)?);
+            let rewarded = reward_summary(&dir, &args.labels)?;
+            let gained = Gained::read(&dir, seed)?;
             let line = Line { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
             println!("{}", serde_json::to_string(&line)?);
             lines.push(line);

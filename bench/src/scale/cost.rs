@@ -70,7 +70,9 @@ impl Machines {
 
 /// Levels below the coordinator of a tree in which everybody has `fan_out` children.
 pub fn depth(workers: f64, fan_out: f64) -> f64 {
-    let (mut reached, mut level, mut levels) = (0.0, 1.0, 0.0);
+    let mut reached = 0.0;
+    let mut level = 1.0;
+    let mut levels = 0.0;
     while reached < workers {
         level *= fan_out.max(1.0);
         reached += level;

@@ -153,7 +153,8 @@ fn rates(runs: [(Shape, &Measured); 2], weight_bytes: f64) -> anyhow::Result<Rat
         ensure!(slope > 0.0, "more samples took no more time: measure on a machine that does nothing else");
         Ok((each[0] - tokens[0] * slope, 1.0 / slope))
     };
-    let ((worker_prompt, decode), (rank_prompt, train)) = (solve(|m| m.sampling)?, solve(|m| m.training)?);
+    let (worker_prompt, decode) = solve(|m| m.sampling)?;
+    let (rank_prompt, train) = solve(|m| m.training)?;
     let response_tokens = runs.iter().map(|r| r.1.response_tokens).sum::<f64>() / 2.0;
     Ok(Rates { response_tokens, decode, train, worker_prompt, rank_prompt, weight_bytes })
 }
@@ -238,8 +239,10 @@ fn measured(dir: &Path) -> anyhow::Result<Measured> {
         }
     };
     let mean = |v: &[f64]| v.iter().sum::<f64>() / v.len() as f64;
-    let (steps, waits) = (column("timing.jsonl", "step_seconds")?, column("timing.jsonl", "wait_batch_seconds")?);
-    let (total, sampling) = (mean(&steps), mean(&waits));
+    let steps = column("timing.jsonl", "step_seconds")?;
+    let waits = column("timing.jsonl", "wait_batch_seconds")?;
+    let total = mean(&steps);
+    let sampling = mean(&waits);
     let response_tokens = mean(&column("metrics.jsonl", "response_length_mean")?);
     Ok(Measured { sampling, training: total - sampling, total, response_tokens, steps: steps.len() })
 }
@@ -254,8 +257,8 @@ mod tests {
         // A prompt takes 10 ms and 5 ms, a token 1 ms and 2 ms.
         let run = |s: Shape| {
             let tokens = f64::from(s.samples) * 20.0;
-            let (sampling, training) =
-                (f64::from(s.prompts) * (0.01 + 0.001 * tokens), f64::from(s.prompts) * (0.005 + 0.002 * tokens));
+            let sampling = f64::from(s.prompts) * (0.01 + 0.001 * tokens);
+            let training = f64::from(s.prompts) * (0.005 + 0.002 * tokens);
             Measured { sampling, training, total: sampling + training, response_tokens: 20.0, steps: 1 }
         };
         let runs = shapes.map(run);

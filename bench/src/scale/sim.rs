@@ -133,11 +133,13 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
 /// Seconds from the coordinator holding a version to each worker holding it: worker w is the w-th node of a tree filled level by level; a node sends
 /// every chunk to all its children before the next one.
 fn arrivals(job: &Job, m: &Machines) -> Vec<f64> {
-    let (workers, fan_out) = (m.workers as usize, (m.fan_out as usize).max(1));
+    let workers = m.workers as usize;
+    let fan_out = (m.fan_out as usize).max(1);
     let chunks = (job.weight_bytes / CHUNK).ceil().max(1.0);
     let chunk = job.weight_bytes / chunks;
     // First and last chunk of each node; the coordinator is node 0 and has them all.
-    let (mut first, mut last) = (vec![0.0f64; workers + 1], vec![0.0f64; workers + 1]);
+    let mut first = vec![0.0f64; workers + 1];
+    let mut last = vec![0.0f64; workers + 1];
     for node in 1..=workers {
         let parent = (node - 1) / fan_out;
         let siblings = fan_out.min(workers - parent * fan_out) as f64;
@@ -214,7 +216,8 @@ impl Sim<'_> {
     }
 
     fn arrive(&mut self, w: u32, number: usize) -> anyhow::Result<()> {
-        let (grant, id) = (*self.grants.get(number).context("grant")?, self.ids.get(w as usize).context("worker")?);
+        let grant = *self.grants.get(number).context("grant")?;
+        let id = self.ids.get(w as usize).context("worker")?;
         let admitted = self.state.submit(self.now, id, grant.lease, grant.fence, grant.version);
         if matches!(admitted, Ok(Admission::Duplicate { .. })) {
             self.repeated += 1;
@@ -232,7 +235,8 @@ impl Sim<'_> {
     fn learn(&mut self, now: f64) {
         let Phase::Train { step } = self.state.phase() else { return };
         if self.learns.replace(step) != Some(step) {
-            let (job, m) = (self.job, self.machines);
+            let job = self.job;
+            let m = self.machines;
             let trains = job.prompts * m.train(job.samples * job.response_tokens);
             self.learning += trains;
             self.happens(now + trains + job.weight_bytes / m.bandwidth, Happens::Commits);

@@ -86,7 +86,10 @@ async fn batch(session: &Session, step: u64) -> anyhow::Result<Vec<u32>> {
         let mut items = 0;
         while let Some(part) = link.next("NextBatch", CALL, &mut stream).await? {
             match part.part {
-                Some(Part::Head(head)) => (state, items) = (head.state(), head.items),
+                Some(Part::Head(head)) => {
+                    state = head.state();
+                    items = head.items;
+                }
                 Some(Part::Item(item)) => prompt_indices.extend(item.group.map(|g| g.slot)),
                 _ => {}
             }

@@ -174,7 +174,9 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     let weight_bytes = learner::weight_bytes()?;
     learner::publish(&learner, 0, weight_bytes).await?;
 
-    let (cpu, own_cpu, began) = (coordinator.cpu_seconds(), cpu_seconds(), Instant::now());
+    let cpu = coordinator.cpu_seconds();
+    let own_cpu = cpu_seconds();
+    let began = Instant::now();
     let groups = u64::from(args.prompts) * args.steps;
     let mut workers = set_out(args, sessions, &tally, began);
     let counting = tally.clone();
@@ -185,8 +187,10 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     let learning = tokio::spawn(learner::run(learner, args.steps, weight_bytes, train));
     let accepted = tally.wait(if args.kill_after > 0 { args.kill_after.min(groups) } else { groups }).await?;
     let seconds = began.elapsed().as_secs_f64();
-    let (cpu, own_cpu) = (coordinator.cpu_seconds() - cpu, cpu_seconds() - own_cpu);
-    let (transactions, rss) = (coordinator.transactions().await, coordinator.rss_mb());
+    let cpu = coordinator.cpu_seconds() - cpu;
+    let own_cpu = cpu_seconds() - own_cpu;
+    let transactions = coordinator.transactions().await;
+    let rss = coordinator.rss_mb();
     if args.kill_after > 0 {
         learning.abort();
         workers.abort_all();

@@ -96,7 +96,8 @@ impl Coordinator {
         // Until it is reaped, a process still has its times to read.
         poll_for(limit, || self.child.has_exited().then_some(()))
             .with_context(|| format!("the run did not end within {limit:?}:\n{}", self.log_text()))?;
-        let [own, children] = [self.cpu_seconds(), self.ticks(13)];
+        let own = self.cpu_seconds();
+        let children = self.ticks(13);
         let status = self.child.status().context("the coordinator has no exit status")?;
         ensure!(status.success(), "the coordinator ended with {status}:\n{}", self.log_text());
         Ok((own, own + children))

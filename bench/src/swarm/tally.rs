@@ -144,7 +144,8 @@ impl Tally {
         let double = (history.open_groups.len() - open.len()) as u64;
         let seen = self.lock();
         let missing = seen.accept_counts.iter().enumerate().filter(|(i, n)| {
-            let (step, prompt_index) = (*i as u64 / u64::from(self.prompts), *i as u32 % self.prompts);
+            let step = *i as u64 / u64::from(self.prompts);
+            let prompt_index = *i as u32 % self.prompts;
             **n > 0 && step >= committed && !open.contains(&(step, prompt_index))
         });
         Ok((double, missing.count() as u64))

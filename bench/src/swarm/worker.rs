@@ -50,7 +50,9 @@ impl Worker {
         began: Instant,
     ) -> Self {
         let group = made_up(&session, number);
-        let (capacity, batch, resend) = (args.lease, if args.one_by_one { 1 } else { SUBMISSIONS }, args.resend);
+        let capacity = args.lease;
+        let batch = if args.one_by_one { 1 } else { SUBMISSIONS };
+        let resend = args.resend;
         let look = LOOK * args.workers.div_ceil(50);
         Self {
             number,
@@ -72,7 +74,8 @@ impl Worker {
     pub async fn run(self, phase: f64) {
         let vitals = Arc::new(Vitals::default());
         let heartbeat = Heartbeat::start(&self.session, vitals.clone(), TIMEOUT);
-        let (mut step, mut groups) = (u64::MAX, 0u32);
+        let mut step = u64::MAX;
+        let mut groups = 0u32;
         loop {
             vitals.leases.store(0, Ordering::Relaxed);
             let due =

@@ -19,10 +19,13 @@ fn held(mut connection: Connection) -> tokio::task::JoinHandle<io::Result<usize>
 #[tokio::test]
 async fn a_full_house_lets_the_first_stranger_go_and_keeps_who_was_served() {
     let (mut listener, address) = listener(2, Timeouts::USUAL).await;
-    let (_known, _stranger) = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
-    let (known, stranger) = (listener.accept().await.0, listener.accept().await.0);
+    let _known = TcpStream::connect(address).await.unwrap();
+    let _stranger = TcpStream::connect(address).await.unwrap();
+    let known = listener.accept().await.0;
+    let stranger = listener.accept().await.0;
     known.guest().welcome();
-    let (known, stranger) = (held(known), held(stranger));
+    let known = held(known);
+    let stranger = held(stranger);
     let mut third = TcpStream::connect(address).await.unwrap();
     let (mut newcomer, peer) = listener.accept().await;
     assert_eq!(peer, third.local_addr().unwrap());
@@ -45,10 +48,13 @@ async fn a_full_house_lets_the_first_stranger_go_and_keeps_who_was_served() {
 async fn who_asks_for_nothing_is_left_and_who_was_served_may_be_silent_for_longer() {
     let timeouts = Timeouts { greeting: Duration::from_millis(300), idle: Duration::from_millis(1500) };
     let (mut listener, address) = listener(2, timeouts).await;
-    let (mut slow, _served) = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
-    let (stranger, served) = (listener.accept().await.0, listener.accept().await.0);
+    let mut slow = TcpStream::connect(address).await.unwrap();
+    let _served = TcpStream::connect(address).await.unwrap();
+    let stranger = listener.accept().await.0;
+    let served = listener.accept().await.0;
     served.guest().welcome();
-    let (stranger, served) = (held(stranger), held(served));
+    let stranger = held(stranger);
+    let served = held(served);
     let dripping = tokio::spawn(async move {
         // Trickling bytes does not count as a request.
         while slow.write_all(b"G").await.is_ok() {

@@ -136,7 +136,9 @@ impl Link {
         }
         let mut options = LinkOptions { url: url.to_owned(), token_file: None, ..(*self.options).clone() };
         if !secure {
-            (options.tls_ca, options.tls_cert, options.tls_key) = (None, None, None);
+            options.tls_ca = None;
+            options.tls_cert = None;
+            options.tls_key = None;
         }
         Ok(Self { limit: self.limit, auth: self.auth.clone(), ..Self::open(&options, secure.then_some(MEMBER_NAME))? })
     }

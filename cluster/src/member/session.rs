@@ -62,7 +62,8 @@ impl Session {
         let url = fixed.as_ref().map_or(options.link.url.as_str(), Link::url).to_owned();
         let start = Instant::now();
         let (link, reply) = retry(&url, "Join", &options.caller_id, options.patience, || {
-            let (fixed, request) = (fixed.clone(), request.clone());
+            let fixed = fixed.clone();
+            let request = request.clone();
             // A coordinator that accepts the connection but never replies gets the same timeout as an absent one.
             let deadline = SHORT.min(options.patience.saturating_sub(start.elapsed()));
             async move {

@@ -36,7 +36,8 @@ pub(crate) fn thread_id() -> u32 {
 /// # Safety
 /// `handler` runs as a signal handler.
 pub(crate) unsafe fn interrupt_threads(handler: extern "C" fn(libc::c_int)) -> Vec<Thread> {
-    let (mut ports, mut count) = (null_mut(), 0);
+    let mut ports = null_mut();
+    let mut count = 0;
     // SAFETY: on success the kernel has allocated `count` ports. macOS validates pthread handles, so a thread may end meanwhile.
     unsafe {
         #[expect(deprecated, reason = "libc points to another crate for the same symbol")]

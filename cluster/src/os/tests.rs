@@ -31,7 +31,8 @@ fn a_child_is_seen_running_stopped_and_gone() {
     let mut command = Command::new("sleep");
     dies_with_us(command.arg("600"), libc::SIGKILL);
     let mut child = command.spawn().unwrap();
-    let (own, pid) = (std::process::id(), child.id());
+    let own = std::process::id();
+    let pid = child.id();
     let both = |pid| [process(pid), portable::process(pid)].map(Option::unwrap);
     wait_until("it has started", || arguments(pid) == ["sleep", "600"]);
     assert_eq!(portable::arguments(pid), ["sleep", "600"]);
@@ -73,7 +74,8 @@ fn a_child_ends_with_its_killed_parent() {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["a_child_ends_with_its_killed_parent", "--nocapture"]).env(TIE, tie);
         let mut parent = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut pipe, mut line) = (BufReader::new(parent.stderr.take().unwrap()), String::new());
+        let mut pipe = BufReader::new(parent.stderr.take().unwrap());
+        let mut line = String::new();
         pipe.read_line(&mut line).unwrap();
         let child: u32 = line.trim().parse().unwrap();
         if tie != "native" {

@@ -155,7 +155,8 @@ mod tests {
         #[test]
         fn any_bits_come_back(pairs in prop::collection::vec(any::<(u32, u32)>(), 0..600)) {
             let bytes = |f: fn(&(u32, u32)) -> u32| pairs.iter().flat_map(|p| f(p).to_le_bytes()).collect::<Vec<u8>>();
-            let (old, new) = (bytes(|p| p.0), bytes(|p| p.1));
+            let old = bytes(|p| p.0);
+            let new = bytes(|p| p.1);
             for precision in [Precision::F32, Precision::Bf16] {
                 prop_assert_eq!(&back(&old, &delta(&old, &new, precision), precision).unwrap(), &new);
             }
@@ -167,7 +168,8 @@ mod tests {
         let old: Vec<f32> = (0..BLOCK * 2 + 77).map(|i| (i as f32).sin() * 0.02).collect();
         let new: Vec<f32> = old.iter().enumerate().map(|(i, v)| v + 1e-6 * (i as f32).cos()).collect();
         for (precision, most) in [(Precision::F32, 0.75), (Precision::Bf16, 0.3)] {
-            let (a, b) = (policy_to_le(&old, precision), policy_to_le(&new, precision));
+            let a = policy_to_le(&old, precision);
+            let b = policy_to_le(&new, precision);
             let d = delta(&a, &b, precision);
             assert!((d.len() as f64) < most * b.len() as f64, "{} of {}", d.len(), b.len());
             assert_eq!(back(&a, &d, precision).unwrap(), b);
@@ -179,7 +181,8 @@ mod tests {
 
     #[test]
     fn damage_is_an_error_and_never_a_panic() {
-        let (old, new) = (vec![1u8; 4000], vec![2u8; 4000]);
+        let old = vec![1u8; 4000];
+        let new = vec![2u8; 4000];
         let good = delta(&old, &new, Precision::F32);
         for cut in 0..good.len() {
             assert!(back(&old, &good[..cut], Precision::F32).is_err(), "cut at {cut}");

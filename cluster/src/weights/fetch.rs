@@ -131,7 +131,8 @@ pub async fn fetch_into(
         true => (located, Delivery::default()),
         false => transfer(session, located, &[], sink).await?,
     };
-    let (version, digest) = (stream.version().unwrap_or_default(), located.weights_digest);
+    let version = stream.version().unwrap_or_default();
+    let digest = located.weights_digest;
     Ok(Fetched { weights: PolicyVersion { version, slab: Vec::new(), digest }.into(), stream, delivery })
 }
 
@@ -223,7 +224,8 @@ impl Assembly {
         if let Some(delta) = self.delta.take() {
             let base = base.filter(|b| b.digest == located.base_digest && b.slab.len() == self.elements);
             let base = base.ok_or(ContentError::OtherBase)?;
-            let (precision, size) = (self.precision, weight_size(self.precision));
+            let precision = self.precision;
+            let size = weight_size(self.precision);
             let old = |from: usize, len: usize| {
                 policy_to_le(base.slab.get(from / size..(from + len) / size).unwrap_or_default(), precision)
             };
@@ -324,7 +326,8 @@ mod tests {
     fn a_difference_counts_only_from_its_base_to_its_result() {
         let old: Vec<f32> = (0..4000).map(|i| (i as f32).sin()).collect();
         let new: Vec<f32> = old.iter().map(|v| v * 1.0001).collect();
-        let (a, b) = (f32_to_le(&old), f32_to_le(&new));
+        let a = f32_to_le(&old);
+        let b = f32_to_le(&new);
         let piece = |from: usize, len: usize| Some((a[from..from + len].to_vec(), b[from..from + len].to_vec()));
         let bytes = delta::encode(b.len(), Precision::F32, usize::MAX, piece).unwrap().unwrap();
         let stream = Stream::Delta(2, 3);

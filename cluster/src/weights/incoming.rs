@@ -53,7 +53,8 @@ impl Incoming {
     /// # Errors
     /// The digest differs from the coordinator's, or bytes are missing.
     pub fn finish(self) -> Result<Fetched, ContentError> {
-        let (found, total) = (self.hash.finish_hex(), self.stated.total);
+        let found = self.hash.finish_hex();
+        let total = self.stated.total;
         if found != self.stated.digest {
             return Err(ContentError::Digest { what: "what came", found, stated: self.stated.digest });
         }

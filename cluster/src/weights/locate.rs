@@ -76,7 +76,8 @@ pub(super) async fn locate(
     failed: &[v1::RelayFailure],
     passive: bool,
 ) -> Result<Located, ClientError> {
-    let (version, teacher) = (requested.version(), matches!(requested, Stream::Teacher(_)));
+    let version = requested.version();
+    let teacher = matches!(requested, Stream::Teacher(_));
     let request = v1::LocateWeightsRequest {
         caller: Some(session.caller("")),
         version: version.unwrap_or_default(),
@@ -122,7 +123,9 @@ pub(super) async fn report(session: &Session, version: Option<u64>, delta: bool,
 #[cfg(test)]
 impl Located {
     pub(super) fn of(stream: Stream, total: u64, weights_digest: &str, base_digest: &str) -> Self {
-        let (digest, weights_digest, base_digest) = (String::new(), weights_digest.to_owned(), base_digest.to_owned());
+        let digest = String::new();
+        let weights_digest = weights_digest.to_owned();
+        let base_digest = base_digest.to_owned();
         Self {
             stream,
             total,

@@ -32,7 +32,8 @@ impl Shards {
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "safetensors"));
         paths.sort();
         let open = |path| {
-            let (file, mut header) = (File::open(path)?, [0; 8]);
+            let file = File::open(path)?;
+            let mut header = [0; 8];
             file.read_exact_at(&mut header, 0)?;
             let start = u64::from_le_bytes(header).saturating_add(8);
             let length = file.metadata()?.len().saturating_sub(start);
@@ -64,9 +65,12 @@ impl Shards {
     /// # Errors
     /// A file cannot be read.
     pub fn read(&self, from: u64, until: u64) -> io::Result<Bytes> {
-        let (mut part, mut first) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut first = 0;
         for (file, start, length) in &self.files {
-            let (begin, end, had) = (from.max(first), until.min(first + length), part.len());
+            let begin = from.max(first);
+            let end = until.min(first + length);
+            let had = part.len();
             if begin < end {
                 part.resize(had + (end - begin) as usize, 0);
                 file.read_exact_at(&mut part[had..], start + begin - first)?;

@@ -122,7 +122,8 @@ async fn elsewhere(
 
 fn begin(session: &Session, located: &Located, sink: &mut dyn Sink, at: &mut Progress) -> Result<(), ClientError> {
     let shards = if matches!(located.stream, Stream::Delta(..)) { &[][..] } else { &located.shard_bytes };
-    (at.have, at.hash) = (0, ShardedSha256::new(shards));
+    at.have = 0;
+    at.hash = ShardedSha256::new(shards);
     at.from.clear();
     let begun = sink.begin(located.stream, located.total, &located.digest);
     begun.map_err(|e| damaged(session, located.stream, e.to_string()))
@@ -141,7 +142,9 @@ fn whole(session: &Session, located: &Located, at: &mut Progress) -> Result<(), 
     if at.have == located.total && found == located.digest {
         return Ok(());
     }
-    let (have, total, stated) = (at.have, located.total, &located.digest);
+    let have = at.have;
+    let total = located.total;
+    let stated = &located.digest;
     let reason = format!("{have} of {total} bytes came with SHA-256 {found}, the coordinator states {stated}");
     Err(damaged(session, located.stream, reason))
 }
@@ -157,7 +160,8 @@ async fn pull(
     let silence = if relay.is_some() { session.relay_timeout() } else { CHUNK };
     let mut stream = open(session, located.stream, relay, at.have, silence).await?;
     // A relay that is waiting for its own source sends empty chunks. It may go twice the silence timeout without progress.
-    let (mut seen, mut moved) = (at.have, Instant::now());
+    let mut seen = at.have;
+    let mut moved = Instant::now();
     while at.have < located.total {
         let next = tokio::time::timeout(silence, stream.message()).await;
         let next = next.map_err(|_| late("no sign of life", silence))?;
@@ -169,13 +173,15 @@ async fn pull(
             chunk.ok_or_else(|| Stopped::Source("disconnected", format!("it ended after {} bytes", at.have)))?;
         if chunk.data.is_empty() {
             if chunk.offset > seen {
-                (seen, moved) = (chunk.offset, Instant::now());
+                seen = chunk.offset;
+                moved = Instant::now();
             } else if moved.elapsed() > silence * 2 {
                 return Err(late("it receives nothing itself", silence * 2));
             }
             continue;
         }
-        (seen, moved) = (seen.max(chunk.offset), Instant::now());
+        seen = seen.max(chunk.offset);
+        moved = Instant::now();
         take(located, &chunk, at)?;
         sink.add(&chunk.data).map_err(|e| Stopped::Own(damaged(session, located.stream, e.to_string())))?;
         match relay {

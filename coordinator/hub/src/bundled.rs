@@ -44,7 +44,8 @@ static FOLDER: LazyLock<String> = LazyLock::new(|| {
 
 /// Points the paths that name a bundled asset at an intact copy. If none can be written, it warns and opening them fails later.
 pub fn located(mut config: RunConfig) -> RunConfig {
-    let (data, mut root) = (&mut config.data, None);
+    let data = &mut config.data;
+    let mut root = None;
     for path in [&mut config.model.path, &mut data.train, &mut data.train_labels, &mut data.test] {
         if let Some(asset) = asset(path)
             && let Some(root) = root.get_or_insert_with(|| unpacked(&config.cache))

@@ -62,7 +62,8 @@ impl Hub {
     async fn watched(&self, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
         let progress = Progress::default();
         let mut download = Box::pin(self.download(name, part, &progress));
-        let (mut last, mut since) = (Seen::default(), Instant::now());
+        let mut last = Seen::default();
+        let mut since = Instant::now();
         let mut bar = Bar::default();
         loop {
             tokio::select! {
@@ -80,7 +81,8 @@ impl Hub {
             let paused = now.paused_until.filter(|_| limit >= self.silence);
             if now != last {
                 bar.show(&name.id(), &now);
-                (last, since) = (now, Instant::now());
+                last = now;
+                since = Instant::now();
             } else if paused.map_or(since, |until| until.max(since)).elapsed() >= limit {
                 return Err(describe_stall(&now, limit));
             }

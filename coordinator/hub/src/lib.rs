@@ -184,7 +184,8 @@ mod names {
 
     #[test]
     fn a_run_keeps_the_directories_it_began_with() {
-        let (mut now, mut then) = (RunConfig::default(), RunConfig::default());
+        let mut now = RunConfig::default();
+        let mut then = RunConfig::default();
         now.model.path = "a/model".into();
         now.data.train = "hf://datasets/a/data/main#train".into();
         now.data.test = "hf://b/data#test".into();

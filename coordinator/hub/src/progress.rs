@@ -57,7 +57,8 @@ impl Seen {
     fn line(&self, name: &str, seconds: f64) -> Option<String> {
         let filled = self.bytes().saturating_mul(WIDTH).checked_div(self.total?)?;
         let bar: String = (0..WIDTH).map(|i| if i < filled { '#' } else { '-' }).collect();
-        let (rate, left) = (self.bytes() as f64 / seconds, self.total?.saturating_sub(self.bytes()) as f64);
+        let rate = self.bytes() as f64 / seconds;
+        let left = self.total?.saturating_sub(self.bytes()) as f64;
         let pace =
             (seconds >= 1.0 && rate > 0.0).then(|| format!(", {:.1} MB/s, {} left", rate / 1e6, duration(left / rate)));
         let action = if self.awaited.is_empty() { "downloading" } else { "waiting for another process's download" };
@@ -72,7 +73,8 @@ impl Progress {
 
     /// Waits for the hub's rate limit to reset. The first of the downloads that wait together says so.
     pub async fn pause(&self, time: Duration) {
-        let (now, before) = (Instant::now(), self.seen().paused_until);
+        let now = Instant::now();
+        let before = self.seen().paused_until;
         self.seen().paused_until = before.max(Some(now + time));
         if before.is_none_or(|until| until <= now) {
             let time = duration(time.as_secs_f64());

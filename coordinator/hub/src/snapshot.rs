@@ -112,7 +112,9 @@ impl<'a> Snapshot<'a> {
             create_parent(&blob)?;
             let download = |timeout| self.download(repository, name, file.size, &partial, timeout);
             while !repository.with_retries(download).await? {}
-            let (path, size, id) = (partial.clone(), file.size, id.clone());
+            let path = partial.clone();
+            let size = file.size;
+            let id = id.clone();
             let checked = tokio::task::spawn_blocking(move || fault(&path, size, &id));
             if let Some(fault) = checked.await.map_err(io::Error::other)?? {
                 fs::remove_file(&partial)?;

@@ -58,7 +58,8 @@ impl Backends {
             .extend(server.then(|| format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}")));
         let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
         (torch || server).then(|| {
-            let (kind, command) = (family.model_type, words.join(" "));
+            let kind = family.model_type;
+            let command = words.join(" ");
             format!("Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed (docs/gpu.md), run:\n  {command}")
         })
     }

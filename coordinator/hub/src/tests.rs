@@ -84,7 +84,8 @@ fn a_model_is_fetched_once_and_found_without_the_hub() {
 #[test]
 fn only_the_shards_of_the_index_are_fetched_and_all_are_needed_offline() {
     let tmp = tempfile::tempdir().unwrap();
-    let (hub, model) = (at(&hub(false).0, tmp.path()), name("a/sharded", false));
+    let hub = at(&hub(false).0, tmp.path());
+    let model = name("a/sharded", false);
     let dir = hub.snapshot(&model, Part::Whole).unwrap();
     let weights = ["model.safetensors.index.json", "part-1.safetensors", "part-2.safetensors"];
     assert_eq!(names(&dir), [&["config.json"], &weights[..], &["tokenizer.json"]].concat());
@@ -107,7 +108,8 @@ fn a_cached_model_is_used_when_the_hub_does_not_answer() {
 fn only_the_subset_and_split_are_fetched_and_identical_files_once() {
     let tmp = tempfile::tempdir().unwrap();
     let (endpoint, requests) = hub(false);
-    let (hub, dev) = (at(&endpoint, tmp.path()), name("hf://a/data/Math@v1#dev", true));
+    let hub = at(&endpoint, tmp.path());
+    let dev = name("hf://a/data/Math@v1#dev", true);
     let count = |start: &str| requests.lock().unwrap().iter().filter(|request| request.starts_with(start)).count();
     let error = hub.snapshot(&name("hf://a/data#dev", true), Part::Shapes).unwrap_err();
     assert!(error.contains("Art, Math"), "{error}");
@@ -147,7 +149,8 @@ fn what_the_hub_does_not_give_is_said_with_the_way_out() {
 #[test]
 fn a_partial_file_is_resumed_and_its_checksum_is_verified() {
     let tmp = tempfile::tempdir().unwrap();
-    let (hub, model) = (at(&hub(false).0, tmp.path()), name("a/model", false));
+    let hub = at(&hub(false).0, tmp.path());
+    let model = name("a/model", false);
     let blob = tmp.path().join("models--a--model/blobs").join(sha256_hex(b"weights"));
     std::fs::create_dir_all(blob.parent().unwrap()).unwrap();
     // Only a download that keeps these bytes can fail the checksum.

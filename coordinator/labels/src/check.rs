@@ -176,7 +176,8 @@ pub fn scored(
     mut group: Group,
     logprobs: &[f32],
 ) -> Result<Checked, Wrong> {
-    let (config, record) = (&inputs.config, inputs.record(task)?);
+    let config = &inputs.config;
+    let record = inputs.record(task)?;
     same(task, group.version, record.row, &group)?;
     let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
     if task.purpose == TaskKind::Teach {
@@ -285,7 +286,8 @@ mod tests {
         let vocabulary = Vocabulary { size: 100, forbidden: vec![7, 9], stop: vec![2, 3] };
         let check = |tokens: &[u32], logprob: f32, finish| {
             let logprobs = vec![logprob; tokens.len()];
-            let (text, tokens) = (String::new(), tokens.to_vec());
+            let text = String::new();
+            let tokens = tokens.to_vec();
             response(Some(&vocabulary), 4, &Completion { tokens, logprobs, finish, text, ..Completion::blank(5) })
         };
         check(&[99, 2], -0.5, Finish::Stop).unwrap();

@@ -49,7 +49,8 @@ impl Fusion {
 
     /// The header and rows of the voter table for one question.
     pub fn table(&self, weighed: &Weighed) -> Vec<Vec<String>> {
-        let (w, voters) = (&weighed.weighing, 0..self.voters.len());
+        let w = &weighed.weighing;
+        let voters = 0..self.voters.len();
         let head = ["voter", "weight", "consistency", "answered"].map(str::to_owned);
         let head = head.into_iter().chain(voters.clone().map(|v| format!("agrees with {}", v + 1)));
         let weights = weighed.known_weights.as_ref().unwrap_or(&w.weights);

@@ -85,14 +85,16 @@ const AHEAD: u64 = 3;
 
 /// Maximum number of extra prompts per step that replace groups without a reward signal.
 fn refill(config: &RunConfig, train: usize) -> usize {
-    let (rollout, sampled) = (&config.rollout, config.objective.kind.samples());
+    let rollout = &config.rollout;
+    let sampled = config.objective.kind.samples();
     let per_step = rollout.prompts_per_step as usize;
     if sampled { (rollout.refill as usize).min(per_step).min(train.saturating_sub(per_step)) } else { 0 }
 }
 
 /// Training-data indices of the refill prompts of `step`.
 fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
-    let (rollout, count) = (&config.rollout, refill(config, train));
+    let rollout = &config.rollout;
+    let count = refill(config, train);
     if count == 0 {
         return Vec::new();
     }
@@ -107,7 +109,8 @@ fn questions_by_teacher(config: &RunConfig, data: &Dataset) -> BTreeMap<u64, Vec
     let train = data.input_rows().len();
     let cells = data.schema().map_or(1, |schema| schema.questions.len());
     let of = |steps: Range<u64>| {
-        let (version, per_step) = (steps.start, rollout.prompts_per_step as usize);
+        let version = steps.start;
+        let per_step = rollout.prompts_per_step as usize;
         let mut rows = quorum_data::prompts_of_steps(config.run.seed, steps.clone(), per_step, train, rollout.repeats);
         let last = steps.end.saturating_sub(AHEAD).max(steps.start)..steps.end;
         rows.extend(last.flat_map(|step| further(config, train, step)));
@@ -153,7 +156,9 @@ impl RunInputs {
             0 => Vec::new(),
             all => quorum_data::order(config.run.seed, 0, prompts).into_iter().rev().take(all).collect(),
         };
-        let (orders, teacher, greys) = Default::default();
+        let orders = Default::default();
+        let teacher = Default::default();
+        let greys = Default::default();
         Self {
             scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
             schema: Schema::from_section(&config.data),
@@ -321,7 +326,8 @@ impl RunInputs {
         if let Some((_, order)) = orders.iter().find(|(s, _)| *s == step) {
             return order.clone();
         }
-        let (seed, rollout) = (self.config.run.seed, &self.config.rollout);
+        let seed = self.config.run.seed;
+        let rollout = &self.config.rollout;
         let per_step = rollout.prompts_per_step as usize;
         let mut order = quorum_data::prompts_of_step(seed, step, per_step, self.train_len(), rollout.repeats);
         order.extend(further(&self.config, self.train_len(), step));

@@ -109,7 +109,8 @@ impl Inner {
     }
 
     fn complaint(&self, about: About, why: &str) -> String {
-        let (key, command) = (self.key, printable(&self.command, SHOWN));
+        let key = self.key;
+        let command = printable(&self.command, SHOWN);
         format!(
             "{key} `{command}` {why} ({about}): fix it, or name another with --set {key}=…; groups that were recorded are kept"
         )

@@ -69,7 +69,8 @@ impl Outcome {
     pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
         let Some((gains, n)) = gains.zip(n) else { return Self::default() };
         let greedy = gains.greedy;
-        let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
+        let steps = count(steps, "step");
+        let questions = count(n, "held-out question");
         let mut outcome =
             Self::measured(greedy, &questions, &format!("{:.0} more labelled questions", shortfall(greedy, n).0));
         outcome.line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
@@ -85,8 +86,8 @@ impl Outcome {
 
     /// A trained model's `gain` on these `questions`, without a line. `more` is the data that would settle an unclear result.
     pub fn measured(gain: Gain, questions: &str, more: &str) -> Self {
-        let (level, [change, low, high]) =
-            (Level::of(gain), [gain.change, gain.interval[0], gain.interval[1]].map(|x| 100.0 * x));
+        let level = Level::of(gain);
+        let [change, low, high] = [gain.change, gain.interval[0], gain.interval[1]].map(|x| 100.0 * x);
         let (finding, next) = match level {
             Level::Improved => (
                 format!("accuracy is {change:.1} points higher than the start model's"),
@@ -230,7 +231,8 @@ mod tests {
 
     #[test]
     fn a_later_measurement_leads_but_hides_no_loss() {
-        let (worse, unclear) = (of(&[73, 60]), of(&[73, 73]));
+        let worse = of(&[73, 60]);
+        let unclear = of(&[73, 73]);
         assert_eq!(Outcome::default().followed_by(&[unclear.clone(), worse.clone()]), worse);
         let both = worse.clone().followed_by(&[unclear]);
         assert!(both.level == Level::CannotTell && both.line.ends_with(&worse.to_string()), "{both}");

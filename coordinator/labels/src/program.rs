@@ -46,7 +46,8 @@ pub(super) struct Programs {
 impl Programs {
     /// Nothing is started before the first line.
     pub fn new(command: &str, deadline: Duration, log: &Path) -> Self {
-        let (permits, idle) = (Semaphore::new(COPIES), Mutex::default());
+        let permits = Semaphore::new(COPIES);
+        let idle = Mutex::default();
         Self { command: command.to_owned(), deadline, log: log.to_owned(), permits, idle }
     }
 
@@ -97,7 +98,8 @@ impl Programs {
         let mut child = Child::spawn_group(&mut shell)?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or_else(|| io::Error::other("it has no pipes"))?;
-        let (input, output) = (ChildStdin::from_std(input)?, BufReader::new(ChildStdout::from_std(output)?));
+        let input = ChildStdin::from_std(input)?;
+        let output = BufReader::new(ChildStdout::from_std(output)?);
         Ok(Program { _child: child, input, output })
     }
 }

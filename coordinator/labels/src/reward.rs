@@ -68,7 +68,8 @@ fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
 
 /// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
 fn overlong(rollout: &RolloutSection, tokens: usize) -> f32 {
-    let (buffer, limit) = (rollout.overlong_buffer as f32, rollout.max_new_tokens as f32);
+    let buffer = rollout.overlong_buffer as f32;
+    let limit = rollout.max_new_tokens as f32;
     if buffer > 0.0 { ((tokens as f32 - (limit - buffer)) / buffer).clamp(0.0, 1.0) } else { 0.0 }
 }
 
@@ -132,7 +133,8 @@ mod tests {
             vote(&answers, &config.vote)
         };
         let responses = blanks(&config, TaskKind::Train, answers.len() as u32);
-        let (vote, teacher) = (votes(answers), teacher.map(votes));
+        let vote = votes(answers);
+        let teacher = teacher.map(votes);
         let due =
             Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: teacher.as_ref(), label: Some("5") };
         let rewards = group_rewards(&config, &due);

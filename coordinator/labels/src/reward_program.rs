@@ -23,7 +23,8 @@ impl RewardProgram {
     /// `None` unless rewards come from a program.
     pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
         let rollout = &config.rollout;
-        let (command, seconds) = (&rollout.reward_command, rollout.reward_seconds);
+        let command = &rollout.reward_command;
+        let seconds = rollout.reward_seconds;
         (rollout.reward == RewardSource::Command && config.objective.kind.samples())
             .then(|| Self(Inquiry::new("rollout.reward_command", command, seconds, logs, LOG)))
     }

@@ -28,7 +28,8 @@ fn response() -> impl Strategy<Value = (Completion, bool)> {
     let logprobs = prop::collection::vec(-3.0f32..0.0, 1..=10);
     let parts = (prop::sample::select(&TEXTS[..]), logprobs, 0u32..2, any::<bool>(), prop::option::of(0.0f32..1.0));
     parts.prop_map(|((text, answers), logprobs, augmentation, cut, judged)| {
-        let (tokens, finish) = (vec![1; logprobs.len()], if cut { Finish::Length } else { Finish::Stop });
+        let tokens = vec![1; logprobs.len()];
+        let finish = if cut { Finish::Length } else { Finish::Stop };
         (
             Completion {
                 view: augmentation,
@@ -52,7 +53,8 @@ fn gates() -> impl Strategy<Value = RunConfig> {
         (c.vote.band_low, c.vote.band_high, c.vote.min_votes, c.vote.min_answered) = band;
         c.vote.tie = if first { TiePolicy::First } else { TiePolicy::Drop };
         c.teacher.samples = if has_teacher { 4 } else { 0 };
-        (c.rollout.max_new_tokens, c.rollout.overlong_buffer) = (10, if shaped { 5 } else { 0 });
+        c.rollout.max_new_tokens = 10;
+        c.rollout.overlong_buffer = if shaped { 5 } else { 0 };
         c.rollout.truncated = truncated;
         c
     })
@@ -91,7 +93,8 @@ proptest! {
         prop_assert_eq!(voted(&c, &given).missing as usize, (0..group.len()).filter(missing).count());
         for &reward in RewardSource::ALL {
             c.rollout.reward = reward;
-            let (a, b) = (rewards_of(&c, &given, &teacher_vote), rewards_of(&c, &moved, &teacher_vote));
+            let a = rewards_of(&c, &given, &teacher_vote);
+            let b = rewards_of(&c, &moved, &teacher_vote);
             let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
             let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
             // Length shaping must not favour a short response without an answer.

@@ -56,7 +56,8 @@ impl Scores {
         let most = f64::from(logprobs.iter().copied().reduce(f32::max)?);
         let mut sums = vec![0.0; candidates.names.len()];
         for ((_, choice), &logprob) in candidates.prefixes.iter().zip(logprobs) {
-            let (sum, p): (f64, _) = (sums[*choice], (f64::from(logprob) - most).exp());
+            let sum: f64 = sums[*choice];
+            let p = (f64::from(logprob) - most).exp();
             sums[*choice] = if candidates.captions { sum.max(p) } else { sum + p };
         }
         let total: f64 = sums.iter().sum();

@@ -217,7 +217,8 @@ fn usual<'a>(among: impl Iterator<Item = &'a Completion>) -> Option<&'a Completi
     let mut given: BTreeMap<&[u32], (usize, f64, &Completion)> = BTreeMap::new();
     for completion in among {
         let (count, sure, _) = given.entry(&completion.tokens).or_insert((0, f64::MIN, completion));
-        (*count, *sure) = (*count + 1, sure.max(completion.mean_logprob()));
+        *count = *count + 1;
+        *sure = sure.max(completion.mean_logprob());
     }
     let best = given.into_values().rev().max_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
     best.map(|(_, _, completion)| completion)
@@ -229,7 +230,9 @@ mod tests {
     use quorum_core::vote::{VoteRule, vote};
 
     fn completion(text: &str, tokens: &[u32], logprob: f32, finish: Finish) -> Completion {
-        let (text, tokens, logprobs) = (text.to_owned(), tokens.to_vec(), vec![logprob; tokens.len()]);
+        let text = text.to_owned();
+        let logprobs = vec![logprob; tokens.len()];
+        let tokens = tokens.to_vec();
         Completion { tokens, logprobs, finish, text, ..Completion::blank(0) }
     }
 

@@ -74,7 +74,8 @@ impl Inputs {
 
     /// Refuses an output that would replace an input, or become part of one.
     pub(crate) fn protect(&self, output: &Path) -> anyhow::Result<()> {
-        let (real, shown) = (resolved(output), output.display());
+        let real = resolved(output);
+        let shown = output.display();
         if real.is_file() {
             if let Some(input) = self.find(&real) {
                 bail!("cannot write {shown}: it is the input {}; choose another file", input.display());
@@ -109,7 +110,9 @@ impl Inputs {
 
     /// The input that is the same file as `file`.
     fn find(&self, file: &Path) -> Option<PathBuf> {
-        let (target, mut pending, mut visited) = (identity(file)?, self.paths.clone(), HashSet::new());
+        let target = identity(file)?;
+        let mut pending = self.paths.clone();
+        let mut visited = HashSet::new();
         while let Some(path) = pending.pop() {
             let found = identity(&path);
             if found == Some(target) {

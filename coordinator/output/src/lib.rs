@@ -133,7 +133,8 @@ impl Output {
 /// Validates the path of a new directory, which the caller then writes atomically. Returns it with links resolved.
 pub fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     Inputs::default().protect(path)?;
-    let (target, shown) = (resolved(path), path.display());
+    let target = resolved(path);
+    let shown = path.display();
     if target.exists() {
         ensure!(!target.join(REVIEW).is_dir(), "{shown} is not empty and holds a review; choose another directory");
         let mut entries = fs::read_dir(&target).with_context(|| format!("{shown} exists; choose a new directory"))?;

@@ -35,7 +35,8 @@ fn no_name_of_an_input_is_an_output() {
 #[test]
 fn a_failed_write_leaves_the_old_file_and_a_link_stays_a_link() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, link) = (dir.path().join("file"), dir.path().join("link"));
+    let file = dir.path().join("file");
+    let link = dir.path().join("link");
     symlink("file", &link).unwrap();
     let output = Output::new(&link, &Inputs::default()).unwrap();
     output.write("old").unwrap();

@@ -176,7 +176,8 @@ impl Board {
     ) -> Vec<Grant> {
         let grant = |&i: &usize| {
             self.pending.remove(&i);
-            let (lease, fence) = (self.next_lease, self.next_fence);
+            let lease = self.next_lease;
+            let fence = self.next_fence;
             self.next_lease += 1;
             self.next_fence += 1;
             let entry = &mut self.entries[i];
@@ -185,7 +186,8 @@ impl Board {
                 _ => TaskState::Leased(lease, None),
             };
             self.doubled += usize::from(matches!(entry.state, TaskState::Leased(_, Some(_))));
-            let (holder, deadline) = (holder.to_owned(), now + seconds);
+            let holder = holder.to_owned();
+            let deadline = now + seconds;
             let held = Lease { entry: i, fence, holder, deadline, granted: now, together };
             self.leases.insert(lease, held);
             Grant { lease, fence, task: entry.task, version: entry.version, seconds }
@@ -343,7 +345,8 @@ impl Board {
                 _ => (None, None),
             };
             let of = |id: Option<u64>| id.and_then(|id| self.leases.get(&id)).filter(|l| l.entry == i);
-            let (a, b) = (of(first), of(second));
+            let a = of(first);
+            let b = of(second);
             (a.is_some(), b.is_some()) == (first.is_some(), second.is_some())
                 && a.zip(b).is_none_or(|(a, b)| a.holder != b.holder)
                 && usize::from(a.is_some()) + usize::from(b.is_some())

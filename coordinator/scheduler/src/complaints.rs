@@ -26,7 +26,8 @@ impl Complaints {
         let known = self.0.contains_key(id) || self.0.len() < CALLERS;
         let window = self.0.entry(if known { id } else { "" }.to_owned()).or_default();
         if window.lines == 0 || now - window.since >= SPAN {
-            (window.since, window.lines) = (now, 0);
+            window.since = now;
+            window.lines = 0;
         }
         if window.lines >= LINES {
             window.left_out += 1;

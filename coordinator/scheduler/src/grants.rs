@@ -32,7 +32,8 @@ impl RunState {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
         }
-        let (limit, alone) = (capacity as usize, self.alone());
+        let limit = capacity as usize;
+        let alone = self.alone();
         let most = self.first_part(now, id, limit);
         let mut tasks = self.board.free(id, most + 1, alone, |version| self.has(version));
         let nothing_left = tasks.len() <= most;

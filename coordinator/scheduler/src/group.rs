@@ -73,7 +73,8 @@ impl RunState {
 
     /// Returns the reason why a rank's request is invalid, if it is.
     fn unfit(&self, rank: u32, meeting: &Meeting) -> Option<String> {
-        let (ranks, others) = (self.terms.ranks.max(1), &self.group);
+        let ranks = self.terms.ranks.max(1);
+        let others = &self.group;
         let alone = others.arrived.keys().all(|other| *other == rank);
         if meeting.rank != rank {
             return Some(format!("joined as rank {rank}, asks as rank {}", meeting.rank));

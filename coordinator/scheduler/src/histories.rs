@@ -9,7 +9,9 @@ mod frozen;
 
 fn op(stream: &mut Stream, i: u64) -> Op {
     let mut below = |n: u64, salt: u64| (stream.uniform(4 * i + salt) * n as f64) as usize;
-    let (kind, a, b) = (below(50, 0), below(3, 1), below(40, 2));
+    let kind = below(50, 0);
+    let a = below(3, 1);
+    let b = below(40, 2);
     match kind {
         0..=2 => Op::Join(a),
         3..=5 => Op::Beat(a),

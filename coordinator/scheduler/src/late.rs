@@ -39,7 +39,8 @@ impl RunState {
         let since = |at: Seconds| (now - at).max(0.0);
         let nobody = self.board.open() > 0 && self.members.count(Role::RolloutWorker) == 0;
         let learner = self.needs_learner() && !self.group_formed();
-        let (join, step) = (self.terms.join_seconds, self.terms.step_seconds);
+        let join = self.terms.join_seconds;
+        let step = self.terms.step_seconds;
         let of = |whom: String, seconds, limit, own| Some(Waiting { whom, seconds, limit, own });
         match (learner, nobody) {
             (true, _) => {
@@ -89,7 +90,8 @@ impl RunState {
     fn late_ranks(&self, now: Seconds, launched: &[(String, u32)]) -> Option<String> {
         let join = self.terms.join_seconds;
         (now - self.learner_gone_at > join).then(|| {
-            let (ranks, absent) = (self.terms.ranks, self.missing_ranks());
+            let ranks = self.terms.ranks;
+            let absent = self.missing_ranks();
             let who = match ranks {
                 0 | 1 => "no learner has joined".to_owned(),
                 _ if absent.len() == 1 => format!("learner rank {} of {ranks} has not joined its group", absent[0]),
@@ -134,7 +136,8 @@ impl RunState {
         if self.board.open() == 0 || self.lacking().is_some() {
             return None;
         }
-        let (join, barren) = (self.terms.join_seconds, BARREN_LEASES * self.terms.lease_seconds);
+        let join = self.terms.join_seconds;
+        let barren = BARREN_LEASES * self.terms.lease_seconds;
         if self.members.count(Role::RolloutWorker) == 0 {
             return (now - self.workers_gone_at.max(self.progress_at) > join).then(|| {
                 if let Some((_, reason)) = self.barred().next() {

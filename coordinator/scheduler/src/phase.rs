@@ -52,7 +52,8 @@ impl Terms {
 
     /// Returns the next phase, given `committed` finished steps and the finished per-version phases in `answered`.
     pub fn phase(&self, committed: u64, answered: &BTreeSet<Phase>) -> Phase {
-        let (evaluate, teach) = (Phase::Evaluate { version: committed }, Phase::Teach { version: committed });
+        let evaluate = Phase::Evaluate { version: committed };
+        let teach = Phase::Teach { version: committed };
         if committed == 0 && self.spelled > 0 && !answered.contains(&Phase::Spell) {
             Phase::Spell
         } else if self.evaluates(committed) && !answered.contains(&evaluate) {

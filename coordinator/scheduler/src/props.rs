@@ -36,7 +36,8 @@ proptest! {
     fn any_interleaving_keeps_the_invariants_and_ends(ranks in 1..4usize, lag in 0..4u64, anchors in 0..3usize, ops in prop::collection::vec(op(), 0..250)) {
         // The first step samples all anchors, and each later step samples one.
         let mut config = RunConfig::default();
-        (config.rollout.anchor_share, config.rollout.prompts_per_step) = (0.25, 4);
+        config.rollout.anchor_share = 0.25;
+        config.rollout.prompts_per_step = 4;
         let mut world = World::anchored(ranks, lag, Anchors::of(&config, anchors));
         for op in &ops {
             world.apply(op);

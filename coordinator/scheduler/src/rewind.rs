@@ -14,9 +14,15 @@ impl RunState {
         for id in &workers {
             self.remove(now, id);
         }
-        (self.committed, self.digests, self.done) = (recovered.committed, recovered.digests, recovered.done);
-        (self.answered, self.served, self.stored, self.offered, self.no_signal, self.invalid_groups) =
-            Default::default();
+        self.committed = recovered.committed;
+        self.digests = recovered.digests;
+        self.done = recovered.done;
+        self.answered = Default::default();
+        self.served = Default::default();
+        self.stored = Default::default();
+        self.offered = Default::default();
+        self.no_signal = Default::default();
+        self.invalid_groups = Default::default();
         // Keep the board, so that no lease id is reused.
         self.board.load(Vec::new(), 0, &self.done);
         self.advance(now);

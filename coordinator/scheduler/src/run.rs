@@ -164,7 +164,8 @@ impl RunState {
     pub(super) fn advance(&mut self, now: Seconds) {
         loop {
             self.phase = self.terms.phase(self.committed, &self.answered);
-            let (tasks, ahead) = (self.tasks(), self.terms.ahead(self.phase));
+            let tasks = self.tasks();
+            let ahead = self.terms.ahead(self.phase);
             let own = tasks.len();
             let tasks = tasks.into_iter().chain(ahead).map(|task| (task, self.terms.version(task))).collect();
             self.board.load(tasks, own, &self.done);

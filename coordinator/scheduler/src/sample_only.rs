@@ -14,7 +14,9 @@ impl RunState {
         let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).collect();
         // With no steps to train and version 0 in the store, the run does not wait for a learner.
         let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
-        (state.queued, state.served, state.stored) = (tasks, Some(0), [0].into());
+        state.queued = tasks;
+        state.served = Some(0);
+        state.stored = [0].into();
         if state.phase != Phase::Spell {
             state.answer_queued();
         }
@@ -25,7 +27,8 @@ impl RunState {
     pub(super) fn answer_queued(&mut self) {
         let tasks: Vec<_> = self.queued.drain(..).map(|task| (task, 0)).collect();
         let count = tasks.len();
-        (self.phase, self.idle) = (Phase::Answer, None);
+        self.phase = Phase::Answer;
+        self.idle = None;
         self.board.load(tasks, count, &self.done);
         if self.board.open() == 0 {
             self.close();

@@ -36,7 +36,8 @@ fn doubled() -> (RunState, Grant, Grant) {
 
 #[test]
 fn a_top_up_is_of_the_engines_version_and_never_a_second_lease() {
-    let (mut s, by) = (of(4, &["a", "b"]), |version| super::TopUp { version, partial: false });
+    let mut s = of(4, &["a", "b"]);
+    let by = |version| super::TopUp { version, partial: false };
     let first = s.grant(0.0, "a", 1).unwrap().remove(0);
     s.submit(1.0, "a", first.lease, first.fence, 0).unwrap();
     assert_eq!(
@@ -166,7 +167,9 @@ fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: 
     let ids: Vec<String> = (0..workers).map(|w| format!("w{w}")).collect();
     let mut s = of(prompts, &ids.iter().map(String::as_str).collect::<Vec<_>>());
     let mut busy: Vec<(f64, Vec<Grant>)> = vec![(0.0, Vec::new()); workers];
-    let (mut now, mut began, mut ended) = (0.0, 0.0, Vec::new());
+    let mut now = 0.0;
+    let mut began = 0.0;
+    let mut ended = Vec::new();
     while s.phase() != Phase::Complete {
         let mut woken = s.overdue(now);
         for (id, (end, held)) in ids.iter().zip(&mut busy) {

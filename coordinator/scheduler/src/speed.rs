@@ -26,7 +26,8 @@ impl Cost {
 
     /// Number of prompts finished after `seconds`, in calls of `most` prompts.
     fn done(self, seconds: Seconds, most: usize) -> f64 {
-        let (call, capacity) = (self.of(most), most as f64);
+        let call = self.of(most);
+        let capacity = most as f64;
         let calls = (seconds.max(0.0) / call).floor();
         let rest = (seconds.max(0.0) - calls * call - self.fixed) / self.each;
         calls * capacity + rest.clamp(0.0, capacity)
@@ -64,7 +65,10 @@ impl Speed {
     /// Fits a line to the worker's call durations; `None` if it has not answered yet.
     pub(super) fn cost(&self) -> Option<Cost> {
         let [weight, n, n2, t, nt] = self.sums;
-        let (n, n2, t, nt) = (n / weight, n2 / weight, t / weight, nt / weight);
+        let n = n / weight;
+        let n2 = n2 / weight;
+        let t = t / weight;
+        let nt = nt / weight;
         let share = (t / n).max(SHORTEST);
         // Regularise: call sizes within a quarter of each other say little about the slope, so default to attributing all time to the prompts.
         let doubt = n * n / 16.0;
@@ -79,7 +83,8 @@ pub(super) fn part(pending: usize, most: usize, own: Cost, others: &[(Seconds, C
     // Prompts finished by all workers by the time this one has finished `n`.
     let done = |n: usize| n as f64 + others.iter().map(|(busy, cost)| cost.done(own.of(n) - busy, most)).sum::<f64>();
     let enough = pending as f64 - 1e-6;
-    let (mut low, mut high) = (1, most.max(1));
+    let mut low = 1;
+    let mut high = most.max(1);
     if done(high) <= enough {
         return high;
     }
@@ -104,7 +109,8 @@ mod tests {
     #[test]
     fn equal_workers_share_the_last_round_and_a_slow_one_takes_what_it_can_do_meanwhile() {
         for fixed in [0.0, 1.0, 100.0] {
-            let (own, others) = (cost(fixed, 1.0), [(0.0, cost(fixed, 1.0)); 3]);
+            let own = cost(fixed, 1.0);
+            let others = [(0.0, cost(fixed, 1.0)); 3];
             assert_eq!([128, 32, 33, 1].map(|pending| part(pending, 16, own, &others)), [16, 8, 9, 1]);
         }
         let others = [(0.0, cost(0.0, 1.0)); 3];
@@ -134,7 +140,8 @@ mod tests {
         /// Idle workers request prompts until none is pending. No worker starts a prompt after the ideal end time for perfectly divisible work.
         #[test]
         fn all_end_about_together(paces in prop::collection::vec(0.1f64..30.0, 1..8), prompts in 1usize..300, most in 1usize..40) {
-            let (mut pending, mut free) = (prompts, vec![0.0f64; paces.len()]);
+            let mut pending = prompts;
+            let mut free = vec![0.0f64; paces.len()];
             while pending > 0 {
                 let (w, now) = free.iter().copied().enumerate().min_by(|a, b| a.1.total_cmp(&b.1)).unwrap();
                 let others = (0..paces.len()).filter(|o| *o != w).map(|o| (free[o] - now, cost(0.0, paces[o])));

@@ -89,7 +89,8 @@ impl RunState {
             TaskKind::Teach => format!("the labelling with {}", crate::model_after(task.step)),
             _ => format!("the evaluation of {}", crate::model_after(task.step)),
         };
-        let (prompt_index, worker) = (task.slot, self.who(&last.worker));
+        let prompt_index = task.slot;
+        let worker = self.who(&last.worker);
         let reason = format!(
             "{n} groups for slot {prompt_index} of {of} cannot be used, the last one by worker {worker}: {}",
             last.reason

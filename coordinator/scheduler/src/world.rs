@@ -173,7 +173,8 @@ impl World {
 
     fn reject(&mut self, w: usize, i: usize) {
         let Some(&(_, g)) = self.recent(i) else { return };
-        let (counts, durable) = (self.state.counts(), self.durable.contains_key(&g.task));
+        let counts = self.state.counts();
+        let durable = self.durable.contains_key(&g.task);
         match self.state.reject(self.now, WORKERS[w], g.lease, g.fence, "no group") {
             Ok(Some(_)) => {
                 let now = self.state.counts();
@@ -185,7 +186,8 @@ impl World {
     }
 
     fn send_back(&mut self, prompt_index: u32) {
-        let (phase, step) = (self.state.phase(), self.committed);
+        let phase = self.state.phase();
+        let step = self.committed;
         let unusable = Unusable { worker: WORKERS[0].into(), reason: "no group".into() };
         if self.state.reopen(self.now, step, &[(prompt_index, unusable)]).is_none() {
             return assert_eq!(self.state.phase(), phase);

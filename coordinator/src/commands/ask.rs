@@ -80,7 +80,8 @@ fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) 
         let bytes = read_image(path, &Limits::from(given)).with_context(|| format!("--image {}", path.display()))?;
         fs::write(dir.join(name), bytes).with_context(unwritable)?;
     }
-    let (file, row) = (dir.join("question.jsonl"), serde_json::json!({"problem": question, "images": names}));
+    let file = dir.join("question.jsonl");
+    let row = serde_json::json!({"problem": question, "images": names});
     fs::write(&file, format!("{row}\n")).with_context(unwritable)?;
     // A schema would replace the question.
     Ok(DataSection { schema: String::new(), ..written(given, &file, !images.is_empty()) })

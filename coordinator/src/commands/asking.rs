@@ -84,7 +84,8 @@ fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     if answer.is_err() && url.is_none() && dir.join(REPORT).is_file() {
         bail!(finished(dir));
     }
-    let (dir, word) = (dir.display(), quorum_core::shell::path(dir));
+    let word = quorum_core::shell::path(dir);
+    let dir = dir.display();
     let body = answer.with_context(|| match url {
         Some(url) => format!(
             "the dashboard of the run in {dir} does not answer at {http}; from another machine, query {url}: give --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
@@ -123,7 +124,8 @@ fn finished(dir: &Path) -> Finished {
     let report = std::fs::read_to_string(dir.join(REPORT)).unwrap_or_default();
     let report: Value = serde_json::from_str(&report).unwrap_or_default();
     let halted = report.get("halted").and_then(Value::as_str);
-    let (word, dir) = (quorum_core::shell::path(dir), dir.display().to_string());
+    let word = quorum_core::shell::path(dir);
+    let dir = dir.display().to_string();
     let complete = format!(
         "the run in {dir} is finished: open it with `quorum view {word}`, export its model with `quorum export {word} --to DIR`, or add \
          steps with `quorum extend {word} --steps N`"

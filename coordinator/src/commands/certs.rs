@@ -149,7 +149,8 @@ fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, 
         let key = KeyPair::generate()?;
         Ok(Pair { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     };
-    let (client, server) = (ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth);
+    let client = ExtendedKeyUsagePurpose::ClientAuth;
+    let server = ExtendedKeyUsagePurpose::ServerAuth;
     let pair = |side: &Side| {
         let who = format!("quorum {}", side.folder);
         match side.role {
@@ -195,7 +196,8 @@ fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
 
 /// Example shell commands that use the generated files.
 fn commands(dir: &Path, host: &str, roles: bool) -> String {
-    let (own, member) = (dir.join("coordinator"), dir.join("member"));
+    let own = dir.join("coordinator");
+    let member = dir.join("member");
     let set =
         |key: &str, side: &Path, file: &str| word(&format!("cluster.{key}={}", side.join(file).display())).into_owned();
     let sets = |pairs: &[(&str, &Path, &str)]| {
@@ -227,7 +229,8 @@ fn commands(dir: &Path, host: &str, roles: bool) -> String {
     let others = dial("the learner's machines", "learner", "learner")
         + &dial("the workers' machines", "rollout-worker", "worker")
         + &dial("machines that only look", "quorum status", "viewer");
-    let (own, member) = (own.display(), member.display());
+    let own = own.display();
+    let member = member.display();
     format!(
         "# the coordinator's machine (keep {own} there)
 quorum --set cluster.listen=0.0.0.0:7070{listening}

@@ -106,7 +106,8 @@ impl<'a> Row<'a> {
         config: &RunConfig,
         processor: &Processor,
     ) -> anyhow::Result<Self> {
-        let (system, text) = (record.system.as_deref(), quorum_data::prompt(&record.question, &config.data.suffix));
+        let system = record.system.as_deref();
+        let text = quorum_data::prompt(&record.question, &config.data.suffix);
         let names = images::names(record, root).into_iter().zip(&record.images);
         Ok(Self {
             set,
@@ -143,7 +144,8 @@ impl<'a> Row<'a> {
 
 /// The number of rows, the use of each column, and the rows that were skipped.
 fn summary(data: &Dataset, limit: usize) -> Vec<String> {
-    let (rows, skipped) = (count(data.len() as u64, "usable row"), data.skipped());
+    let rows = count(data.len() as u64, "usable row");
+    let skipped = data.skipped();
     let mut lines = vec![format!("{}: {rows}", data.path().display())];
     if !data.columns().is_empty() {
         let used = data.columns().iter().filter_map(|column| Some(format!("{} ({})", column.name, column.role?)));

@@ -50,7 +50,8 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let stored = meta
         .get("config")
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
-    let (counts, file) = (config::from_toml(stored, "the ledger")?, dir.join("config.resolved.toml"));
+    let counts = config::from_toml(stored, "the ledger")?;
+    let file = dir.join("config.resolved.toml");
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     // Start from the file, whose paths and addresses may be newer than the ledger's.
     let shown = config::from_toml(&text, &file.display().to_string())?;
@@ -63,7 +64,8 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     );
     let longer = if half_done { counts.clone() } else { checked(&counts, steps, dir)? };
     let mut shown = shown;
-    (shown.run.steps, shown.run.extended_from) = (longer.run.steps, longer.run.extended_from.clone());
+    shown.run.steps = longer.run.steps;
+    shown.run.extended_from = longer.run.extended_from.clone();
     let shown = config::to_toml(&shown)?;
     config::from_toml(&shown, "the longer run")?;
     if !half_done {
@@ -95,7 +97,8 @@ fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConf
 
 /// Describes the extension and its effect on the learning rate.
 fn summary(dir: &Path, longer: &RunConfig) -> String {
-    let (steps, last) = (longer.run.steps, longer.run.extended_from.last().copied().unwrap_or(0));
+    let steps = longer.run.steps;
+    let last = longer.run.extended_from.last().copied().unwrap_or(0);
     let rate = match longer.optim.schedule {
         Schedule::Constant if longer.teacher.final_rate > 0.0 => {
             format!("the learning rate is constant, but teacher.rate rises to that of a run of {steps} steps")

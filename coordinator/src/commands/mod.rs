@@ -71,7 +71,9 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     if cli.ignored.has("voter") {
         // Voters would imply a recipe.
-        (cli.run.voter, cli.run.voter_weight, cli.run.known_labels) = Default::default();
+        cli.run.voter = Default::default();
+        cli.run.voter_weight = Default::default();
+        cli.run.known_labels = Default::default();
     }
     let bare_data = match &cli.command {
         Some(Command::Label(options)) => options.images.as_deref(),

@@ -167,7 +167,8 @@ impl ChoiceFile {
     }
 
     fn settings(list: ChoiceList) -> [String; 2] {
-        let (answers, ids) = (toml::Value::from(list.answers), toml::Value::from(list.ids));
+        let answers = toml::Value::from(list.answers);
+        let ids = toml::Value::from(list.ids);
         [format!("data.choices={answers}"), format!("data.choice_ids={ids}")]
     }
 
@@ -225,7 +226,8 @@ impl RunOptions {
     /// # Errors
     /// Describes the first mismatch.
     pub fn check_engines(&self, config: &RunConfig) -> anyhow::Result<()> {
-        let (workers, engines) = (self.workers as usize, self.engine_url.len());
+        let workers = self.workers as usize;
+        let engines = self.engine_url.len();
         ensure!(
             engines == 0 || (1..=engines).contains(&workers),
             "--engine-url names {}, and --workers is {workers}: one worker keeps a server busy, so start 1 to {engines}",

@@ -75,14 +75,18 @@ impl Page {
     /// Serves until the session is over, a stop signal arrives, or the idle timeout expires. Announces `task`, and returns what `end` makes of the session.
     pub fn serve<S: Session, T>(self, session: S, task: &str, end: impl FnOnce(&mut S) -> T) -> anyhow::Result<T> {
         let token = super::certs::secret()?;
-        let (secret, used, closing) = (blake3::hash(token.as_bytes()), Notify::new(), watch::Sender::new(false));
+        let secret = blake3::hash(token.as_bytes());
+        let used = Notify::new();
+        let closing = watch::Sender::new(false);
         let shared = Arc::new(Shared { session: Mutex::new(session), secret, used, closing });
         super::run::block_on(async {
-            let (mut stop, address) = (StopSignals::watch()?, self.0.local_addr()?);
+            let mut stop = StopSignals::watch()?;
+            let address = self.0.local_addr()?;
             self.0.set_nonblocking(true)?;
             let listener = Plain(Listener::new(tokio::net::TcpListener::from_std(self.0)?, ListenerKind::Pages));
             let app = router(shared.clone()).into_make_service_with_connect_info::<Caller>();
-            let (mut closing, mut closed) = (shared.closing.subscribe(), shared.closing.subscribe());
+            let mut closing = shared.closing.subscribe();
+            let mut closed = shared.closing.subscribe();
             let server = axum::serve(listener, app).with_graceful_shutdown(async move { _ = closing.changed().await });
             notify(&format!("{task} at http://{address}/#{token}"));
             notify(&format!("each {} is saved at once; Ctrl-C stops, and the same command goes on", S::DECISION));

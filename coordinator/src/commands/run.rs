@@ -109,7 +109,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if needs_replay || needs_ballots {
         // The runs in which these models answer listen at the same addresses.
         drop(sockets);
-        let (dir, mut stop) = (prepared.dir.clone(), StopSignals::watch()?);
+        let dir = prepared.dir.clone();
+        let mut stop = StopSignals::watch()?;
         let cut_short = |end, signal| cut_short(end, signal, &dir, &resuming(&dir, options));
         let answered = async {
             if needs_replay {
@@ -137,7 +138,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if prepared.material.config.rollout.partial {
         prepared.notes.push(PARTIAL.to_owned());
     }
-    let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
+    let inputs = prepared.material.clone();
+    let dir = prepared.dir.clone();
     if complete(&prepared) && !options.stay {
         conclude(&check_and_finish(&inputs, &dir, options).await?, style);
         return Ok(ExitCode::SUCCESS);
@@ -182,7 +184,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
 fn better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) -> Option<String> {
     let json = std::fs::read(std::path::Path::new(&inputs.config.model.path).join("config.json")).ok()?;
     let shapes = ModelConfig::from_json(&json).ok().filter(|model| model.family.arithmetic > Arithmetic::Library)?;
-    let (model, test_questions) = (&Model::new(shapes, false), inputs.questions().into());
+    let model = &Model::new(shapes, false);
+    let test_questions = inputs.questions().into();
     let on_cpus = options.engine_url.is_empty() && options.devices().are_cpus() && !inputs.config.learner.uses_torch();
     Job { model, processor: inputs.processor()?, train: inputs.train().input_rows(), test_questions }.better_recipe(
         request,

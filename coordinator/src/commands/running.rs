@@ -52,7 +52,8 @@ pub(super) fn begin(
     mirror: Option<Mirror>,
 ) -> anyhow::Result<(Ledger, Running)> {
     let page = install_metrics()?;
-    let (grpc, http) = (sockets.grpc.local_addr()?, sockets.http.local_addr()?);
+    let grpc = sockets.grpc.local_addr()?;
+    let http = sockets.http.local_addr()?;
     show_start(&progress, &prepared, grpc, http);
     let shown = Arc::downgrade(&progress);
     tokio::spawn(async move {
@@ -94,8 +95,10 @@ pub(super) fn begin(
             handle.stop(RunEnd::Failed(mirror.fenced().await)).await;
         });
     }
-    let (config, logs) = (&inputs.config, dir.logs());
-    let (reader, reward_program) = (Reader::of(config, &logs), RewardProgram::of(config, &logs));
+    let config = &inputs.config;
+    let logs = dir.logs();
+    let reader = Reader::of(config, &logs);
+    let reward_program = RewardProgram::of(config, &logs);
     let shared =
         Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
     let server = serve(sockets, &inputs.config.cluster, &shared, page)?;

@@ -33,7 +33,8 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<Path
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
         Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
-        let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
+        let inputs = prepared.material.clone();
+        let dir = prepared.dir.clone();
         let done = prepared.recovery.recovered.done.len() / kind.task_kinds().len().max(1);
         prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
         if !complete(&prepared) {
@@ -47,7 +48,8 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<Path
 }
 
 async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
-    let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
+    let inputs = prepared.material.clone();
+    let dir = prepared.dir.clone();
     let mut stop = StopSignals::watch()?;
     // JSON progress would go to stdout, which is for the command's result.
     let progress = Arc::new(Progress::new(match options.progress.resolved() {

@@ -88,9 +88,11 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
         reward_seconds: given.rollout.reward_seconds,
         ..RolloutSection::default()
     };
-    (c.vote.min_votes, c.vote.min_answered) = (1, 0.0);
+    c.vote.min_votes = 1;
+    c.vote.min_answered = 0.0;
     c.view.count = 1;
-    (c.teacher, c.pool) = (TeacherSection::default(), PoolSection::default());
+    c.teacher = TeacherSection::default();
+    c.pool = PoolSection::default();
     c.objective = ObjectiveSection { beta: 0.0, skip_flat_groups: true, ..ObjectiveSection::default() };
     c.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
     c.train.freeze.clear();
@@ -108,7 +110,8 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
 pub(super) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
     let mut c = without_learning(given, dir, 0);
     c.data.train_labels.clear();
-    (c.eval.enabled, c.eval.every) = (true, 0);
+    c.eval.enabled = true;
+    c.eval.every = 0;
     c
 }
 

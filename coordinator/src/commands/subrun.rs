@@ -69,7 +69,8 @@ impl Subruns {
 
     fn run(&self, config: &RunConfig, progress: Style) -> anyhow::Result<Command> {
         let dir = Path::new(&config.run.dir);
-        let (file, text) = (dir.with_added_extension("toml"), checked(config)?);
+        let file = dir.with_added_extension("toml");
+        let text = checked(config)?;
         let written = file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&file, text));
         written.with_context(|| format!("cannot write {}", file.display()))?;
         wait_for_release(dir);

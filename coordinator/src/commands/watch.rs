@@ -36,7 +36,8 @@ pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
 }
 
 async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut display = StatusDisplay::open();
     let mut beats = tokio::time::interval(EVERY);
     beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

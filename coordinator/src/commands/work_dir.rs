@@ -14,7 +14,8 @@ pub(super) fn lock(dir: &Path, name: &str) -> std::io::Result<Option<File>> {
 /// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files: without the command's lock
 /// file, it may hold only entries that `is_own` recognises.
 pub(super) fn claim(work: &Path, command: &str, is_own: fn(&Path) -> bool) -> anyhow::Result<File> {
-    let (mark, shown) = (format!("{command}.lock"), work.display());
+    let mark = format!("{command}.lock");
+    let shown = work.display();
     let all_own = |mut entries: fs::ReadDir| entries.all(|entry| entry.is_ok_and(|entry| is_own(&entry.path())));
     let foreign = !work.join(&mark).exists() && fs::read_dir(work).is_ok_and(|entries| !all_own(entries));
     ensure!(!foreign, "{shown} is needed for unfinished work but holds other files; choose another --to");

@@ -158,7 +158,8 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     );
     let relation = if facts.adapter { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
-    let (kind, reward) = (config.objective.kind, config.rollout.reward.rule());
+    let kind = config.objective.kind;
+    let reward = config.rollout.reward.rule();
     let tags: &[&str] = match kind {
         ObjectiveKind::Sft => &["sft"],
         ObjectiveKind::Imitation if reward.needs_labels => &["sft"],
@@ -222,7 +223,9 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     for row in fields::rows_by_field(before, after) {
         let _ = writeln!(out, "{}", row.to_markdown());
     }
-    let (samples, t, cool) = (config.eval.samples, config.eval.temperature, config.eval.cool_temperature);
+    let samples = config.eval.samples;
+    let t = config.eval.temperature;
+    let cool = config.eval.cool_temperature;
     let _ = writeln!(
         out,
         "\n`mean of samples` is the mean of {samples} responses at temperature {t}, `low temperature` at {cool}, `vote` their majority at {t} (a tie is wrong).\n"
@@ -240,7 +243,8 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
 
 /// Explains how much of the gain is sharpening: sampling more often the answers that the model already preferred.
 pub fn sharpening(gains: &Gains) -> String {
-    let (greedy, mean) = (100.0 * gains.greedy.change, 100.0 * gains.mean.change);
+    let greedy = 100.0 * gains.greedy.change;
+    let mean = 100.0 * gains.mean.change;
     let significant = gains.greedy.interval[0] > 0.0;
     if gains.mean.interval[0] <= 0.0 {
         return format!(
@@ -356,7 +360,8 @@ mod tests {
     #[test]
     fn names_and_prompts_are_not_markup() {
         use pulldown_cmark::{Event, Parser, Tag};
-        let (mut config, odd) = (RunConfig::default(), "a`\n```\n<img src=x> [b](c) TOKENS \x1b");
+        let mut config = RunConfig::default();
+        let odd = "a`\n```\n<img src=x> [b](c) TOKENS \x1b";
         let data = &mut config.data;
         for text in [&mut config.model.path, &mut data.train, &mut data.suffix, &mut config.template.system] {
             *text = odd.into();

@@ -116,11 +116,13 @@ fn count(status: &Value) -> String {
 fn doing(status: &Value) -> String {
     let number = |path: &str| status.pointer(path).and_then(Value::as_u64);
     let done = || {
-        let (all, open) = (number("/tasks/all")?, number("/tasks/open")?);
+        let all = number("/tasks/all")?;
+        let open = number("/tasks/open")?;
         (all > 0).then(|| format!(", {} of {all}", all.saturating_sub(open)))
     };
     let done = done().unwrap_or_default();
-    let (step, version) = (number("/doing/step").unwrap_or(1), number("/doing/version").unwrap_or(0));
+    let step = number("/doing/step").unwrap_or(1);
+    let version = number("/doing/version").unwrap_or(0);
     match status.pointer("/doing/phase").and_then(Value::as_str) {
         Some("evaluate") => Phase::Evaluate { version }.describe() + &done,
         Some("teach") => Phase::Teach { version }.describe() + &done,
@@ -250,13 +252,15 @@ mod tests {
         let mut ended = status();
         ended["outcome"] = json!({"level": "worse", "line": "it fell"});
         assert_eq!(screen(&ended, 80, 50)[1], "worse: it fell");
-        (ended["state"], ended["reason"]) = ("halted".into(), "the sentinel ended the run".into());
+        ended["reason"] = "the sentinel ended the run".into();
+        ended["state"] = "halted".into();
         assert!(sentence(&ended).ends_with("Halted  the sentinel ended the run"), "{}", sentence(&ended));
     }
 
     #[test]
     fn rates_and_times_alone_are_no_news() {
-        let (now, mut later) = (status(), status());
+        let now = status();
+        let mut later = status();
         later["pace"]["tokens_per_second"] = 9.0.into();
         later["members"][1]["leases"] = 0.into();
         later["seconds"] = 99.0.into();

@@ -176,8 +176,8 @@ impl Progress {
     /// As [`Self::start`], for a sample-only run, whose progress is shown in questions of `tasks` tasks each.
     pub(crate) fn start_sampling(&self, start: &Start<'_>, tasks: usize) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        (shown.unit, shown.url) =
-            (tasks.max(1), format!("{}://{}", if start.tls { "https" } else { "http" }, start.grpc));
+        shown.unit = tasks.max(1);
+        shown.url = format!("{}://{}", if start.tls { "https" } else { "http" }, start.grpc);
         let questions = count(start.train + start.questions, "question");
         self.print(&match start.train_aside + start.questions_aside {
             0 => questions,
@@ -203,7 +203,10 @@ impl Progress {
     fn phase(&self, shown: &mut Shown, phase: Phase) {
         shown.phase = Some(phase);
         shown.phase_began = Instant::now();
-        (shown.tasks, shown.done_before, shown.each, shown.is_fresh) = ((0, 0), None, None, false);
+        shown.tasks = (0, 0);
+        shown.done_before = None;
+        shown.each = None;
+        shown.is_fresh = false;
         if self.style == Style::Plain && phase.asks() {
             line(&format!("{} …", phase.describe()));
         }
@@ -228,7 +231,8 @@ impl Progress {
     }
 
     fn step(&self, shown: &mut Shown, step: u64, steps: u64, step_metrics: Vec<String>) {
-        (shown.last_line, shown.is_fresh) = (Instant::now(), false);
+        shown.last_line = Instant::now();
+        shown.is_fresh = false;
         shown.steps = (step + 1, steps);
         if self.style == Style::Plain {
             line(&format!("step {}/{steps}  {}", step + 1, step_metrics.join("  ")));
@@ -263,7 +267,8 @@ impl Progress {
 
 /// Prints how far the phase is.
 fn report(shown: &mut Shown) {
-    (shown.last_line, shown.is_fresh) = (Instant::now(), false);
+    shown.last_line = Instant::now();
+    shown.is_fresh = false;
     line(&format!("{}: {}", shown.phase.map(Phase::describe).unwrap_or_default(), pace(shown).join(", ")));
 }
 
@@ -272,7 +277,8 @@ fn drawn(shown: &Shown, width: usize) -> String {
     if let Some(waiting) = &shown.waiting {
         return bar(&waiting.text(), 0, 0, &[waiting.cure(&shown.url)], width);
     }
-    let (done, all) = (shown.tasks.0 as u64, shown.tasks.1 as u64);
+    let done = shown.tasks.0 as u64;
+    let all = shown.tasks.1 as u64;
     match shown.phase {
         Some(phase) if phase.asks() => {
             let parts = pace(shown);
@@ -356,7 +362,8 @@ pub(super) fn step_metrics(metrics: &Value, [seconds, left]: [f64; 2], tokens: f
         return vec![format!("loss {}", number("loss", 4)), left, row_rate(value("samples").unwrap_or(0.0), seconds)];
     }
     let rows = Outcome::ALL.iter().filter_map(|outcome| value(&format!("votes_{}", outcome.label()))).sum();
-    let (reward, agreement) = (number("reward_mean", 3), number("agreement_mean", 3));
+    let reward = number("reward_mean", 3);
+    let agreement = number("agreement_mean", 3);
     vec![
         format!("reward {reward}"),
         format!("agreement {agreement}"),
@@ -406,7 +413,8 @@ mod tests {
         shown.tasks = (9, 12);
         assert!(drawn(&shown, 79).contains("━╌") && drawn(&shown, 79).contains("3 of 4"), "{}", drawn(&shown, 79));
         shown.phase = Some(Phase::Sample { step: 0 });
-        (shown.steps, shown.tasks) = ((0, 20), (3, 4));
+        shown.steps = (0, 20);
+        shown.tasks = (3, 4);
         assert!(drawn(&shown, 79).starts_with("step 0/20 ╌") && drawn(&shown, 79).ends_with("sampling step 1: 3 of 4"));
         shown.step_metrics =
             step_metrics(&json!({"agreement_mean": 0.75, "reward_mean": 0.25}), [2.0, 7300.0], 12_345.0);
@@ -419,7 +427,8 @@ mod tests {
     fn a_step_shows_only_what_its_method_did() {
         let mut metrics = json!({"agreement_mean": 0.9, "reward_mean": 1.0, "loss": 0.25, "samples": 4, "votes_used": 3, "votes_tie": 1});
         assert_eq!(step_metrics(&metrics, [8.0, 70.0], 2.0), ["loss 0.2500", "1 min 10 s left", "30 rows/min"]);
-        (metrics["entropy_sampled"], metrics["samples"]) = (1.0.into(), 40.into());
+        metrics["entropy_sampled"] = 1.0.into();
+        metrics["samples"] = 40.into();
         let expected = ["reward 1.000", "agreement 0.900", "1 min 10 s left", "2.0 rows/s", "80 tok/s"];
         assert_eq!(step_metrics(&metrics, [2.0, 70.0], 80.0), expected);
     }

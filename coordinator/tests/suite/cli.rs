@@ -176,7 +176,8 @@ fn a_plan_needs_no_weights_and_starts_nothing() {
     let model = tmp.path().join("model");
     copy_model(&model);
     std::fs::remove_file(model.join("model.safetensors")).unwrap();
-    let (run, path) = (tmp.path().join("run"), format!("model.path={}", model.display()));
+    let run = tmp.path().join("run");
+    let path = format!("model.path={}", model.display());
     let run_dir = format!("run.dir={}", run.display());
     let sets = ["--preset", "digits-grpo", "--set", &path, "--set", &run_dir, "--set", "optim.gradient_batches=3"];
     let out = at_home(&[&["plan", "--workers", "2", "--json"][..], &sets[..]].concat());
@@ -211,7 +212,8 @@ fn a_plan_finds_the_weights_that_a_run_would_refuse() {
     let tmp = tempfile::tempdir().unwrap();
     let model = tmp.path().join("model");
     copy_model(&model);
-    let (run, path) = (tmp.path().join("run"), format!("model.path={}", model.display()));
+    let run = tmp.path().join("run");
+    let path = format!("model.path={}", model.display());
     let run_dir = format!("run.dir={}", run.display());
     let plan = || {
         let out = at_home(&[

@@ -40,8 +40,10 @@ fn reference(pauses: &'static [u64]) -> tempfile::TempDir {
 
 #[test]
 fn any_number_of_workers_in_any_order_ends_the_same() {
-    let (one, three) = (reference(&[0]), reference(&[1, 13, 5]));
-    let (a, b) = (end_state(one.path()), end_state(three.path()));
+    let one = reference(&[0]);
+    let three = reference(&[1, 13, 5]);
+    let a = end_state(one.path());
+    let b = end_state(three.path());
     assert_eq!(a, b);
     assert_eq!(a.0.lines().count(), 4);
     assert!(a.0.lines().all(|l| l.contains("\"reward_mean\"") && l.contains("\"loss\"")), "{}", a.0);
@@ -90,7 +92,8 @@ fn prompts_that_two_workers_answer_end_the_same() {
         let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
         assert!(learner.work(None).await.unwrap().accepted);
         assert_eq!(c.ended().await, RunEnd::Complete);
-        let (late, quick) = (late.await.unwrap(), quick.await.unwrap().unwrap());
+        let late = late.await.unwrap();
+        let quick = quick.await.unwrap().unwrap();
         assert!(late >= 2, "the late worker was given {late} prompts");
         assert_eq!(quick, 4 * 4 + 2 * 3 * fake::TEST as u64, "each answer counts once");
     });
@@ -161,7 +164,8 @@ fn what_is_imitated_is_the_same_after_crashes_and_stands_in_the_ledger() {
     let set = ["objective.kind=imitation", "teacher.samples=5", "teacher.every=2", "vote.band_low=0.4"];
     let (whole, crashed) = teacher_runs(&set, &[3, 12]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
-    let (whole, crashed) = (history(whole.path()), history(crashed.path()));
+    let whole = history(whole.path());
+    let crashed = history(crashed.path());
     assert!(whole.samples > 0 && whole.samples == crashed.samples, "{} {}", whole.samples, crashed.samples);
     assert!(whole.open_groups.is_empty());
 }

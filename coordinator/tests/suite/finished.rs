@@ -111,7 +111,8 @@ fn an_export_is_sharded_carded_and_never_overwrites() {
     let tmp = tempfile::tempdir().unwrap();
     let (run, weights) = finished_run(tmp.path());
     let to = tmp.path().join("out");
-    let (run_dir, out_dir) = (run.to_str().unwrap(), to.to_str().unwrap());
+    let run_dir = run.to_str().unwrap();
+    let out_dir = to.to_str().unwrap();
     let export = |more: &[&str]| coordinator(&[&["export", run_dir, "--to", out_dir], more].concat());
     let out = export(&["--dtype", "f32", "--max-shard-size", "1MB"]);
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));

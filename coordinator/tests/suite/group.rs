@@ -33,14 +33,16 @@ impl Rank {
 
     async fn meet(&mut self, wait_seconds: f64) -> Result<v1::FormGroupReply, Status> {
         let collective_id = if self.rank == 0 { b"id".to_vec().into() } else { Vec::new().into() };
-        let (caller, rank) = (Some(self.caller.clone()), self.rank);
+        let caller = Some(self.caller.clone());
+        let rank = self.rank;
         let transport = "nccl".into();
         let request = v1::FormGroupRequest { caller, rank, world: 2, collective_id, transport, wait_seconds };
         Ok(self.learner.form_group(request).await?.into_inner())
     }
 
     async fn commit(&mut self) -> Status {
-        let (caller, weights_digest) = (Some(self.caller.clone()), fake::digest(b""));
+        let caller = Some(self.caller.clone());
+        let weights_digest = fake::digest(b"");
         let request = v1::CommitRequest { caller, version: 1, weights_digest, ..Default::default() };
         self.learner.commit(request).await.unwrap_err()
     }
@@ -56,7 +58,8 @@ async fn ranks_meet_and_a_lost_one_sends_the_others_back() {
     let alone = first.meet(0.0).await.unwrap();
     assert_eq!((alone.state(), alone.missing), (GroupState::Pending, vec![1]));
     // Rank 0 waits for rank 1, and gets its reply as soon as rank 1 calls.
-    let (began, mut waiting) = (Instant::now(), first.clone());
+    let began = Instant::now();
+    let mut waiting = first.clone();
     let waiting = tokio::spawn(async move { waiting.meet(15.0).await.unwrap() });
     let mut second = Rank::join(&c.url, "l1", 1, 2).await.unwrap();
     let ready = second.meet(15.0).await.unwrap();

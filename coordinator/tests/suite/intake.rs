@@ -149,7 +149,9 @@ async fn a_run_with_nobody_else_ends_with_who_sends_false_groups() {
 /// Replaces the body of a stored group.
 async fn replace(ledger: &Ledger, step: u64, prompt_index: u32, body: Vec<u8>) {
     let forget = Write::Forget { step, slots: vec![prompt_index] };
-    let (vote, rewards, worker) = ("{}".to_owned(), "[]".to_owned(), "poisoner".to_owned());
+    let vote = "{}".to_owned();
+    let rewards = "[]".to_owned();
+    let worker = "poisoner".to_owned();
     let group =
         Write::Group { step, slot: prompt_index, prompt: 0, version: step, samples: 3, vote, rewards, worker, body };
     ledger.commit(vec![forget, group]).await.unwrap();

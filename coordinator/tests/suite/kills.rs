@@ -103,19 +103,23 @@ fn sampled(dir: &Path) -> Vec<(u64, u64, u64)> {
 
 #[test]
 fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
-    let (all, seed) = (given("KILLS", 45), given("SEED", 1));
+    let all = given("KILLS", 45);
+    let seed = given("SEED", 1);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for lag in [0, 1, 3] {
-        let (steps, lag_set) = (format!("run.steps={STEPS}"), format!("rollout.max_lag={lag}"));
+        let steps = format!("run.steps={STEPS}");
+        let lag_set = format!("rollout.max_lag={lag}");
         // No member times out on heartbeats: a killed one restarts at once.
         let set = [steps.as_str(), lag_set.as_str(), "cluster.heartbeat_seconds=5", "eval.every=4"];
-        let (mut random, mut drawn) = (Stream::named("kills", &[seed, lag]), 0);
+        let mut random = Stream::named("kills", &[seed, lag]);
+        let mut drawn = 0;
         let reference = tempfile::tempdir().unwrap();
         runtime.block_on(run(reference.path(), &set, &mut random, &mut drawn, 0));
         // INV-1 and INV-3: every prompt is sampled once, from the version that the configuration specifies.
         let expected: Vec<_> = (0..STEPS).map(|step| (step, step.saturating_sub(lag), 4)).collect();
         assert_eq!(sampled(reference.path()), expected);
-        let (mut kills, target) = (0, all.div_ceil(3));
+        let mut kills = 0;
+        let target = all.div_ceil(3);
         while kills < target {
             let dir = tempfile::tempdir().unwrap();
             kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, target - kills));

@@ -111,7 +111,8 @@ async fn a_row_that_was_given_up_is_not_asked_for_again() {
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     let mut w = Worker::join(&c.url, "w").await.unwrap();
     let training = tokio::spawn(async move { learner.work(None).await });
-    let (mut bad, mut attempts) = (None, 0);
+    let mut bad = None;
+    let mut attempts = 0;
     loop {
         w.beat().await.unwrap();
         let reply = w.lease(2, 0.1).await.unwrap();

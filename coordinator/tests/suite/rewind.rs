@@ -29,9 +29,11 @@ async fn life(dir: &Path, set: &[&str], other: bool, stop_before: Option<u64>) -
 #[tokio::test(flavor = "multi_thread")]
 async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
     for (lag, stopped, retained) in [(0, 7, 4), (1, 7, 4), (3, 7, 4), (2, 3, 0)] {
-        let (scratch, lag) = (tempfile::tempdir().unwrap(), format!("rollout.max_lag={lag}"));
+        let scratch = tempfile::tempdir().unwrap();
+        let lag = format!("rollout.max_lag={lag}");
         let set = ["run.steps=9", "checkpoint.every=4", "eval.every=3", "cluster.heartbeat_seconds=5", &lag];
-        let (dir, run) = (scratch.path(), scratch.path().join("run"));
+        let dir = scratch.path();
+        let run = scratch.path().join("run");
         life(dir, &set, false, Some(stopped)).await;
         let (_, end) = life(dir, &set, true, None).await;
         assert!(matches!(&end, Some(RunEnd::Failed(why)) if why.contains("quorum rewind")), "{lag}: {end:?}");
@@ -45,8 +47,10 @@ async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_checkpoint_is_passed_only_when_that_is_asked_for() {
-    let (scratch, set) = (tempfile::tempdir().unwrap(), ["run.steps=7", "cluster.heartbeat_seconds=5"]);
-    let (dir, run) = (scratch.path(), scratch.path().join("run"));
+    let scratch = tempfile::tempdir().unwrap();
+    let set = ["run.steps=7", "cluster.heartbeat_seconds=5"];
+    let dir = scratch.path();
+    let run = scratch.path().join("run");
     life(dir, &set, false, Some(5)).await;
     std::fs::write(run.join("checkpoints/step-000004/MANIFEST.json"), "").unwrap();
     let refused = take_back(&run, false).await.unwrap_err().to_string();
@@ -69,7 +73,8 @@ async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
     for (lag, stopped, retained, crashes) in
         [(0, 7, 4, true), (0, 7, 4, false), (3, 7, 4, true), (1, 7, 4, false), (2, 3, 0, false)]
     {
-        let (scratch, lag) = (tempfile::tempdir().unwrap(), format!("rollout.max_lag={lag}"));
+        let scratch = tempfile::tempdir().unwrap();
+        let lag = format!("rollout.max_lag={lag}");
         let set = ["run.steps=9", "checkpoint.every=4", "eval.every=3", "cluster.heartbeat_seconds=5", &lag];
         let dir = scratch.path();
         let mut c = Coordinator::start(dir, &set);
@@ -101,7 +106,8 @@ async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_checkpoint_costs_no_step_unasked() {
-    let (scratch, set) = (tempfile::tempdir().unwrap(), ["run.steps=7", "cluster.heartbeat_seconds=5"]);
+    let scratch = tempfile::tempdir().unwrap();
+    let set = ["run.steps=7", "cluster.heartbeat_seconds=5"];
     let dir = scratch.path();
     life(dir, &set, false, Some(5)).await;
     std::fs::remove_dir_all(dir.join("run/checkpoints/step-000004")).unwrap();

@@ -94,7 +94,8 @@ async fn a_run_that_collapses_ends_with_its_last_good_checkpoint_and_can_go_on_r
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_that_was_killed_ends_at_the_same_step() {
-    let (whole, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let whole = tempfile::tempdir().unwrap();
+    let killed = tempfile::tempdir().unwrap();
     collapse(whole.path(), None).await;
     collapse(killed.path(), Some(SOUND + 1)).await;
     assert_eq!(left(killed.path()), left(whole.path()));
@@ -119,12 +120,14 @@ async fn rolled_back(dir: &Path, killed: &[u64]) -> Vec<serde_json::Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_rolls_back_three_times_and_then_ends_wherever_it_is_killed() {
-    let (whole, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let whole = tempfile::tempdir().unwrap();
+    let killed = tempfile::tempdir().unwrap();
     let lines = rolled_back(whole.path(), &[]).await;
     let back = |step: usize| Some((step, lines[step]["rollback_to"].as_f64()? as usize));
     let back: Vec<_> = (0..lines.len()).filter_map(back).collect();
     assert_eq!(back.len(), 6, "each takes the step that was sampled ahead along: {back:?}");
-    let ((first, good), steps) = (back[0], history(whole.path()).steps);
+    let (first, good) = back[0];
+    let steps = history(whole.path()).steps;
     assert!((1..=SOUND as usize).contains(&good), "{back:?}");
     assert!(back.iter().all(|(step, _)| steps[*step].digest == steps[good - 1].digest), "{back:?}");
     let around: Vec<u64> = (first as u64..).take(4).collect();

@@ -55,7 +55,8 @@ fn a_model_name_is_a_local_directory_or_else_a_hub_name() {
     let missing = plan();
     assert!(missing.contains("no such local directory") && missing.contains("hub name"), "{missing}");
 
-    let (cached, commit) = (dir.path().join("models--owner--name"), "0".repeat(40));
+    let cached = dir.path().join("models--owner--name");
+    let commit = "0".repeat(40);
     for part in ["refs", "snapshots"] {
         std::fs::create_dir_all(cached.join(part)).unwrap();
     }

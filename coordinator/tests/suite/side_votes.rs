@@ -25,7 +25,8 @@ fn prompts_without_their_images_are_counted_and_change_nothing() {
         });
         history(dir.path())
     };
-    let (seen, unseen) = (run(&[]), run(&["rollout.blind_share=0.4"]));
+    let seen = run(&[]);
+    let unseen = run(&["rollout.blind_share=0.4"]);
     let digests = |of: &History| of.steps.iter().map(|step| step.digest.clone()).collect::<Vec<_>>();
     assert_eq!(digests(&seen), digests(&unseen));
     assert_eq!((seen.evals.len(), unseen.evals.len()), (0, 4 * 2), "two of four prompts, rounded up");
@@ -89,7 +90,8 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
     let start = votes(0);
     assert_eq!([0, 1, 2].map(|step| votes(step).len()), [10, 3, 3]);
     assert!(votes(1).keys().all(|row| !votes(2).contains_key(row)) && !history.steps[0].metrics.contains("anchor"));
-    let (mut clear, mut retained) = (0, 0);
+    let mut clear = 0;
+    let mut retained = 0;
     for (step, row) in (0..).zip(&history.steps).skip(1) {
         let sure =
             |(_, first, second): &&(_, usize, usize)| (first - second).pow(2) >= 4 * (first + second) && *first > 0;
@@ -102,7 +104,8 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
             reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)),
             (pairs.len(), stand)
         );
-        (clear, retained) = (clear + pairs.len(), retained + stand);
+        clear = clear + pairs.len();
+        retained = retained + stand;
     }
     assert!((1..clear).contains(&retained), "some stand, and some do not: {retained} of {clear}");
 }

@@ -27,7 +27,8 @@ fn run(dir: &Path, set: &[&str], between: impl FnOnce()) {
 
 #[test]
 fn a_damaged_group_of_the_open_step_is_sampled_again() {
-    let (undisturbed, damaged) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let undisturbed = tempfile::tempdir().unwrap();
+    let damaged = tempfile::tempdir().unwrap();
     run(undisturbed.path(), &[], || {});
     let ledger = damaged.path().join("run/ledger.db");
     run(damaged.path(), &[], || {

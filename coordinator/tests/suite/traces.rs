@@ -62,7 +62,8 @@ async fn the_file_shows_each_lease_inside_its_phase() {
     let span =
         |e: &serde_json::Value| (e["ts"].as_f64().unwrap(), e["ts"].as_f64().unwrap() + e["dur"].as_f64().unwrap());
     for lease in &leases {
-        let ((from, to), step) = (span(lease), &lease["args"]["step"]);
+        let (from, to) = span(lease);
+        let step = &lease["args"]["step"];
         let phase = if lease["args"]["purpose"] == "train" { "sample" } else { "evaluate" };
         let inside = |p: &&&serde_json::Value| span(p).0 - 1.0 <= from && to <= span(p).1 + 1.0;
         assert_eq!(named(phase).iter().filter(inside).count(), 1, "step {step}: {lease}");
@@ -113,7 +114,8 @@ mod collector {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_collector_gets_a_trace_a_step_with_a_span_a_lease() {
-        let (dir, collector) = (tempfile::tempdir().unwrap(), Collector::default());
+        let dir = tempfile::tempdir().unwrap();
+        let collector = Collector::default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let service = TraceServiceServer::new(collector.clone());
@@ -157,7 +159,8 @@ mod collector {
     /// A collector that accepts calls and never answers.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_collector_that_hangs_holds_nothing_up() {
-        let (dir, hung) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", hung.local_addr().unwrap());
         let began = Instant::now();
         traced_run(dir.path(), &TraceOptions::of(false, Some(&url)).unwrap()).await;

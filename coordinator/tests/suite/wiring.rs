@@ -118,7 +118,8 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     let plain = Sampling { temperature: 0.4, top_p: 1.0, top_k: 0, max_new_tokens: 6 };
     assert_eq!(TaskKind::Teach.sampling(&m.config), plain);
     assert_eq!(TaskKind::Teach.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1)]);
-    let (seen, own) = (TaskKind::Teach.augmentation(&m.config, 0), TaskKind::Train.augmentation(&m.config, 0));
+    let seen = TaskKind::Teach.augmentation(&m.config, 0);
+    let own = TaskKind::Train.augmentation(&m.config, 0);
     assert_eq!((seen.rotate, seen.shift, own.rotate, own.shift), (4.0, 0.02, 8.0, 0.04));
     // The teacher gets each question of the upcoming steps once.
     for (version, questions) in m.questions_by_teacher() {
@@ -288,7 +289,8 @@ async fn a_group_keeps_its_lease_while_a_program_looks_at_it() {
     // The first prompts wait for the learner's start weights.
     let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
     let learning = tokio::spawn(async move { learner.work(None).await });
-    let (mut one, mut two) = (Worker::join(&c.url, "one").await.unwrap(), Worker::join(&c.url, "two").await.unwrap());
+    let mut one = Worker::join(&c.url, "one").await.unwrap();
+    let mut two = Worker::join(&c.url, "two").await.unwrap();
     let lease = one.lease(1, 5.0).await.unwrap().leases.remove(0);
     let group = one.group(&lease).await.unwrap();
     let held = lease.slot;
@@ -367,7 +369,8 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
 fn images_are_blanked_for_those_who_must_not_see() {
     let (_dir, m) = of(&["rollout.blind_share=1"]);
     let of = |kind| m.prompt(Task { purpose: kind, step: 0, slot: 0 }).unwrap();
-    let (seen, unseen) = (of(TaskKind::Train), of(TaskKind::Blind));
+    let seen = of(TaskKind::Train);
+    let unseen = of(TaskKind::Blind);
     assert_eq!((&seen.text, seen.row, seen.images.len()), (&unseen.text, unseen.row, unseen.images.len()));
     assert_ne!(seen.images, unseen.images);
     assert!(m.blob(&unseen.images[0]).is_some(), "it can be fetched");

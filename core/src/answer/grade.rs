@@ -34,7 +34,8 @@ pub fn grade(line: &Value, notation: Notation) -> Result<Value, GradeError> {
 pub fn grade_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeError> {
     let grader = grader_of_line(line, rule)?;
     let mut graded = line.as_object().ok_or(GradeError::NotAnObject("\"a\" and \"b\""))?.clone();
-    let (a, b) = (answer(&graded, "a")?, answer(&graded, "b")?);
+    let a = answer(&graded, "a")?;
+    let b = answer(&graded, "b")?;
     graded.insert("equivalent".into(), Value::Bool(a.zip(b).is_some_and(|(a, b)| grader.same(&a, &b))));
     Ok(Value::Object(graded))
 }

@@ -47,8 +47,9 @@ pub fn digest(config: &RunConfig) -> String {
     }
     if c.rollout.max_lag == 0 {
         // If the log-probs agree there is nothing to correct, and otherwise the run is not bitwise reproducible anyway.
-        (c.objective.correction, c.objective.correction_cap, c.objective.correction_floor) =
-            (Correction::None, 2.0, 0.0);
+        c.objective.correction = Correction::None;
+        c.objective.correction_cap = 2.0;
+        c.objective.correction_floor = 0.0;
     }
     // A program can change under the same name, and a faulty one must be replaceable. So only the use of a reward or extraction program counts.
     c.rollout.reward_command = String::new();
@@ -56,7 +57,8 @@ pub fn digest(config: &RunConfig) -> String {
     c.rollout.reward_seconds = RolloutSection::default().reward_seconds;
     if c.learner.reduction == Reduction::Fixed || c.learner.uses_torch() {
         // A fixed reduction is bitwise identical to one rank, and PyTorch is not bitwise reproducible, so the number of ranks does not count.
-        (c.learner.ranks, c.learner.reduction) = (1, Reduction::Fast);
+        c.learner.ranks = 1;
+        c.learner.reduction = Reduction::Fast;
     }
     // Serialising plain structs of numbers and strings cannot fail.
     let text = serde_json::to_string(&c).unwrap_or_default();

@@ -86,7 +86,8 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
         Ok(table) => table,
         Err(e) => return Gathered { mistakes: vec![e], ..Gathered::default() },
     };
-    let (mut table, whole) = (known.clone(), file.is_none());
+    let mut table = known.clone();
+    let whole = file.is_none();
     let mut overlays = Vec::new();
     for source in file.into_iter().chain(overrides.iter().map(|item| Overlay::setting(item, &known))) {
         match source {

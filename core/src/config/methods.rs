@@ -74,7 +74,8 @@ mod tests {
         for (name, summary) in methods() {
             let setting = format!("recipe={name}");
             let own = ["model.path=m", "data.train=d", "data.train_labels=l", &setting];
-            let (own, bundled) = (with(&own), with(&["data.train_labels=l", &setting]));
+            let own = with(&own);
+            let bundled = with(&["data.train_labels=l", &setting]);
             assert_eq!((own.objective.kind, own.rollout.reward), (bundled.objective.kind, bundled.rollout.reward));
             assert!(summary.contains(':') && bundled.model.path == "assets/model", "{name}: {summary}");
         }

@@ -32,7 +32,8 @@ impl Overlay {
     pub fn setting(item: &str, known: &Table) -> Result<Self, ConfigError> {
         let wrong = || ConfigError::Override(item.to_owned());
         let (key, text) = item.split_once('=').ok_or_else(wrong)?;
-        let (key, text) = (key.trim(), text.trim());
+        let key = key.trim();
+        let text = text.trim();
         let is_text = at(known, key).is_some_and(Value::is_str) && !text.starts_with(['"', '\'']);
         let value = if is_text { Value::String(text.to_owned()) } else { scalar(text) };
         let mut parts = key.rsplit('.');

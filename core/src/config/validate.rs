@@ -138,7 +138,8 @@ fn lag(c: &RunConfig, need: &mut Need) {
 
 fn augmentation(c: &RunConfig, need: &mut Need) {
     need(c.view.count > 0, "view.count must be at least 1; 1 means no augmentation");
-    let (augmentations, group) = (c.view.count, c.rollout.group_size.max(1));
+    let augmentations = c.view.count;
+    let group = c.rollout.group_size.max(1);
     let (seen, key) = if c.imitates() { (c.teacher.views, "teacher.views") } else { (augmentations, "view.count") };
     let reward = c.rollout.reward.rule();
     need(
@@ -278,7 +279,8 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
         (0.0..=1.0).contains(&c.objective.entropy_bonus),
         "objective.entropy_bonus must be between 0 and 1; 0 = none, typical values are 0.001 to 0.01",
     );
-    let (cap, floor) = (c.objective.correction_cap, c.objective.correction_floor);
+    let cap = c.objective.correction_cap;
+    let floor = c.objective.correction_floor;
     need(
         cap > 0.0 && cap.is_finite() && (0.0..cap).contains(&floor),
         "objective.correction_cap must be above 0, and objective.correction_floor from 0 to below it",
@@ -369,7 +371,8 @@ fn learner(c: &RunConfig, need: &mut Need) {
         !c.learner.uses_torch() || c.learner.reduction == super::Reduction::Fast,
         "learner.reduction = \"fixed\" needs learner.backend = \"native\": PyTorch chooses the order of its sums",
     );
-    let (ranks, lanes) = (c.learner.ranks, c.learner.lanes);
+    let ranks = c.learner.ranks;
+    let lanes = c.learner.lanes;
     need(
         ranks <= lanes.max(1) || c.learner.uses_torch(),
         &format!(
@@ -428,7 +431,8 @@ fn data(c: &RunConfig, need: &mut Need) {
     ] {
         need(v > 0, &format!("data.{key} must be at least 1"));
     }
-    let (low, high) = (c.data.min_pixels, c.data.max_pixels);
+    let low = c.data.min_pixels;
+    let high = c.data.max_pixels;
     need(
         low == 0 || high == 0 || low <= high,
         &format!("data.min_pixels is {low}, above data.max_pixels {high}; 0 = the image processor's limit"),

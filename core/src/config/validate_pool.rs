@@ -72,7 +72,9 @@ pub(super) fn choices(c: &RunConfig, need: &mut Need) {
         c.data.choice_ids.is_empty() || c.data.choice_ids.len() == lists.len(),
         "data.choice_ids needs one id for each answer of data.choices, or none",
     );
-    let (grader, mut seen, mut wrong) = (c.vote.grader(), HashMap::new(), Vec::new());
+    let grader = c.vote.grader();
+    let mut seen = HashMap::new();
+    let mut wrong = Vec::new();
     let short =
         |name: &str| if name.chars().count() > SHOWN_CHARS { format!("{name:.SHOWN_CHARS$}…") } else { name.into() };
     for (at, names) in lists.iter().enumerate() {

@@ -26,7 +26,8 @@ impl Pair {
     fn of(rows: &[&Row], a: usize, b: usize) -> Option<Self> {
         let both = Vec::from_iter(rows.iter().filter_map(|row| row[a].answer().zip(row[b].answer())));
         let n = both.len() as f64;
-        let (first, second) = (summed(both.iter().map(|x| (x.0, 1.0))), summed(both.iter().map(|x| (x.1, 1.0))));
+        let first = summed(both.iter().map(|x| (x.0, 1.0)));
+        let second = summed(both.iter().map(|x| (x.1, 1.0)));
         let chance =
             first.iter().map(|(answer, count)| count * second.get(answer).unwrap_or(&0.0)).sum::<f64>() / (n * n);
         (n > 0.0).then(|| Self { observed: both.iter().filter(|(a, b)| a == b).count() as f64 / n, chance, rows: n })

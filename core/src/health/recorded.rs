@@ -11,7 +11,8 @@ pub(super) fn votes(
     tokens: f64,
     kl: Option<f64>,
 ) -> Value {
-    let (whole, left) = (unanimous * groups, dropped * groups);
+    let whole = unanimous * groups;
+    let left = dropped * groups;
     with(json!({
         "agreement_mean": agreement, "vote_entropy_mean": entropy, "distinct_answers_mean": entropy.exp(), "common_answer_ratio": common,
         "votes_zero_variance": whole, "votes_below_threshold": left, "votes_tie": 0.0, "votes_used": groups - whole - left,
@@ -58,7 +59,8 @@ pub(super) fn documented() -> [(&'static str, Vec<Point>, [f64; 4], Level); 4] {
         (10, votes(32.0, [0.88, 0.23, 0.5, 0.05, 0.06], 0.25, Some(0.2))),
         (24, votes(32.0, [0.95, 0.13, 0.78, 0.0, 0.06], 0.17, Some(0.3))),
     ]);
-    (words[10].kl, words[12].kl) = (Some(2.8), Some(4.0));
+    words[10].kl = Some(2.8);
+    words[12].kl = Some(4.0);
     let mut random = curve(&[
         (0, votes(128.0, [0.73, 0.65, 0.25, 0.25, 0.12], 0.05, Some(0.0))),
         (45, votes(128.0, [0.48, 1.25, 0.05, 0.65, 0.16], 0.1, Some(0.16))),

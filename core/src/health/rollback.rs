@@ -83,7 +83,8 @@ mod tests {
         assert_eq!([10, 11, 20, 21].map(|version| rollbacks.abandoned(version)), [false, true, true, false]);
 
         let probe = |version, greedy| Probe { version, n: 2000.0, greedy, mean: greedy };
-        let (probes, config) = ([probe(0, 0.8), probe(20, 0.1)], RunConfig::default());
+        let probes = [probe(0, 0.8), probe(20, 0.1)];
+        let config = RunConfig::default();
         let level = |steps: usize| assess(&points[..steps], &probes, &config).level;
         assert!(level(20) >= Level::Collapsing);
         assert_eq!([22, 23, 27].map(level), [Level::Starting, Level::Starting, Level::Healthy]);
@@ -132,7 +133,8 @@ mod tests {
         assert_eq!([0, 1, 3].map(rate_factor), [1.0, 0.5, 0.125]);
         let gates = |band| {
             let mut config = RunConfig::default();
-            (config.rollout.group_size, (config.vote.band_low, config.vote.band_high)) = (10, band);
+            config.rollout.group_size = 10;
+            (config.vote.band_low, config.vote.band_high) = band;
             [0, 1, 2].map(|n| (100.0 * gate(&config, n)).round())
         };
         assert_eq!(

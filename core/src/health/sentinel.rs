@@ -86,7 +86,8 @@ impl Sentinel {
         let w = window(points);
         let (head, tail) = ends(points, w).unwrap_or((points, points));
         if is_early(points, head, tail) {
-            (self.held, self.reason) = (0, None);
+            self.held = 0;
+            self.reason = None;
             return;
         }
         let reasons = of_stretch(points, &self.rollbacks.standing(probes), config).reasons;
@@ -195,7 +196,8 @@ mod tests {
 
     /// Returns the step and rule at which a run trips with the default `sentinel.patience`, if it does, and the last healthy step.
     fn follow(points: &[Point], probes: &[Probe]) -> (Option<(usize, &'static str)>, u64) {
-        let (config, patience) = (RunConfig::default(), SentinelSection::default().patience);
+        let config = RunConfig::default();
+        let patience = SentinelSection::default().patience;
         let mut sentinel = Sentinel::default();
         for (i, point) in points.iter().enumerate() {
             sentinel.add(*point, probes, &config);
@@ -271,7 +273,9 @@ mod tests {
         let healthy = line(60, &start(), &start());
         assert_eq!(follow(&healthy, &[]), (None, 50));
         let mut wild = healthy.clone();
-        (wild[30].nonfinite, wild[30].kl, wild[30].mismatch) = (Some(1.0), Some(900.0), Some(40.0));
+        wild[30].nonfinite = Some(1.0);
+        wild[30].kl = Some(900.0);
+        wild[30].mismatch = Some(40.0);
         assert_eq!(follow(&wild, &[]).0, None);
         let mut broken = healthy;
         broken[30..].iter_mut().for_each(|p| p.nonfinite = Some(1.0));

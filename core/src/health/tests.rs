@@ -86,7 +86,8 @@ fn always(name: &'static str, metrics: Value, level: Level, rule: &'static str, 
 
 #[test]
 fn pooled_pseudo_labels_of_one_common_class_are_not_failing() {
-    let (step, mut pooled) = (with(json!({"common_answer_ratio": 0.99})), RunConfig::default());
+    let step = with(json!({"common_answer_ratio": 0.99}));
+    let mut pooled = RunConfig::default();
     pooled.pool.keep = 0.7;
     let levels = [RunConfig::default(), pooled].map(|config| assess(&line(20, &step, &step), &[], &config).level);
     assert_eq!(levels, [Level::Failing, Level::Watch]);
@@ -306,14 +307,16 @@ fn what_gets_worse_is_told_with_its_key() {
     for (name, (a, b), level, rule, key) in cases {
         Case(name, 20, a, b, level, rule, key).check();
     }
-    let (then, now) = (line(10, &start(), &start()), with(outcomes("zero_variance", 128.0)));
+    let then = line(10, &start(), &start());
+    let now = with(outcomes("zero_variance", 128.0));
     let v = assess_default(&[then, line(10, &now, &now)].concat(), &[]);
     assert_eq!((v.level, v.reasons[0].rule), (Watch, "unanimous"), "learned out");
 }
 
 #[test]
 fn what_learns_to_answer_is_forgiven() {
-    let (a, b) = (with(json!({"answered_ratio": 0.3, "agreement_mean": 0.25})), start());
+    let a = with(json!({"answered_ratio": 0.3, "agreement_mean": 0.25}));
+    let b = start();
     assert_eq!(assess_default(&line(20, &a, &b)[..3], &[]).level, Level::Failing);
     Case("learns the form", 20, a, b, Level::Healthy, None, "").check();
 }

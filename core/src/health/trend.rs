@@ -77,7 +77,8 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
         found.add("falling_apart", level(Level::Collapsing, worse, a - b >= 0.1f64.max(chance)), SLOWER, text);
     }
     if let Some((a, b)) = pair(head, tail, |p| p.answered) {
-        let (a, b) = (1.0 - a, 1.0 - b);
+        let a = 1.0 - a;
+        let b = 1.0 - b;
         let text = format!("{} of the responses have no answer ({} at the start)", percent(b), percent(a));
         let worse = b >= 0.5 && b - a >= 0.3f64.max(chance);
         let keys = &["rollout.max_new_tokens", "optim.learning_rate", "objective.beta"];

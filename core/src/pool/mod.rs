@@ -184,7 +184,8 @@ fn of<P: Copy + Default>(distribution: &[(usize, P)], answer: usize) -> P {
 /// The probability that two answers drawn without replacement are equal; 1 if there are fewer than two.
 pub(crate) fn sameness(answers: impl Iterator<Item = usize>) -> f64 {
     let counts = summed(answers.map(|answer| (answer, 1.0)));
-    let (all, squares) = (counts.values().sum::<f64>(), counts.values().map(|n| n * n).sum::<f64>());
+    let all = counts.values().sum::<f64>();
+    let squares = counts.values().map(|n| n * n).sum::<f64>();
     if all < 2.0 { 1.0 } else { (squares - all) / (all * (all - 1.0)) }
 }
 
@@ -225,7 +226,9 @@ fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
         let of = labels.len() as u32;
         let selected = selected(keep, of);
         for (rank, label) in (1..).zip(labels) {
-            (label.rank, label.of, label.kept) = (rank, of, rank <= selected);
+            label.rank = rank;
+            label.of = of;
+            label.kept = rank <= selected;
         }
     }
 }

@@ -51,7 +51,8 @@ pub struct Similarity {
 
 impl Similarity {
     pub fn of(features: &[Option<&Features>]) -> Self {
-        let ((indices, usable, mean), mut units) = (with_mean(features), vec![Vec::new(); features.len()]);
+        let (indices, usable, mean) = with_mean(features);
+        let mut units = vec![Vec::new(); features.len()];
         indices.into_iter().zip(usable).for_each(|(i, row)| units[i] = unit(row, &mean));
         Self { units }
     }

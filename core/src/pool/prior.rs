@@ -74,8 +74,8 @@ fn keep_supported(mut rows: Vec<Distribution>, corrected: &[Distribution], simil
 fn divided(row: &Row, leads: &ByAnswer, divisor: impl Fn(usize) -> f64) -> Distribution {
     let counted = || row.answers.iter().filter(|(answer, _)| !row.voted || leads.contains_key(answer));
     let weights: Distribution = counted().map(|&(answer, p)| (answer, f64::from(p) / divisor(answer))).collect();
-    let (before, after) =
-        (counted().map(|&(_, p)| f64::from(p)).sum::<f64>(), weights.iter().map(|w| w.1).sum::<f64>());
+    let before = counted().map(|&(_, p)| f64::from(p)).sum::<f64>();
+    let after = weights.iter().map(|w| w.1).sum::<f64>();
     weights.into_iter().map(|(answer, weight)| (answer, weight * before / after.max(f64::MIN_POSITIVE))).collect()
 }
 

@@ -96,7 +96,8 @@ fn a_stray_vote_does_not_become_a_pseudo_label() {
 /// Two clusters far from the origin, so that only centring tells them apart; row 0 has the other cluster's answer.
 fn clusters() -> Vec<Row> {
     let of = |i: usize| {
-        let (side, answer) = (if i < 10 { 1.0 } else { -1.0 }, usize::from(i >= 10 || i == 0));
+        let side = if i < 10 { 1.0 } else { -1.0 };
+        let answer = usize::from(i >= 10 || i == 0);
         let sure = if i == 0 { 0.6 } else { 0.7 };
         row(&[(answer, sure), (1 - answer, 1.0 - sure)], &[20.0 + 4.0 * side, (i % 10) as f32 / 8.0])
     };

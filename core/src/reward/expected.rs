@@ -69,7 +69,8 @@ fn advantage(own: Option<usize>, others: impl Iterator<Item = Option<usize>>, si
     let most = votes.iter().copied().max().unwrap_or(0);
     let mut leading = votes.iter().enumerate().filter(|(_, n)| **n == most && most > 0).map(|(at, _)| at);
     let (Some(winner), None) = (leading.next(), leading.next()) else { return 0.0 };
-    let (winners, size) = (f64::from(most), size as f64);
+    let winners = f64::from(most);
+    let size = size as f64;
     if winners == size {
         return 0.0;
     }

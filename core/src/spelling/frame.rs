@@ -23,7 +23,8 @@ fn negates(word: &str) -> bool {
 
 /// Whether text that most responses have before their answer may be put before every choice.
 pub(super) fn fits_every_choice(before: &str, all: &[Parts]) -> bool {
-    let (words, framed) = (words(before), all.iter().filter(|parts| parts.before == before));
+    let words = words(before);
+    let framed = all.iter().filter(|parts| parts.before == before);
     let is_neutral = words.iter().all(|word| NEUTRAL.split(' ').any(|neutral| neutral == word));
     let choices: HashSet<String> = framed.filter_map(|parts| Some(parts.name?.to_lowercase())).collect();
     !words.iter().any(|word| negates(word)) && (is_neutral || choices.len() > 1)
@@ -59,7 +60,8 @@ impl Fit {
         let all = Vec::from_iter(responses.iter().map(|(text, names)| (text.trim(), parts(text, names))));
         let of =
             |is: fn(&Parts) -> bool| Vec::from_iter(all.iter().filter(|(_, parts)| is(parts)).map(|(text, _)| *text));
-        let (negated, unlisted) = (of(|parts| parts.is_negated()), of(|parts| parts.name.is_none()));
+        let negated = of(|parts| parts.is_negated());
+        let unlisted = of(|parts| parts.name.is_none());
         let usual = |texts: &[&str]| mode(texts).map(|(text, _)| format!("{text:.80}"));
         Self {
             responses: all.len(),

@@ -86,7 +86,8 @@ impl Spelling {
     /// Applies `case` to the first letter. Single letters and names with inner capitals are left unchanged.
     fn cased(&self, name: &str) -> String {
         let mut chars = name.chars();
-        let (first, rest) = (chars.next(), chars.as_str());
+        let first = chars.next();
+        let rest = chars.as_str();
         match (first.filter(|_| !rest.is_empty() && !rest.contains(char::is_uppercase)), self.case) {
             (Some(first), Case::Upper) => first.to_uppercase().chain(chars).collect(),
             (Some(first), Case::Lower) => first.to_lowercase().chain(chars).collect(),

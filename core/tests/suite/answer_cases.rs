@@ -25,7 +25,8 @@ struct Misses {
 fn judged(cases: &[Value]) -> Misses {
     let mut misses = Misses { of: cases.len(), split: Vec::new(), merged: Vec::new() };
     for c in cases {
-        let (a, b) = (text(c, "a"), text(c, "b"));
+        let a = text(c, "a");
+        let b = text(c, "b");
         assert_eq!(equivalent(a, b), equivalent(b, a), "{c}");
         let line = format!("{} {a:?} and {b:?}: {:?} {:?}", text(c, "kind"), canonical(a), canonical(b));
         match (equivalent(a, b), c["expected"] == true) {

@@ -38,7 +38,8 @@ fn rewritten(s: &str) -> Vec<String> {
 fn rewriting_does_not_change_a_key() {
     let balanced =
         |s: &str| s.matches('{').count() == s.matches('}').count() && !s.ends_with('\\') && !s.starts_with('}');
-    let (mut seen, mut changed) = (0, Vec::new());
+    let mut seen = 0;
+    let mut changed = Vec::new();
     for p in pairs() {
         for side in ["a", "b"] {
             let Some(s) = p[side].as_str().filter(|s| balanced(s) && !s.contains(['$', '\n'])) else { continue };

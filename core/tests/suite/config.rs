@@ -146,7 +146,8 @@ fn the_bundled_runs_keep_their_digests() {
 #[test]
 fn the_bundled_recipe_reaches_no_other_model_or_data() {
     let mut method = RunConfig::default();
-    (method.model.path, method.data.train) = ("M".into(), "D".into());
+    method.model.path = "M".into();
+    method.data.train = "D".into();
     assert_eq!(set(&["model.path=M", "data.train=D"]).unwrap(), method);
     let empty = tempfile::NamedTempFile::new().unwrap();
     assert_eq!(load(Some(empty.path()), &all(&["model.path=M", "data.train=D"])).unwrap(), method);

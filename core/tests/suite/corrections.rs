@@ -8,7 +8,9 @@ use quorum_core::objective::{Aggregation, Correction, GrpoRule, Sequence, grpo};
 #[test]
 fn corrected_losses_are_those_of_the_formulas() {
     // r = 1.28, 0.88, 0.61, 1; ρ = 1.28, 3.08, 0.37, 7.39, whose geometric mean is 1.81.
-    let (logp, old, sampler) = ([-0.5, -1.0, -2.0, -0.25], [-0.75, -0.875, -1.5, -0.25], [-1.0, -2.0, -0.5, -2.25]);
+    let logp = [-0.5, -1.0, -2.0, -0.25];
+    let old = [-0.75, -0.875, -1.5, -0.25];
+    let sampler = [-1.0, -2.0, -0.5, -2.25];
     for (name, clip, ratio, correction, [importance_cap, importance_floor], losses) in [
         ("TIS", Ratio, Token, Correction::Truncated, [2.0, 0.0], [-1.398_288_934, 1.433_902_397]),
         ("MIS", Ratio, Token, Correction::Masked, [2.0, 0.0], [-0.457_040_483, 0.492_653_945]),
@@ -18,7 +20,9 @@ fn corrected_losses_are_those_of_the_formulas() {
         ("one beyond it", Ratio, Whole, Correction::Masked, [1.5, 0.0], [0.000_000_000, 0.000_000_000]),
         ("CISPO", Weight, Token, Correction::None, [2.0, 0.0], [0.742_639_556, -0.742_639_556]),
     ] {
-        let (epsilon_low, epsilon_high, aggregation) = (0.125, 0.25, Aggregation::Token);
+        let epsilon_low = 0.125;
+        let epsilon_high = 0.25;
+        let aggregation = Aggregation::Token;
         let plain = GrpoRule { epsilon_low, epsilon_high, aggregation, beta: 0.0, ..GrpoRule::default() };
         let rule = GrpoRule { clip, ratio, correction, importance_cap, importance_floor, ..plain };
         for (advantage, expected) in [1.0, -1.0].into_iter().zip(losses) {

@@ -15,7 +15,8 @@ fn sample_streams_are_those_of_the_table() {
     for case in table()["samples"].as_array().unwrap() {
         let number = |name: &str| case[name].as_u64().unwrap();
         let kind: TaskKind = serde_json::from_value(case["purpose"].clone()).unwrap();
-        let (sample, augmentation) = (number("sample") as u32, number("view") as u32);
+        let sample = number("sample") as u32;
+        let augmentation = number("view") as u32;
         let key = SampleKey {
             seed: number("seed"),
             purpose: kind,

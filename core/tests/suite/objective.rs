@@ -43,7 +43,9 @@ fn rule_of(case: &Value) -> GrpoRule {
 #[test]
 fn all_loss_cases_agree_in_loss_and_gradient() {
     let f = fixture("grpo_loss_expected.json");
-    let (logps, olds, refs) = (rows(&f["logps"]), rows(&f["old_logps"]), rows(&f["ref_logps"]));
+    let logps = rows(&f["logps"]);
+    let olds = rows(&f["old_logps"]);
+    let refs = rows(&f["ref_logps"]);
     let lengths: Vec<usize> = rows(&f["mask"]).iter().map(|m| m.iter().sum::<f32>() as usize).collect();
     let advantage = floats(&f["advantages"]);
     let limit = f["max_completion_length"].as_u64().unwrap() as usize;
@@ -119,7 +121,8 @@ fn at_ratio_one_the_gradient_is_exactly_the_advantage() {
 fn the_gradient_is_the_derivative_of_the_loss() {
     // Central differences, away from the kinks of the clips; the combination no fixture has: sequence ratio with corrected KL.
     let logp = [-0.5f32, -1.5, -0.25, -2.0];
-    let (old, reference) = ([-0.6f32, -1.4, -0.3, -2.05], [-0.7f32, -1.0, -0.2, -2.5]);
+    let old = [-0.6f32, -1.4, -0.3, -2.05];
+    let reference = [-0.7f32, -1.0, -0.2, -2.5];
     for ratio in [RatioLevel::Token, RatioLevel::Sequence] {
         for kl in [KlEstimator::K3, KlEstimator::K3Clamped, KlEstimator::K3Corrected] {
             let rule = GrpoRule { beta: 0.3, ratio, kl, entropy_bonus: 0.05, ..GrpoRule::default() };
@@ -137,7 +140,8 @@ fn the_gradient_is_the_derivative_of_the_loss() {
             let grad = loss(&logp).grad;
             for t in 0..logp.len() {
                 let h = 1.0 / 1024.0;
-                let (mut up, mut down) = (logp, logp);
+                let mut up = logp;
+                let mut down = logp;
                 up[t] += h;
                 down[t] -= h;
                 let slope = (loss(&up).total() - loss(&down).total()) / f64::from(2.0 * h);

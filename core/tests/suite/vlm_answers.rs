@@ -38,7 +38,8 @@ fn every_case_that_is_not_a_convention_is_right() {
 
 #[test]
 fn spellings_of_one_answer_match_and_near_misses_do_not() {
-    let (text, mut wrong) = (fixture("answers/spellings.txt"), Vec::new());
+    let text = fixture("answers/spellings.txt");
+    let mut wrong = Vec::new();
     for (title, lines) in text.split("\n## ").skip(1).map(|section| section.split_once('\n').unwrap()) {
         for notation in [Notation::Wide].into_iter().chain(title.ends_with("text").then_some(Notation::Text)) {
             let spellings = lines.lines().enumerate().flat_map(|(n, line)| line.split(" | ").map(move |s| (n, s)));
@@ -85,7 +86,8 @@ fn a_group_splits_by_unit() {
 #[test]
 fn neither_a_label_nor_a_teacher_rewards_another_unit() {
     let rule = VoteRule::default();
-    let (teacher, responses) = (voted("5 cm|5", &rule), [0, 1, 2].map(Completion::blank));
+    let teacher = voted("5 cm|5", &rule);
+    let responses = [0, 1, 2].map(Completion::blank);
     for (answers, expected) in
         [("5 km|5 km|5 cm", [0.0, 0.0, 1.0]), ("5 km|5 km|6", [0.0; 3]), ("5|5|6", [1.0, 1.0, 0.0])]
     {

@@ -17,7 +17,8 @@ fn responses(answers: &[Option<String>]) -> Vec<Completion> {
 }
 
 fn response(sample: usize, text: &str, logprobs: &[f32]) -> Completion {
-    let (tokens, logprobs) = (vec![1; logprobs.len()], logprobs.to_vec());
+    let tokens = vec![1; logprobs.len()];
+    let logprobs = logprobs.to_vec();
     Completion {
         sample: sample as u32,
         view: sample as u32 % 2,
@@ -174,8 +175,10 @@ fn parameters_of_rewards_arrive() {
 #[test]
 fn the_expected_advantage_is_that_over_all_contexts() {
     // Contexts of three. Two equal answers each get (1 − 2/3)/√(1/3), and the third minus twice that; each case occurs in 6 of the 10 pairs of others.
-    let (answers, rule) = (pool(&["a", "a", "a", "a", "b", "-"]), VoteRule::default());
-    let (record, responses) = (vote(&answers, &rule), responses(&answers));
+    let answers = pool(&["a", "a", "a", "a", "b", "-"]);
+    let rule = VoteRule::default();
+    let record = vote(&answers, &rule);
+    let responses = responses(&answers);
     let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
     let drawn = |seed| {
         let mut stream = quorum_core::seed::Stream::named("test", &[seed]);
@@ -191,7 +194,8 @@ fn the_expected_advantage_is_that_over_all_contexts() {
 #[test]
 fn novelty_orders_each_band() {
     let texts = ["a b 1", "a b 1", "c d 1", "a e 1", "a b 2", "x y 3"];
-    let (record, rule) = (vote(&pool(&texts.map(|text| &text[4..])), &VoteRule::default()), VoteRule::default());
+    let record = vote(&pool(&texts.map(|text| &text[4..])), &VoteRule::default());
+    let rule = VoteRule::default();
     let responses: Vec<_> = texts.iter().enumerate().map(|(i, text)| response(i, text, &[-1.0])).collect();
     let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
     // Novelty in the majority is 5/18, 5/18, 1 and 13/18; of the others 2/3 and 1.
@@ -226,7 +230,8 @@ fn a_program_cannot_pay_a_missing_answer() {
 fn a_teachers_vote_pays_instead_of_the_groups_own() {
     let rule = VoteRule::default();
     let answers = pool(&["1", "1", "1", "2", "-"]);
-    let (own, teacher) = (vote(&answers, &rule), vote(&pool(&["2.0", "2", "2", "1"]), &rule));
+    let own = vote(&answers, &rule);
+    let teacher = vote(&pool(&["2.0", "2", "2", "1"]), &rule);
     let responses = responses(&answers);
     let pool = Pool { record: &own, votes: &teacher, rule: &rule, label: None, responses: &responses };
     assert_eq!(rewards(RewardSource::Majority, &pool, &mut |_| 0.0), [0.0, 0.0, 0.0, 1.0, 0.0]);
@@ -268,7 +273,8 @@ proptest! {
         let rule = VoteRule { band_low: low, tie, ..VoteRule::default() };
         let order = quorum_core::seed::Stream::named("test", &[seed]).permutation(answers.len());
         let shuffled: Vec<Option<String>> = order.iter().map(|i| answers[*i].clone()).collect();
-        let (a, b) = (vote(&answers, &rule), vote(&shuffled, &rule));
+        let a = vote(&answers, &rule);
+        let b = vote(&shuffled, &rule);
         prop_assert_eq!(a.outcome, b.outcome);
         prop_assert_eq!(&a.majority, &b.majority);
         prop_assert_eq!(a.answered + a.missing, answers.len() as u32);
@@ -281,7 +287,8 @@ proptest! {
             let all: Vec<_> = (0..answers.len()).map(|i| response(i, &format!("so {} it is", i % 3), &sure(i))).collect();
             let moved: Vec<_> = order.iter().map(|i| all[*i].clone()).collect();
             let mut rewarded = |r: &VoteRecord, responses: &[Completion]| rewards(source, &Pool { record: r, votes: r, rule: &rule, label: Some("3"), responses }, coin);
-            let (pa, pb) = (rewarded(&a, &all), rewarded(&b, &moved));
+            let pa = rewarded(&a, &all);
+            let pb = rewarded(&b, &moved);
             for (position, i) in order.iter().enumerate() {
                 prop_assert_eq!(pa[*i], pb[position]);
                 prop_assert!(answers[*i].is_some() || pa[*i] <= 0.0, "{:?}", source);

@@ -79,11 +79,13 @@ impl FileCounts {
 impl std::fmt::Display for FileCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let reason = |(reason, (files, example)): (&LeftOut, &(u64, PathBuf))| {
-            let ((noun, why), example) = (reason.words(), quoted(&example.to_string_lossy()));
+            let (noun, why) = reason.words();
+            let example = quoted(&example.to_string_lossy());
             let (why, fix) = why.split_once(';').map_or((why, String::new()), |(why, fix)| (why, format!(";{fix}")));
             format!("{}{why} ({}{example}{fix})", count(*files, noun), if *files > 1 { "such as " } else { "" })
         };
-        let (total, reasons) = (count(self.total(), "file"), Vec::from_iter(self.left_out.iter().map(reason)));
+        let total = count(self.total(), "file");
+        let reasons = Vec::from_iter(self.left_out.iter().map(reason));
         match reasons.is_empty() {
             true => write!(f, "{total} in the folder, none left out"),
             false => write!(f, "{total} in the folder, {} read; left out: {}", self.read, reasons.join(", ")),

@@ -38,7 +38,8 @@ fn simplified(column: &str, cell: &Cell, lists: bool) -> Option<Cell> {
         cell.any(&["answer", "text"]).filter(|_| !is_turn(cell)).unwrap_or(cell)
     }
     let parsed = cell.parsed();
-    let (value, text) = (inner(&parsed), cell.as_str());
+    let value = inner(&parsed);
+    let text = cell.as_str();
     let items: Vec<Cell> = value.items().iter().map(inner).cloned().collect();
     let are_numbers = value.items().iter().all(|item| matches!(item, Cell::Number(_)));
     match value {
@@ -92,7 +93,8 @@ pub(super) fn unwrapped(label: &str, form: AnswerForm, notes: &mut Vec<Note>) ->
 pub(super) fn with_decimal_point(label: &str, decimal_comma: bool, notes: &mut Vec<Note>) -> Option<String> {
     let (whole, rest) = label.trim().split_once(',')?;
     let unit = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-    let (digits, decimals) = (whole.replace(['.', ' ', '\u{a0}', '\u{202f}'], ""), rest.len() - unit.len());
+    let digits = whole.replace(['.', ' ', '\u{a0}', '\u{202f}'], "");
+    let decimals = rest.len() - unit.len();
     let is_grouped = whole.split('.').skip(1).all(|group| group.len() == 3);
     let value: i64 = digits.parse().ok().filter(|_| is_grouped && decimals > 0 && !unit.contains([',', '.']))?;
     let may_be_thousands = decimals == 3 && (1..1000).contains(&value.unsigned_abs());

@@ -65,7 +65,9 @@ impl Builder<'_> {
     }
 
     fn record(&self) -> Result<Built, Fault> {
-        let (chosen, options, mut notes) = (self.chosen, self.loader.options, Vec::new());
+        let chosen = self.chosen;
+        let options = self.loader.options;
+        let mut notes = Vec::new();
         let mut chat = self.conversation()?;
         notes.extend(
             (chat.more > 0).then_some(Note::LaterQuestions).into_iter().chain(chat.rendered.then_some(Note::Rendered)),
@@ -166,7 +168,9 @@ impl Builder<'_> {
 
     fn labels(&self, shown: &[(&str, Shown)], has_options: bool, notes: &mut Vec<Note>) -> Result<Labels, Fault> {
         let Some(column) = &self.chosen.answer else { return Ok(Labels::default()) };
-        let (cell, options, implied) = (self.row.column(column), self.loader.options, &self.chosen.implied);
+        let cell = self.row.column(column);
+        let options = self.loader.options;
+        let implied = &self.chosen.implied;
         let accepted = answers::accepted(column, cell, options);
         let mut texts = if implied.label { accepted.unwrap_or_default() } else { accepted? };
         texts.retain(|text| !text.trim().is_empty());
@@ -251,9 +255,11 @@ impl Builder<'_> {
 
     /// Refuses a row that the model would have to answer without a part of it.
     fn check_media(&self, question: &str, images: &[ImageCell]) -> Result<(), Fault> {
-        let (medium, only) = (markup::medium(question), "only text and images are read");
+        let medium = markup::medium(question);
+        let only = "only text and images are read";
         for column in self.chosen.implied.unsupported.iter().filter(|c| !self.row.column(c).is_missing()) {
-            let (kind, name) = (folded(column), quoted(&self.prose(column).unwrap_or_else(|| "embedded".into())));
+            let kind = folded(column);
+            let name = quoted(&self.prose(column).unwrap_or_else(|| "embedded".into()));
             if kind == "history" {
                 if !self.row.column(column).parsed().is_scalar() {
                     return Err(wrong(column, "holds earlier turns; a prompt of several turns is not read"));

@@ -16,7 +16,8 @@ pub(super) fn of_row(row: &Cell, implied: &Implied, question: &mut String, notes
         ),
         several => (texts(several.iter().map(|name| row.column(name))), None),
     };
-    let (written, list) = (in_text(question), Shown::List(listed.clone()));
+    let written = in_text(question);
+    let list = Shown::List(listed.clone());
     let lines = if listed.is_empty() { unparsed.unwrap_or_default().to_owned() } else { list.to_text() };
     // The model goes by the letters in the question, also if the column has another order.
     if !implied.shows_choices && !written.is_empty() && listed.iter().all(|option| question.contains(option)) {

@@ -126,10 +126,12 @@ impl Dataset {
         let names = ids::before_names(&distinct).map_or_else(|| distinct.clone(), |(_, names)| names);
         let name: HashMap<&str, &String> = distinct.iter().map(String::as_str).zip(&names).collect();
         let labels = classes.iter().flatten().map(|class| Labels { texts: vec![name[class].clone()], typed: false });
-        let (labels, mut notes) = (labels.enumerate().collect(), Notes::default());
+        let labels = labels.enumerate().collect();
+        let mut notes = Notes::default();
         letters::assign(&mut self.records, labels, &self.options, &mut notes);
         let shown = Vec::from_iter(names.iter().take(SHOWN).map(|name| quoted(name))).join(", ");
-        let (classes, more) = (count(names.len() as u64, "class"), if names.len() > SHOWN { ", …" } else { "" });
+        let classes = count(names.len() as u64, "class");
+        let more = if names.len() > SHOWN { ", …" } else { "" };
         self.notes.push(format!("labels are the names of the sub-folders, {classes}: {shown}{more}"));
         self.notes.extend(notes.lines());
         self.digests.take();

@@ -37,7 +37,10 @@ pub(super) struct Loader<'a> {
 
 impl<'a> Loader<'a> {
     pub fn new(file: &'a Path, root: &'a Path, options: &'a OpenOptions) -> Self {
-        let (base, (known, folder, opened)) = (file.parent().unwrap_or(Path::new("")), Default::default());
+        let base = file.parent().unwrap_or(Path::new(""));
+        let known = Default::default();
+        let folder = Default::default();
+        let opened = Default::default();
         Self { file: file.into(), base, root, options, known, folder, opened }
     }
 
@@ -73,7 +76,8 @@ impl<'a> Loader<'a> {
     /// Loads the file at `path` as the image `name`.
     pub fn load_file(&self, path: &str, name: &str) -> Result<Checked, Fault> {
         let fault = |kind, reason: String| Fault::new(kind, format!("image {}: {reason}", quoted(name)));
-        let (path, max) = (resolve(path, self)?, self.options.limits.max_bytes);
+        let path = resolve(path, self)?;
+        let max = self.options.limits.max_bytes;
         self.opened.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
         let bytes = read_file(&path, max).map_err(|e| fault(Fault::IMAGE_PATH, e.to_string()))?;
         if bytes.len() as u64 > max {
@@ -98,7 +102,8 @@ impl<'a> Loader<'a> {
         let origin =
             origin.filter(|_| self.options.lazy && crate::decode::dimensions(&bytes, limits) == Ok(dimensions));
         let Some((file, row)) = origin else { return Ok((ImageBytes::new(bytes, name), loss)) };
-        let (hash, size) = (blake3::hash(&bytes), bytes.len() as u64);
+        let hash = blake3::hash(&bytes);
+        let size = bytes.len() as u64;
         let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row) };
         Ok((ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }, loss))
     }

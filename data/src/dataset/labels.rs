@@ -33,7 +33,8 @@ impl Dataset {
             let labels = found.get(&Key::Row(record.row)).or_else(|| found.get(&Key::Id(record.id.clone()?)))?;
             Some((at, labels.clone()))
         });
-        let (labelled, mut notes) = (labelled.collect(), Notes::default());
+        let labelled = labelled.collect();
+        let mut notes = Notes::default();
         letters::assign(&mut self.records, labelled, &self.options, &mut notes);
         self.notes.extend(notes.lines());
         self.digests.take();
@@ -59,7 +60,8 @@ fn read(path: &Path, options: &OpenOptions) -> Result<HashMap<Key, Labels>, Data
     };
     // JSON may have keys that its header lacks.
     let exists = |name: &&String| kind_of(path) != Some(Kind::Parquet) || header.columns.iter().any(|a| a.has(name));
-    let (mut found, mut error) = (HashMap::new(), None);
+    let mut found = HashMap::new();
+    let mut error = None;
     table.scan(&Vec::from_iter(names.iter().filter(exists).map(|name| (name.as_str(), "answer"))), &mut |row| {
         let line = row.line.unwrap_or(row.number + 1) as usize;
         match row.cells.map_err(|fault| fault.reason).and_then(entry) {

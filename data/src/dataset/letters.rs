@@ -68,13 +68,15 @@ impl Evidence {
 
 /// Sets the answers of records, which are given by their indices. The id of a listed answer becomes its name.
 pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, read: &OpenOptions, notes: &mut Notes) {
-    let (form, listed) = (read.answer_form, read.choices.names_by_id());
+    let form = read.answer_form;
+    let listed = read.choices.names_by_id();
     let mut evidence = Evidence::default();
     for (at, labels) in labelled.iter().filter(|(at, _)| !records[*at].choices.is_empty()) {
         labels.texts.iter().for_each(|label| evidence.add(label, &records[*at].choices));
     }
     for (at, Labels { mut texts, typed }) in labelled {
-        let (options, mut noted) = (&records[at].choices, Vec::new());
+        let options = &records[at].choices;
+        let mut noted = Vec::new();
         if !options.is_empty() {
             // Test splits hide their labels so.
             texts.retain(|label| !matches!(label.trim(), "-1" | "?") || options.contains(label));

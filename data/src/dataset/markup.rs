@@ -58,7 +58,8 @@ fn turns(text: &str, opens: &[&str; 3], closes: &[&str]) -> Option<Vec<Cell>> {
 
 /// Replaces each `open … close` by `<image>` if `take` accepts what is between them.
 fn replace_spans(text: &str, open: &str, close: &str, mut take: impl FnMut(&str) -> bool) -> String {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once(open)
         && let Some((inside, after)) = after.split_once(close)
     {

@@ -43,7 +43,8 @@ impl Dataset {
             return Self::open_cells(path, options);
         }
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
-        let (progress, source) = (Progress::new("reading", path), source::find(path, options)?);
+        let progress = Progress::new("reading", path);
+        let source = source::find(path, options)?;
         let is_image_folder = source::is_images(&source.files);
         let progress = progress.of(is_image_folder.then_some(source.files.len()));
         let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
@@ -80,10 +81,12 @@ impl Gathered {
             self.named.extend(reader.take_opened());
             let data = &mut self.data;
             if let Some(chosen) = &reader.chosen {
-                let (stem, columns) = (splits::stem(file), chosen.summary());
+                let stem = splits::stem(file);
+                let columns = chosen.summary();
                 let (example, expected) = first.get_or_insert_with(|| (stem.to_owned(), columns.clone()));
                 if *expected != columns {
-                    let (first, second) = (format!("{example} has {expected}"), format!("{stem} has {columns}"));
+                    let first = format!("{example} has {expected}");
+                    let second = format!("{stem} has {columns}");
                     return Err(DataError::DifferentColumns {
                         path: data.path.clone(),
                         first,
@@ -109,7 +112,8 @@ impl Gathered {
         let one = |file: &Input| {
             let name = file.path.strip_prefix(&source.root).unwrap_or(&file.path).display().to_string();
             lone_image(&file.path, &name, &question, &Loader::new(&file.path, &source.root, options)).map_err(|fault| {
-                let (id, question) = (Some(name.clone()), Some(question.clone()));
+                let id = Some(name.clone());
+                let question = Some(question.clone());
                 fault.about(Skipped { id, images: vec![name], question, ..Skipped::default() })
             })
         };
@@ -123,7 +127,8 @@ impl Gathered {
     }
 
     fn add(&mut self, file: &Input, outcomes: Vec<Outcome>) {
-        let (first, lines) = (self.rows, outcomes.iter().filter_map(|o| Some((o.number, o.line?))).collect());
+        let first = self.rows;
+        let lines = outcomes.iter().filter_map(|o| Some((o.number, o.line?))).collect();
         self.data.files.push(FileRows { first, path: file.path.clone(), lines });
         self.data.records.reserve(outcomes.len());
         for Outcome { number, built, .. } in outcomes {

@@ -80,7 +80,8 @@ impl<'a> FileReader<'a> {
 
     /// The columns and nested fields that have no role, if one of them may be taken for the images.
     fn unread(&self) -> Vec<String> {
-        let (options, Some(chosen)) = (self.loader.options, &self.chosen) else { return Vec::new() };
+        let options = self.loader.options;
+        let Some(chosen) = &self.chosen else { return Vec::new() };
         let is_read = |name: &str| chosen.names().iter().any(|(n, role)| *n == name && *role != "id");
         let columns = self.header.columns.iter();
         let unread = columns.filter(|a| !is_read(&a.name) && !chosen.implied.unsupported.contains(&a.name));
@@ -116,7 +117,8 @@ impl<'a> FileReader<'a> {
         if !options.rules().folders || options.image_root.is_some() || self.sniff(columns)?.existing > 0 {
             return Ok(false);
         }
-        let (base, mut holders) = (self.path.parent().unwrap_or(Path::new("")), Vec::new());
+        let base = self.path.parent().unwrap_or(Path::new(""));
+        let mut holders = Vec::new();
         let below = |dir: &Path| Vec::from_iter(sub_folders(dir).into_iter().map(|name| dir.join(name)));
         let near = below(base);
         for folder in near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).take(SEARCHED_FOLDERS) {
@@ -136,7 +138,9 @@ impl<'a> FileReader<'a> {
                 self.loader.folder = Some(folder.clone());
             }
             [(_, first), (_, second), ..] => {
-                let (path, first, second) = (self.path.to_owned(), shown(first), shown(second));
+                let path = self.path.to_owned();
+                let first = shown(first);
+                let second = shown(second);
                 return Err(DataError::SeveralImageFolders { path, first, second });
             }
         }
@@ -156,11 +160,13 @@ impl<'a> FileReader<'a> {
 
     /// Looks for the images of a table in which no row had one. Returns whether its rows should be read again.
     fn look_again(&mut self, outcomes: &[Outcome]) -> Result<bool, DataError> {
-        let (options, Some(chosen)) = (self.loader.options, &self.chosen) else { return Ok(false) };
+        let options = self.loader.options;
+        let Some(chosen) = &self.chosen else { return Ok(false) };
         if !options.rules().rows {
             return self.find_images();
         }
-        let (named, needs_images) = (chosen.images.clone(), chosen.needs_images(options));
+        let named = chosen.images.clone();
+        let needs_images = chosen.needs_images(options);
         let is_broken = |o: &Outcome| o.built.as_ref().is_err_and(|fault| fault.kind != Fault::MISSING_FIELD);
         if !named.is_empty() && outcomes.iter().any(is_broken) {
             if self.find_folder(&named)? {
@@ -168,7 +174,8 @@ impl<'a> FileReader<'a> {
             }
             let other = self.sniff(&self.unread()).ok().filter(|found| found.existing > 0);
             self.header.notes.extend(other.map(|found| {
-                let (named, other) = (quoted(&named.join("+")), quoted(&found.columns.join("+")));
+                let named = quoted(&named.join("+"));
+                let other = quoted(&found.columns.join("+"));
                 format!(
                     "no image of column `{named}` can be read; to use column `{other}` instead, set data.image_column"
                 )
@@ -188,8 +195,12 @@ impl<'a> FileReader<'a> {
     }
 
     fn rows(&self, progress: &Progress) -> Result<Vec<Outcome>, DataError> {
-        let (mut outcomes, mut lent, mut borrowers) = (Vec::new(), Lent::new(), Vec::new());
-        let (mut batch, mut bytes, most) = (Vec::new(), 0, (batch_rows(), BATCH_BYTES * cores()));
+        let mut outcomes = Vec::new();
+        let mut lent = Lent::new();
+        let mut borrowers = Vec::new();
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let most = (batch_rows(), BATCH_BYTES * cores());
         let chosen = self.chosen.as_ref();
         self.table.scan(&chosen.map(Chosen::projection).unwrap_or_default(), &mut |row| {
             progress.tick();
@@ -213,9 +224,12 @@ impl<'a> FileReader<'a> {
     }
 
     fn build(&self, rows: &[Row], lent: &mut Lent) -> Vec<Outcome> {
-        let (chosen, loader, decimal_comma) = (self.chosen.as_ref(), &self.loader, self.header.decimal_comma);
+        let chosen = self.chosen.as_ref();
+        let loader = &self.loader;
+        let decimal_comma = self.header.decimal_comma;
         let one = |whole: &Row| {
-            let (row, reread) = (whole.cells.as_ref().map_err(Fault::clone)?, whole.reread.as_ref());
+            let row = whole.cells.as_ref().map_err(Fault::clone)?;
+            let reread = whole.reread.as_ref();
             let chosen = chosen.ok_or_else(|| Fault::new(Fault::MISSING_FIELD, "an empty object"))?;
             let borrowed = lender(whole, chosen).and_then(|index| lent.get(index));
             Builder { row, reread, borrowed, chosen, loader, rules: loader.options.rules(), decimal_comma }.build()

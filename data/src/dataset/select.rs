@@ -20,8 +20,9 @@ pub fn select_files(
     subset: Option<&str>,
     split: Option<&str>,
 ) -> Result<Vec<String>, DataError> {
-    let (root, mut card, rules) =
-        (Path::new("DATASET"), Card::parse(card.unwrap_or_default()), OpenOptions::default().rules());
+    let root = Path::new("DATASET");
+    let mut card = Card::parse(card.unwrap_or_default());
+    let rules = OpenOptions::default().rules();
     let visible = files.iter().filter(|name| !name.split('/').any(|part| part.starts_with('.')));
     let paths: Vec<PathBuf> = visible.clone().map(|name| root.join(name)).collect();
     let mut dir = root.to_path_buf();
@@ -65,9 +66,11 @@ pub(super) fn select(
     files.sort_by(|a, b| a.path.cmp(&b.path));
     if let Some(config) = card.config(subset) {
         let of = |split: Option<&str>| listed(dir, &files, config, split);
-        let (all, names) = (of(None), config.splits());
+        let all = of(None);
+        let names = config.splits();
         let there: Vec<String> = names.iter().filter(|name| !of(Some(name)).is_empty()).cloned().collect();
-        let (path, available) = (subset.map_or(dir.to_path_buf(), |name| dir.join(name)), there.join(", "));
+        let path = subset.map_or(dir.to_path_buf(), |name| dir.join(name));
+        let available = there.join(", ");
         match (split.and_then(|split| meant(split, names.iter())), there.as_slice()) {
             (Some(name), _) if there.contains(&name) => {
                 return Ok(of(Some(&name))).and_then(|f| whole(dir, &f).map(|()| f));

@@ -62,7 +62,8 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         }
     }
     let files = select(&location, readable.clone(), &card, (subset.as_deref(), requested_split), options.rules())?;
-    let (selected, tables) = (HashSet::<_>::from_iter(files.iter().map(|f| &f.path)), !is_images(&files));
+    let selected = HashSet::<_>::from_iter(files.iter().map(|f| &f.path));
+    let tables = !is_images(&files);
     let image = if tables { LeftOut::Unnamed } else { LeftOut::OtherSplit };
     let unselected = readable.into_iter().filter(|file| !selected.contains(&file.path));
     rest.extend(unselected.map(|file| (file.path, if file.kind == Kind::Image { image } else { LeftOut::OtherData })));

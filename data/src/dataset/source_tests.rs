@@ -114,7 +114,8 @@ fn files_go_by_their_names_too() {
 #[cfg(unix)]
 #[test]
 fn linked_directories_are_entered_once() {
-    let (dir, elsewhere) = (tree(&["train/a.parquet"]), tree(&["b.parquet", "more/c.parquet"]));
+    let dir = tree(&["train/a.parquet"]);
+    let elsewhere = tree(&["b.parquet", "more/c.parquet"]);
     std::os::unix::fs::symlink(dir.path(), dir.path().join("train/circle")).unwrap();
     std::os::unix::fs::symlink(dir.path().join("train"), dir.path().join("again")).unwrap();
     assert_eq!(found(&dir, "").unwrap(), ["train/a.parquet"]);

@@ -46,7 +46,8 @@ pub(super) fn one_split(
     };
     named.extend(unsplit.into_iter().flatten().map(own_name).collect::<BTreeSet<_>>().into_iter().take(NAMED));
     let rest = if unsplit.is_some() { "; files of no split go by their names" } else { "" };
-    let (available, path) = (named.join(", "), dir.to_path_buf());
+    let available = named.join(", ");
+    let path = dir.to_path_buf();
     let found: Vec<Input> = match requested {
         Some(split) => match meant(split, splits.keys()).and_then(|name| splits.remove(&name)) {
             Some(files) => files,
@@ -102,7 +103,8 @@ fn by_split(dir: &Path, files: &[Input], rules: Rules) -> BTreeMap<String, Vec<I
 
 /// Returns the name that identifies a file's split, if any, and whether `datasets` wrote it (then the whole name is the split).
 fn name_of<'a>(dir: &Path, file: &'a Input, rules: Rules) -> (&'a str, bool) {
-    let (stem, parents) = (if file.kind == Kind::Image { "" } else { stem(file) }, parents(dir, file));
+    let stem = if file.kind == Kind::Image { "" } else { stem(file) };
+    let parents = parents(dir, file);
     let folder = parents.iter().rev().copied().find(|name| split_word(name).is_some());
     match (shard(stem).map(|(name, ..)| name), folder) {
         (Some("data"), _) if file.kind == Kind::Arrow => (parents.last().copied().unwrap_or("train"), true),
@@ -170,7 +172,9 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
         let missing: Vec<String> = (0..total).filter(|n| !there.contains(n)).map(|n| format!("{n:05}")).collect();
         if let Some(shown) = missing.chunks(LISTED).next() {
             let more = if missing.len() > LISTED { ", …" } else { "" };
-            let (path, name, missing) = (dir.to_path_buf(), name.to_owned(), shown.join(", ") + more);
+            let path = dir.to_path_buf();
+            let name = name.to_owned();
+            let missing = shown.join(", ") + more;
             return Err(DataError::MissingFiles { path, name, missing, total });
         }
     }

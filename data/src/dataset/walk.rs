@@ -64,8 +64,10 @@ impl Walk {
             return Ok(());
         }
         for entry in entries(dir)? {
-            let (path, name) = (entry.path(), entry.file_name());
-            let (is_dir, name) = (path.is_dir(), name.to_string_lossy());
+            let path = entry.path();
+            let name = entry.file_name();
+            let is_dir = path.is_dir();
+            let name = name.to_string_lossy();
             if name.starts_with('.') {
                 self.leave_out(&entry, LeftOut::Hidden);
             } else if is_dir && rules.folders && is_system_folder(&name) {

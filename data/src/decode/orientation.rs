@@ -32,7 +32,8 @@ struct Found<'a> {
 
 /// Segments before the first scan.
 fn of_jpeg(bytes: &[u8]) -> Found<'_> {
-    let (mut found, mut at) = (Found::default(), 2);
+    let mut found = Found::default();
+    let mut at = 2;
     while let Some(&[0xff, marker]) = bytes.get(at..at + 2) {
         if marker == 0xff {
             at += 1;
@@ -96,7 +97,8 @@ fn hex(profile: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn of_webp(bytes: &[u8]) -> Found<'_> {
-    let (mut found, mut at) = (Found::default(), 12);
+    let mut found = Found::default();
+    let mut at = 12;
     while let Some(&[a, b, c, d, e, f, g, h]) = bytes.get(at..at + 8) {
         let length = u32::from_le_bytes([e, f, g, h]) as usize;
         let Some(data) = (at + 8).checked_add(length).and_then(|end| bytes.get(at + 8..end)) else { break };
@@ -127,13 +129,15 @@ fn of_exif(block: &[u8]) -> Option<u8> {
     let entries = tiff.number(directory, 2)?;
     let entry =
         (0..entries).map(|i| directory + 2 + 12 * i).find(|e| tiff.number(*e, 2) == Some(ORIENTATION.into()))?;
-    let (kind, count) = (tiff.number(entry + 2, 2)?, tiff.number(entry + 4, 4)?);
+    let kind = tiff.number(entry + 2, 2)?;
+    let count = tiff.number(entry + 4, 4)?;
     let value = |at: usize| match kind {
         6 => tiff.number(at, 1),
         3 | 8 => tiff.number(at, 2),
         4 | 9 => tiff.number(at, 4),
         5 | 10 => {
-            let (over, under) = (tiff.number(at, 4)?, tiff.number(at + 4, 4)?);
+            let over = tiff.number(at, 4)?;
+            let under = tiff.number(at + 4, 4)?;
             over.checked_div(under).filter(|n| n * under == over)
         }
         11 => {

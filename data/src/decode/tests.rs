@@ -64,7 +64,8 @@ fn a_jpeg_of_many_scans_is_refused_before_decoding() {
     assert!(decode(&bytes, &exact).is_ok());
     // The last scan again and again: a few bytes that cost a whole pass each.
     let last = bytes.windows(2).rposition(|w| w == [0xff, 0xda]).unwrap();
-    let (head, scan) = (&bytes[..last], &bytes[last..bytes.len() - 2]);
+    let head = &bytes[..last];
+    let scan = &bytes[last..bytes.len() - 2];
     let many = [head, &scan.repeat(40), &[0xff, 0xd9]].concat();
     assert!(matches!(decode(&many, &exact), Err(DecodeError::TooMuchWork { scans: 40.., .. })));
     assert!(decode(&many, &Limits::default()).is_ok());

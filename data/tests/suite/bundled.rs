@@ -12,7 +12,9 @@ fn assets() -> PathBuf {
 #[test]
 fn parts_are_complete_disjoint_and_labelled_as_they_should_be() {
     let open = |name: &str| Dataset::open(&assets().join(name), &OpenOptions::default()).unwrap();
-    let (warmup, validation, test) = (open("warmup.parquet"), open("validation.parquet"), open("test.parquet"));
+    let warmup = open("warmup.parquet");
+    let validation = open("validation.parquet");
+    let test = open("test.parquet");
     let mut unlabelled = open("unlabelled.parquet");
     for part in [&warmup, &validation, &test] {
         assert!(part.records().iter().all(|r| r.answer.is_some()), "{}", part.path().display());

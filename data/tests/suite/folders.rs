@@ -28,7 +28,8 @@ fn left_out(data: &Dataset) -> Vec<(LeftOut, u64)> {
 
 /// Fills `dir` at random. Returns the number of files and links in it, and of the images that a table names.
 fn generated(dir: &Path, seed: u64, elsewhere: &Path) -> (u64, Option<u64>) {
-    let (mut stream, mut drawn) = (Stream::named("folders", &[seed]), 0);
+    let mut stream = Stream::named("folders", &[seed]);
+    let mut drawn = 0;
     let mut pick = |words: &'static str| {
         let words = Vec::from_iter(words.split('|'));
         drawn += 1;
@@ -36,14 +37,17 @@ fn generated(dir: &Path, seed: u64, elsewhere: &Path) -> (u64, Option<u64>) {
     };
     fs::create_dir(dir.join("train")).unwrap();
     fs::write(dir.join("train/first.png"), PNG).unwrap();
-    let (mut entries, mut named, mut linked) = (1, vec!["train/first.png".to_owned()], false);
+    let mut entries = 1;
+    let mut named = vec!["train/first.png".to_owned()];
+    let mut linked = false;
     for at in 10..50 {
         let folder =
             Path::new(pick("train|train|val")).join(pick("|cat|a b|train|@eaDir/x.jpg|.git/objects|1/2/3/4/5|é.d"));
         fs::create_dir_all(dir.join(&folder)).unwrap();
         let ending = pick(".png|.JPG|.png|.heic|.xmp|.txt|.png.json||.png?w=1|.DS_Store");
         let name = folder.join(format!("{}{at}{ending}", pick("||.|x.y.|test_")));
-        let (path, is_image) = (dir.join(&name), matches!(ending, ".png" | ".JPG"));
+        let path = dir.join(&name);
+        let is_image = matches!(ending, ".png" | ".JPG");
         entries += 1;
         match pick("file|file|file|file|broken|circle|outside") {
             "broken" => symlink("nowhere", path).unwrap(),
@@ -186,7 +190,8 @@ fn a_broken_image_column_is_not_replaced_by_a_guess() {
 
 #[test]
 fn links_in_the_data_folder_are_followed() {
-    let (store, dir) = (photos("a.png"), folder(&[("rows.csv", b"image\npictures/a.png")]));
+    let store = photos("a.png");
+    let dir = folder(&[("rows.csv", b"image\npictures/a.png")]);
     symlink(store.path(), dir.path().join("pictures")).unwrap();
     assert_eq!(by_rules(&dir.path().join("rows.csv"), 3).unwrap().len(), 1);
     let farm = folder(&[]);

@@ -12,7 +12,9 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, index: &PackIndex, scale: f64)
     if let Some(spans) = super::fused::attends(q, index.spans.as_ref()) {
         return super::fused::attend(q, k, v, spans, scale);
     }
-    let [qp, kp, vp] = [with_none(q)?, with_none(k)?, with_none(v)?];
+    let qp = with_none(q)?;
+    let kp = with_none(k)?;
+    let vp = with_none(v)?;
     let mut out = Vec::with_capacity(index.runs.len() + index.branches.len());
     for run in &index.runs {
         let x = Own::gather(&qp, &kp, &vp, run)?;
@@ -41,8 +43,13 @@ pub fn attend_backward(
     if let Some(spans) = super::fused::attends(q, index.spans.as_ref()) {
         return super::fused::attend_backward(q, k, v, d_out, spans, scale);
     }
-    let [qp, kp, vp, dp] = [with_none(q)?, with_none(k)?, with_none(v)?, with_none(d_out)?];
-    let (mut dq, mut dk, mut dv) = (Vec::new(), Vec::new(), Vec::new());
+    let qp = with_none(q)?;
+    let kp = with_none(k)?;
+    let vp = with_none(v)?;
+    let dp = with_none(d_out)?;
+    let mut dq = Vec::new();
+    let mut dk = Vec::new();
+    let mut dv = Vec::new();
     let mut onto_prefix: Vec<(usize, Tensor, Tensor)> = Vec::new();
     for run in &index.runs {
         let x = Own::gather(&qp, &kp, &vp, run)?;
@@ -71,7 +78,9 @@ pub fn attend_backward(
         onto_prefix.push((branches.prefix.start, dk_prefix, dv_prefix));
     }
     let back = |parts: Vec<Tensor>| Tensor::cat(&parts, 0)?.index_select(&index.positions, 0);
-    let (dq, mut dk, mut dv) = (back(dq)?, back(dk)?, back(dv)?);
+    let dq = back(dq)?;
+    let mut dk = back(dk)?;
+    let mut dv = back(dv)?;
     for (start, dk_prefix, dv_prefix) in onto_prefix {
         dk = add_at(&dk, start, &dk_prefix)?;
         dv = add_at(&dv, start, &dv_prefix)?;
@@ -82,8 +91,11 @@ pub fn attend_backward(
 /// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys. Returns `[rows, heads, hd]`.
 pub fn attend_step(q: &Tensor, kv: &StepKv, scale: f64) -> Result<Tensor> {
     let (sequences, heads, hd) = q.dims3()?;
-    let (groups, kv_heads) = (kv.groups, kv.kv_heads);
-    let (rows, rep, len) = (sequences / groups, heads / kv_heads, kv.prefix_k.dim(1)?);
+    let groups = kv.groups;
+    let kv_heads = kv.kv_heads;
+    let rows = sequences / groups;
+    let rep = heads / kv_heads;
+    let len = kv.prefix_k.dim(1)?;
     let own_q = q.reshape((sequences * kv_heads, rep, hd))?;
     // [groups · kv, rows · rep, hd]: all rows of a group share one product with its prefix.
     let to_groups = |x: &Tensor, width: usize| {
@@ -128,7 +140,8 @@ fn score_gradient(p: &Tensor, d_p: &Tensor, scale: f64) -> Result<Tensor> {
 
 /// x with `part` added from row `start` on.
 fn add_at(x: &Tensor, start: usize, part: &Tensor) -> Result<Tensor> {
-    let (n, len) = (x.dim(0)?, part.dim(0)?);
+    let n = x.dim(0)?;
+    let len = part.dim(0)?;
     let mut pieces =
         vec![x.narrow(0, 0, start)?, (x.narrow(0, start, len)? + part)?, x.narrow(0, start + len, n - start - len)?];
     pieces.retain(|p| p.elem_count() > 0);
@@ -149,13 +162,15 @@ struct Own {
 
 impl Own {
     fn gather(q: &Tensor, k: &Tensor, v: &Tensor, r: &Rectangle) -> Result<Self> {
-        let ((_, heads, hd), kv_heads) = (q.dims3()?, k.dim(1)?);
+        let (_, heads, hd) = q.dims3()?;
+        let kv_heads = k.dim(1)?;
         let keys = |x: &Tensor| {
             let x =
                 x.index_select(&r.rows, 0)?.reshape((r.count, r.len, kv_heads, hd))?.transpose(1, 2)?.contiguous()?;
             x.reshape((r.count * kv_heads, r.len, hd))
         };
-        let (k, v) = (keys(k)?, keys(v)?);
+        let k = keys(k)?;
+        let v = keys(v)?;
         let mut own = Self { q: k.clone(), k, v, count: r.count, len: r.len, kv_heads, rep: heads / kv_heads, hd };
         own.q = own.queries(q, &r.rows)?;
         Ok(own)
@@ -214,14 +229,16 @@ impl Prefix {
 
     /// `[count · kv, rep · len, w]` → `[kv, count · rep · len, w]`.
     fn by_head(&self, x: &Own, t: &Tensor) -> Result<Tensor> {
-        let (rows, width) = (x.rep * x.len, t.dim(D::Minus1)?);
+        let rows = x.rep * x.len;
+        let width = t.dim(D::Minus1)?;
         let t = t.reshape((x.count, x.kv_heads, rows, width))?.transpose(0, 1)?.contiguous()?;
         t.reshape((x.kv_heads, x.count * rows, width))
     }
 
     /// The other way round.
     fn by_branch(&self, x: &Own, t: &Tensor) -> Result<Tensor> {
-        let (rows, width) = (x.rep * x.len, t.dim(D::Minus1)?);
+        let rows = x.rep * x.len;
+        let width = t.dim(D::Minus1)?;
         let t = t.reshape((x.kv_heads, x.count, rows, width))?.transpose(0, 1)?.contiguous()?;
         t.reshape((x.count * x.kv_heads, rows, width))
     }

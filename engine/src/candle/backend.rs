@@ -51,7 +51,8 @@ impl BackendFiller {
 
     pub fn put(&mut self, entry: &Entry, tensor: &RawTensor) -> Result<()> {
         if tensor.len() != entry.range.len() {
-            let (found, expected) = (tensor.len(), entry.range.len());
+            let found = tensor.len();
+            let expected = entry.range.len();
             return Err(EngineError::SlabLength { what: "a frozen tensor", found, expected });
         }
         let mut values = vec![0.0f32; tensor.len()];
@@ -209,7 +210,8 @@ impl Backend {
         self.one(|shard, peer| {
             let table = shard.version(host_params)?;
             let on_device = shard.on_device(&table, peer);
-            let (mut patches, mut blocks) = (Vec::new(), Vec::new());
+            let mut patches = Vec::new();
+            let mut blocks = Vec::new();
             let mut watch = |stage, x: &Tensor| {
                 match stage {
                     Stage::Patches => patches = host(x)?,
@@ -219,7 +221,8 @@ impl Backend {
             };
             let tower = on_device.weights.whole();
             let seen = tower.see(vision, images, Keeping::Nothing, on_device.dtype, on_device.device, &mut watch)?;
-            let (rows, d) = (VisionRows::new(vision, images)?, vision.config.hidden_size);
+            let rows = VisionRows::new(vision, images)?;
+            let d = vision.config.hidden_size;
             let mut patch_embed = vec![0.0; patches.len()];
             for (row, &to) in patches.chunks_exact(d).zip(&rows.source) {
                 patch_embed[to * d..(to + 1) * d].copy_from_slice(row);

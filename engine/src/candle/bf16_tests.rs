@@ -61,7 +61,8 @@ fn bf16_stays_near_f32_in_every_family() {
             let scores = trainer.accumulate(&s.weights, &packs, &policy, &objective).unwrap();
             (trainer.gradient().to_vec(), scores)
         };
-        let ((narrow, scores), (wide, expected)) = (run(DType::BF16), run(DType::F32));
+        let (narrow, scores) = run(DType::BF16);
+        let (wide, expected) = run(DType::F32);
         let pairs = scores
             .iter()
             .zip(&expected)

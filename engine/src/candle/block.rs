@@ -136,7 +136,8 @@ impl Weights<'_> {
         dx: &Tensor,
         grads: &mut Grads,
     ) -> Result<Tensor> {
-        let (p, dy) = (&saved.projected, self.scaled(b, 0, dx)?);
+        let p = &saved.projected;
+        let dy = self.scaled(b, 0, dx)?;
         self.linear_weights(&b.out, &saved.mixed.flatten_from(1)?, &dy, grads)?;
         let d_mixed = heads(&self.linear_input(&b.out, &dy)?, b.heads.heads)?;
         let (dq, dk, dv) = ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;

@@ -55,7 +55,8 @@ fn picked(x: &Tensor, rows: Vec<u32>) -> Result<Tensor> {
 
 /// top-k and top-p: whole rows travel.
 fn filtered(rows: &PolicyRows, requests: &[DrawRequest], s: &Sampling, inverse_temperature: f32) -> Result<Vec<u32>> {
-    let (z, p) = (rows.z.to_vec2::<f32>()?, rows.p.to_vec2::<f32>()?);
+    let z = rows.z.to_vec2::<f32>()?;
+    let p = rows.p.to_vec2::<f32>()?;
     let max = rows.max.flatten_all()?.to_vec1::<f32>()?;
     let mut scratch = DrawScratch::default();
     let one = |w: &DrawRequest| {
@@ -84,7 +85,8 @@ fn total(weights: &[f32]) -> f64 {
 
 /// Returns the index where the running sum passes `goal`, and the remainder of `goal` there. Never picks a zero weight, unless all are zero.
 fn reach(weights: &[f32], goal: f64) -> (usize, f64) {
-    let (mut sum, mut last) = (0.0, (0, 0.0));
+    let mut sum = 0.0;
+    let mut last = (0, 0.0);
     for (i, &x) in weights.iter().enumerate().filter(|(_, x)| **x > 0.0) {
         last = (i, goal - sum);
         sum += f64::from(x);

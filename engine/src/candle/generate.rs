@@ -132,9 +132,11 @@ impl OnDevice<'_> {
         let mut all = Vec::with_capacity(alive.len());
         let mut at = 0;
         while at < alive.len() {
-            let (group, start) = (rows[alive[at]].group, from[at]);
+            let group = rows[alive[at]].group;
+            let start = from[at];
             let same = |i: usize| {
-                let (a, b) = (rows[alive[i]].group, group);
+                let a = rows[alive[i]].group;
+                let b = group;
                 job.policies[a] == job.policies[b] && job.groups[a].sampling == job.groups[b].sampling
             };
             let n = (at..alive.len()).take_while(|&i| same(i) && from[i] - start < self.chunk()).count();
@@ -221,8 +223,8 @@ impl Grid {
         let cell = |s: &Option<usize>| {
             s.and_then(|i| self.row_indices.iter().position(|old| *old == Some(i))).unwrap_or(0) as u32
         };
-        let (groups, row_indices): (Vec<u32>, Vec<u32>) =
-            (smaller.groups.iter().map(group).collect(), smaller.row_indices.iter().map(cell).collect());
+        let groups: Vec<u32> = smaller.groups.iter().map(group).collect();
+        let row_indices: Vec<u32> = smaller.row_indices.iter().map(cell).collect();
         cache.keep(&groups, &row_indices)?;
         *self = smaller;
         Ok(Some(true))

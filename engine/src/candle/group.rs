@@ -65,8 +65,11 @@ impl Group {
 
     fn with_timeout(devices: Devices, timeout: Duration) -> Self {
         let all_reduce = AllReduce::new(&devices);
-        let (state, calls) = (Mutex::default(), Mutex::default());
-        let (met, done, turns) = (Condvar::new(), Condvar::new(), AtomicU64::new(0));
+        let state = Mutex::default();
+        let calls = Mutex::default();
+        let met = Condvar::new();
+        let done = Condvar::new();
+        let turns = AtomicU64::new(0);
         Self { devices, timeout, all_reduce, calls, state, met, done, turns }
     }
 
@@ -124,11 +127,13 @@ impl Group {
 
     /// Waits until every shard is done; ends the call where none of them goes on.
     fn watch(&self) {
-        let (mut seen, mut since) = (0, Instant::now());
+        let mut seen = 0;
+        let mut since = Instant::now();
         let mut state = self.state();
         while state.finished.iter().any(|done| !done) {
             if state.progress != seen {
-                (seen, since) = (state.progress, Instant::now());
+                seen = state.progress;
+                since = Instant::now();
             }
             if since.elapsed() >= self.timeout && state.ended.is_none() {
                 let absent = |s: &State, rank: usize| !s.finished[rank] && s.items[rank].is_none();
@@ -204,7 +209,8 @@ impl Peer<'_> {
         if let Some(why) = &state.ended {
             return Err(why.clone());
         }
-        let (round, turn) = (state.rounds, group.turns.load(Ordering::Acquire));
+        let round = state.rounds;
+        let turn = group.turns.load(Ordering::Acquire);
         state.items[self.rank] = Some(mine);
         state.progress += 1;
         if state.items.iter().all(Option::is_some) {

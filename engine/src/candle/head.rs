@@ -102,7 +102,8 @@ impl OnDevice<'_> {
             let targets = self.targets(batch, heads)?;
             let p = self.policy_rows(&normed, policy)?;
             let picked = p.z.gather(&targets.index, 1)?.broadcast_sub(&p.max)?.broadcast_sub(&p.sum.log()?)?;
-            let (picked, entropy) = (picked.to_vec2::<f32>()?, p.entropy.to_vec1::<f32>()?);
+            let picked = picked.to_vec2::<f32>()?;
+            let entropy = p.entropy.to_vec1::<f32>()?;
             let certainty = policy.certainty(&p)?.to_vec1::<f32>()?;
             for (((head, picked), entropy), certainty) in heads.iter().zip(&picked).zip(entropy).zip(certainty) {
                 let finite = entropy.is_finite() && picked.iter().all(|x| x.is_finite());

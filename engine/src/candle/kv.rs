@@ -121,7 +121,8 @@ impl Cache {
             let all: Vec<u32> = of.iter().flat_map(|i| (0..kv).map(move |g| i * kv + g)).collect();
             Tensor::from_slice(&all, all.len(), &device)
         };
-        let (prefixes, owns) = (spread(groups)?, spread(sequences)?);
+        let prefixes = spread(groups)?;
+        let owns = spread(sequences)?;
         for l in &mut self.layers {
             for x in &mut l.prefix {
                 *x = x.index_select(&prefixes, 0)?;

@@ -34,7 +34,8 @@ impl Weights<'_> {
         }
         // One sum of whole rows: parts of rows are slow to add.
         let none = |width: usize| Tensor::zeros((x.dim(0)?, width), y.dtype(), y.device());
-        let (mut deltas, mut at) = (Vec::new(), 0);
+        let mut deltas = Vec::new();
+        let mut at = 0;
         for a in &l.adapters {
             if a.first > at {
                 deltas.push(none(a.first - at)?);
@@ -163,7 +164,8 @@ pub fn activate_backward(act: Act, hidden: &Tensor, d: &Tensor) -> candle_core::
     if act == Act::SwiGlu {
         return ops::swiglu_backward(hidden, d);
     }
-    let (x, d) = (ops::wide(hidden)?, ops::wide(d)?);
+    let x = ops::wide(hidden)?;
+    let d = ops::wide(d)?;
     let g = gate(act, &x)?;
     let slope = match act {
         Act::SigmoidGate(f) => ((&g * g.affine(-1.0, 1.0)?)? * f64::from(f))?,
@@ -177,6 +179,7 @@ pub fn activate_backward(act: Act, hidden: &Tensor, d: &Tensor) -> candle_core::
 
 /// The last dimension split into heads: `[n, width]` → `[n, heads, width / heads]`.
 pub fn heads(x: &Tensor, heads: usize) -> candle_core::Result<Tensor> {
-    let (n, width) = (x.dim(0)?, x.dim(D::Minus1)?);
+    let n = x.dim(0)?;
+    let width = x.dim(D::Minus1)?;
     x.contiguous()?.reshape((n, heads, width / heads))
 }

@@ -28,7 +28,8 @@ fn keep(device: &Device, spare: fn(u64) -> u64) {
     let Device::Cuda(device) = device else { return };
     let stream = device.cuda_stream();
     let set = || -> Result<(), DriverError> {
-        let (mut live, spare) = (0u64, spare(stream.context().total_mem()? as u64));
+        let mut live = 0u64;
+        let spare = spare(stream.context().total_mem()? as u64);
         // SAFETY: the device is open, and both attributes are 64-bit numbers that are used during the call only.
         unsafe {
             let pool = result::device::get_default_mem_pool(stream.context().cu_device())?;

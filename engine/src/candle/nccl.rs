@@ -57,7 +57,9 @@ impl Ring {
         let cut = self.cut.clone();
         let interrupt = Arc::new(move || cut.load(Ordering::Acquire).then(|| "another shard failed".to_owned()));
         let timeout = Timeout { deadline: TIMEOUT, interrupt };
-        let (rank, world, device) = (peer.rank(), peer.world(), self.peers[peer.rank()].0);
+        let rank = peer.rank();
+        let world = peer.world();
+        let device = self.peers[peer.rank()].0;
         let formed = Communicator::form(id, rank, world, device, timeout);
         *self.held(rank) = Some(Held(formed.map_err(|e| EngineError::Device(e.to_string()))?));
         Ok(())

@@ -30,7 +30,8 @@ pub fn rms_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Resul
     if super::fused::takes(x) {
         return super::fused::rms_norm_backward(x, w, eps, dy);
     }
-    let (f, dy) = (wide(x)?, wide(dy)?);
+    let f = wide(x)?;
+    let dy = wide(dy)?;
     let root = inverse_root(&f, eps)?;
     let normed = f.broadcast_mul(&root)?;
     let dw = (&dy * &normed)?.sum(0)?;
@@ -57,7 +58,8 @@ pub fn layer_norm(x: &Tensor, w: &Tensor, b: &Tensor, eps: f32) -> Result<Tensor
 pub fn layer_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Result<(Tensor, Tensor, Tensor)> {
     let dy = wide(dy)?;
     let (normed, root) = standardise(&wide(x)?, eps)?;
-    let (dw, db) = ((&dy * &normed)?.sum(0)?, dy.sum(0)?);
+    let dw = (&dy * &normed)?.sum(0)?;
+    let db = dy.sum(0)?;
     let g = dy.broadcast_mul(&wide(w)?)?;
     let share = (&g * &normed)?.mean_keepdim(D::Minus1)?;
     let dx = g.broadcast_sub(&g.mean_keepdim(D::Minus1)?)?;
@@ -72,8 +74,11 @@ pub fn rotate(x: &Tensor, cos: &Tensor, sin: &Tensor, sign: f64) -> Result<Tenso
         return super::fused::rotate(x, cos, sin, sign);
     }
     let half = x.dim(D::Minus1)? / 2;
-    let (f, cos, sin) = (wide(x)?, cos.unsqueeze(1)?, (sin.unsqueeze(1)? * sign)?);
-    let (a, b) = (f.narrow(D::Minus1, 0, half)?, f.narrow(D::Minus1, half, half)?);
+    let f = wide(x)?;
+    let cos = cos.unsqueeze(1)?;
+    let sin = (sin.unsqueeze(1)? * sign)?;
+    let a = f.narrow(D::Minus1, 0, half)?;
+    let b = f.narrow(D::Minus1, half, half)?;
     let left = (a.broadcast_mul(&cos)? - b.broadcast_mul(&sin)?)?;
     let right = (b.broadcast_mul(&cos)? + a.broadcast_mul(&sin)?)?;
     Tensor::cat(&[left, right], D::Minus1)?.to_dtype(x.dtype())
@@ -100,7 +105,8 @@ pub fn swiglu_backward(gate_up: &Tensor, d: &Tensor) -> Result<(Tensor, Tensor)>
     if super::fused::takes(gate_up) {
         return super::fused::swiglu_backward(gate_up, d);
     }
-    let ((gate, up), d) = (halves(gate_up)?, wide(d)?);
+    let (gate, up) = halves(gate_up)?;
+    let d = wide(d)?;
     let s = sigmoid(&gate)?;
     let silu = (&gate * &s)?;
     let slope = (&s + (&silu * (1.0 - &s)?)?)?;

@@ -25,7 +25,8 @@ pub struct Order {
 impl Weights<'_> {
     /// Merged tokens of states x `[patches, hidden]`.
     pub fn merge(&self, m: &Projector, x: &Tensor, order: &Order) -> Result<Merged> {
-        let (mut x, mut inputs) = (x.clone(), Vec::new());
+        let mut x = x.clone();
+        let mut inputs = Vec::new();
         for step in &m.steps {
             let input = match step {
                 Step::Norm(norm) => x.reshape(((), norm.width()))?,

@@ -85,7 +85,8 @@ fn compare(out: &Tensor, work: &dyn Fn() -> Result<()>) -> Result<()> {
     work()?;
     // Sums, because they do not lose what is no number.
     let sum = |x: Tensor| Ok::<f32, EngineError>(x.to_dtype(DType::F32)?.abs()?.sum_all()?.to_scalar()?);
-    let (difference, size) = (sum((&repeated - out)?)?, sum(out.clone())?);
+    let difference = sum((&repeated - out)?)?;
+    let size = sum(out.clone())?;
     if difference <= CLOSE[usize::from(out.dtype() == DType::BF16)] * size {
         return Ok(());
     }
@@ -154,7 +155,9 @@ mod tests {
 
     /// (results of eight steps, NaN for an error; times the step itself ran; times its recording did).
     fn steps(kind: Kind, enabled: bool) -> (Vec<f32>, usize, usize) {
-        let (out, input, runs) = (Tensor::zeros(2, DType::F32, &Device::Cpu).unwrap(), Cell::new(0.0), Cell::new(0));
+        let out = Tensor::zeros(2, DType::F32, &Device::Cpu).unwrap();
+        let input = Cell::new(0.0);
+        let runs = Cell::new(0);
         let enabled = AtomicBool::new(enabled);
         let device = Stand { kind, enabled, out: &out, input: &input, launches: Cell::new(0) };
         let work = || {

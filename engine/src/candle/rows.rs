@@ -83,7 +83,8 @@ impl PackIndex {
             lengths.entry(if causal { run.len.next_power_of_two() } else { run.len }).or_default().push(run);
         }
         let mut map = Map { n, device, positions: vec![0; n], filled: 0 };
-        let (mut runs, mut branches) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
+        let mut branches = Vec::new();
         for group in lengths.into_values() {
             let len = longest(&group);
             for part in group.chunks((SCORES / (heads * len * len)).max(1)) {
@@ -141,6 +142,7 @@ impl Map<'_> {
 /// `[len, len]`: 0 up to the diagonal, never above it.
 fn causal_mask(len: usize, device: &Device) -> candle_core::Result<Tensor> {
     let at = Tensor::arange(0u32, len as u32, device)?;
-    let (key, query) = (at.unsqueeze(0)?.broadcast_as((len, len))?, at.unsqueeze(1)?.broadcast_as((len, len))?);
+    let key = at.unsqueeze(0)?.broadcast_as((len, len))?;
+    let query = at.unsqueeze(1)?.broadcast_as((len, len))?;
     key.gt(&query)?.to_dtype(DType::F32)? * f64::from(NEVER)
 }

@@ -21,7 +21,8 @@ struct Slice {
 impl Slice {
     /// Its elements as ascending stretches of the parameter's.
     fn stretches(&self) -> impl Iterator<Item = Range<usize>> + '_ {
-        let (columns, width) = (&self.columns, self.width);
+        let columns = &self.columns;
+        let width = self.width;
         self.rows.iter().flat_map(move |r| {
             // Whole rows lie together.
             let step = if columns.len() == width { r.len().max(1) } else { 1 };
@@ -78,7 +79,8 @@ impl Slices {
 /// Names the counts that cannot be divided, and numbers of devices that divide them.
 pub fn shard(plan: &Plan, rank: usize, world: usize) -> Result<(Plan, Slices), EngineError> {
     check(&plan.config.text, world)?;
-    let (mut own, mut slices) = (plan.clone(), Slices { rank, ..Slices::default() });
+    let mut own = plan.clone();
+    let mut slices = Slices { rank, ..Slices::default() };
     if world > 1 {
         let mut cut = Cut { rank, world, parts: HashMap::new() };
         own.blocks = plan.blocks.iter().map(|b| cut.block(b)).collect();
@@ -126,7 +128,8 @@ impl Cut {
 
     fn block(&mut self, b: &Block) -> Block {
         let Heads { heads, kv_heads, hd } = b.heads;
-        let (q, kv) = (self.part(heads), self.part(kv_heads));
+        let q = self.part(heads);
+        let kv = self.part(kv_heads);
         let stretch = |first: usize, part: &Range<usize>| (first + part.start) * hd..(first + part.end) * hd;
         let rows = [stretch(0, &q), stretch(heads, &kv), stretch(heads + kv_heads, &kv)];
         for norm in b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]) {
@@ -160,7 +163,8 @@ impl Cut {
         own.n_out = selected.iter().map(Range::len).sum();
         own.weight.n_out = own.n_out;
         for a in &mut own.adapters {
-            let (from, to) = (a.first, a.first + a.up.n_out);
+            let from = a.first;
+            let to = a.first + a.up.n_out;
             let inside = |r: &Range<usize>| r.start.clamp(from, to) - from..r.end.clamp(from, to) - from;
             let rows: Vec<_> = selected.iter().map(inside).filter(|r| !r.is_empty()).collect();
             self.hold(&a.down.param, None);

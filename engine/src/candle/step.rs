@@ -69,7 +69,8 @@ impl Step {
     }
 
     fn set(&self, newest: Newest) -> Result<()> {
-        let (capacity, t) = (self.own_mask.elem_count(), newest.t);
+        let capacity = self.own_mask.elem_count();
+        let t = newest.t;
         let mask = (0..capacity).map(|i| if i <= t { 0.0 } else { NEVER }).collect();
         write(&self.ids, newest.ids)?;
         write(&self.cos, newest.cos)?;

@@ -104,7 +104,8 @@ fn fetch(x: &Tensor, into: &mut Vec<f32>) -> Result<()> {
         let x = x.contiguous()?;
         let (storage, layout) = x.storage_and_layout();
         if let candle_core::Storage::Cuda(storage) = &*storage {
-            let (from, n) = (layout.start_offset(), x.elem_count());
+            let from = layout.start_offset();
+            let n = x.elem_count();
             into.resize(n, 0.0);
             let slice = storage.as_cuda_slice::<f32>()?.slice(from..from + n);
             storage.device.memcpy_dtoh(&slice, into)?;

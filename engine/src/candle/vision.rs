@@ -90,7 +90,8 @@ impl Weights<'_> {
         let r = VisionRows::new(v, images)?;
         let heads = v.config.num_heads;
         let rows = |packs| Rows::new(packs, &r.cos, &r.sin, r.n, heads, false, device);
-        let (windows, full) = (rows(&r.windows)?, rows(&r.full)?);
+        let windows = rows(&r.windows)?;
+        let full = rows(&r.full)?;
         let order = order(&r, device)?;
         let patches = gather(&r, images, v.patch.n_in, device)?.to_dtype(dtype)?;
         let mut x = self.linear(&v.patch, &patches)?;
@@ -104,7 +105,8 @@ impl Weights<'_> {
             let picked = self.get(table)?.index_select(at, 0)?.reshape((r.n, 4, v.config.hidden_size))?;
             x = (x + weight.to_dtype(dtype)?.reshape((r.n, 1, 4))?.matmul(&picked)?.squeeze(1)?)?;
         }
-        let (mut tape, mut deep) = (Vec::with_capacity(v.blocks.len()), Vec::new());
+        let mut tape = Vec::with_capacity(v.blocks.len());
+        let mut deep = Vec::new();
         for (i, block) in v.blocks.iter().enumerate() {
             let rows = if v.config.full_attention_blocks.contains(&i) { &full } else { &windows };
             let (y, saved) = self.block(block, &x, rows)?;

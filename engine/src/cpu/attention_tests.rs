@@ -29,7 +29,8 @@ fn seen(p: &PackRows, row: usize) -> Vec<usize> {
 }
 
 fn forward(p: &PackRows, rows: usize, qkv: &[f32]) -> (Vec<f32>, Vec<f32>) {
-    let (mut att, mut stats) = (vec![0.0; rows * 48], vec![0.0; 4 * rows * 2]);
+    let mut att = vec![0.0; rows * 48];
+    let mut stats = vec![0.0; 4 * rows * 2];
     attend_packs(
         &GEO,
         std::slice::from_ref(p),

@@ -90,7 +90,8 @@ impl Block {
 
     /// x += the last projection of the attention (0) or of the MLP (1).
     fn add_branch(&self, i: usize, w: &Weights, input: &[f32], rows: usize, x: &mut [f32], a: &mut Hidden) {
-        let (linear, d) = ([&self.out, &self.mlp.down][i], self.norm1.width());
+        let linear = [&self.out, &self.mlp.down][i];
+        let d = self.norm1.width();
         let Some(scale) = self.scales.get(i) else { return linear.forward_add(w, input, rows, x) };
         let y = a.unscaled[i].reserve_slice(rows * d);
         linear.forward(w, input, rows, y);
@@ -124,7 +125,8 @@ impl Block {
         save: bool,
         s: &mut BlockScratch,
     ) {
-        let (n, d) = (rows.n, self.norm1.width());
+        let n = rows.n;
+        let d = self.norm1.width();
         if save {
             keep(&mut a.x_in, &x[..n * d]);
         }
@@ -140,11 +142,13 @@ impl Block {
 
     /// [`Block::forward`] for the last block of a prefill: keys and values of all rows, but of `x` only the last row of each prefix changes.
     pub fn forward_ends(&self, w: &Weights, rows: Rows, x: &mut [f32], a: &mut Activations, s: &mut BlockScratch) {
-        let (d, wide) = (self.norm1.width(), self.out.n_in);
+        let d = self.norm1.width();
+        let wide = self.out.n_in;
         self.project(w, rows, x, &mut a.mixed, &mut s.h, false);
         self.mix(w, rows, &mut a.mixed, false, true, &mut s.attention);
         let ends = rows.ends();
-        let (mut own_att, mut own_x) = (vec![0.0; ends.len() * wide], vec![0.0; ends.len() * d]);
+        let mut own_att = vec![0.0; ends.len() * wide];
+        let mut own_x = vec![0.0; ends.len() * d];
         take_rows(&a.mixed.out, &ends, wide, &mut own_att);
         take_rows(x, &ends, d, &mut own_x);
         self.finish(w, ends.len(), &own_att, &mut own_x, &mut a.mlp, s, |_| {});

@@ -48,7 +48,8 @@ impl Engine {
     /// # Errors
     /// The model is not contrastive, or a text does not fit it.
     pub fn embed_texts(&self, texts: &[&[u32]]) -> Embeddings {
-        let (contrast, text) = (self.contrast()?.0, &self.plan.config.text);
+        let contrast = self.contrast()?.0;
+        let text = &self.plan.config.text;
         let fits = |ids: &&[u32]| {
             (1..=text.max_positions).contains(&ids.len()) && ids.iter().all(|&id| (id as usize) < text.vocab_size)
         };
@@ -67,7 +68,8 @@ impl Engine {
         image: &[f32],
         texts: impl Iterator<Item = &'a [f32]>,
     ) -> Result<Vec<f32>, EngineError> {
-        let (contrast, panels) = (self.contrast()?.0, self.pool.panels(&self.plan, &[], 1)?);
+        let contrast = self.contrast()?.0;
+        let panels = self.pool.panels(&self.plan, &[], 1)?;
         let w = panels.weights(&[]);
         let scale = f64::from(w.vector(&contrast.log_scale)[0]).exp();
         let bias = contrast.bias.as_ref().map_or(0.0, |bias| f64::from(w.vector(bias)[0]));
@@ -113,7 +115,9 @@ impl Contrast {
         images: &[&EncodedImage],
         ws: &mut Workspace,
     ) -> Result<Vec<f32>, EngineError> {
-        let (r, d, b) = (VisionRows::new(v, images)?, v.config.hidden_size, &mut ws.vision);
+        let r = VisionRows::new(v, images)?;
+        let d = v.config.hidden_size;
+        let b = &mut ws.vision;
         v.embed(w, &r, images, b, &mut |_, _| {});
         if let Some(norm) = &self.image_norm {
             norm.forward(w, &b.x, r.n, &mut Buffer::default(), &mut ws.x);
@@ -132,8 +136,11 @@ impl Contrast {
     }
 
     fn texts(&self, plan: &Plan, w: &Weights, texts: &[&[u32]], ws: &mut Workspace) -> Vec<f32> {
-        let (d, n) = (plan.hidden(), texts.iter().map(|ids| ids.len()).sum());
-        let (x, mut packs, mut at) = (ws.x.reserve_slice(n * d), Vec::new(), 0);
+        let d = plan.hidden();
+        let n = texts.iter().map(|ids| ids.len()).sum();
+        let x = ws.x.reserve_slice(n * d);
+        let mut packs = Vec::new();
+        let mut at = 0;
         for ids in texts {
             let own = &mut x[at * d..(at + ids.len()) * d];
             plan.embed_tokens(w, ids, own);
@@ -146,7 +153,8 @@ impl Contrast {
         for (i, block) in plan.blocks.iter().enumerate() {
             ws.tape.forward(i, block, w, rows, x, Keep::Nothing, &mut ws.scratch);
         }
-        let (mut normed, mut out) = (Buffer::default(), vec![0.0; texts.len() * plan.head.n_out]);
+        let mut normed = Buffer::default();
+        let mut out = vec![0.0; texts.len() * plan.head.n_out];
         plan.norm.forward(w, &taken(x, &rows.ends(), d), texts.len(), &mut Buffer::default(), &mut normed);
         plan.head.forward(w, &normed, texts.len(), &mut out);
         out
@@ -156,7 +164,8 @@ impl Contrast {
 impl AttentionPool {
     /// One row for each image of `x`. Its heads are those of `like`.
     fn forward(&self, w: &Weights, like: &Block, rows: Rows, x: &[f32], qkv: &mut Buffer) -> Vec<f32> {
-        let (d, ends) = (self.out.n_in, rows.ends());
+        let d = self.out.n_in;
+        let ends = rows.ends();
         let mut probe = vec![0.0; 3 * d];
         self.qkv.forward(w, w.vector(&self.probe), 1, &mut probe);
         let qkv = qkv.reserve_slice(rows.n * 3 * d);

@@ -80,13 +80,15 @@ impl Head {
 
     fn token<'a>(&self, t: &'a Tokens, row: usize, strip: &Range<usize>) -> Token<'a> {
         let (q, rest) = t.qkv[self.at(row)].split_at(self.key_dim);
-        let ((k, v), [beta, decay, _]) = (rest.split_at(self.key_dim), t.gates[row]);
+        let (k, v) = rest.split_at(self.key_dim);
+        let [beta, decay, _] = t.gates[row];
         Token { q, k, v: &v[strip.clone()], beta, decay }
     }
 
     /// From the gradient of the activated q|k|v, adds that of the input's rows, `ld` apart. Returns that of the taps.
     fn convolution_backward(&self, tree: &Tree, t: &Tokens, d_qkv: &mut [f32], dx: &mut [f32], ld: usize) -> Vec<f32> {
-        let (mut d_inputs, mut d_taps) = (vec![0.0; d_qkv.len()], vec![0.0; self.taps.len()]);
+        let mut d_inputs = vec![0.0; d_qkv.len()];
+        let mut d_taps = vec![0.0; self.taps.len()];
         for (row, d) in d_qkv.chunks_exact_mut(self.width).enumerate() {
             activate_backward(&t.convolved[self.at(row)], self.key_dim, &t.qkv[self.at(row)], t.factors[row], d);
             for (age, from) in tree.lineage(row).take(self.taps.len() / self.width).enumerate() {
@@ -136,17 +138,26 @@ impl DeltaNet {
     }
 
     fn head(&self, w: &Weights, h: usize) -> Head {
-        let (heads, keys, dk, dv) = (self.heads.heads, self.heads.kv_heads, self.key_dim, self.heads.hd);
-        let (key, b, conv) = (h / (heads / keys), self.channels() + heads * dv + h, w.vector(&self.conv));
+        let heads = self.heads.heads;
+        let keys = self.heads.kv_heads;
+        let dk = self.key_dim;
+        let dv = self.heads.hd;
+        let key = h / (heads / keys);
+        let b = self.channels() + heads * dv + h;
+        let conv = w.vector(&self.conv);
         let columns = [(key * dk, dk), ((keys + key) * dk, dk), (2 * keys * dk + h * dv, dv)].map(|(at, n)| at..at + n);
         let taps = self.tap_offsets(&columns).map(|at| conv[at]).collect();
-        let (rate, dt_bias) = (exp(w.vector(&self.a_log)[h]), w.vector(&self.dt_bias)[h]);
+        let rate = exp(w.vector(&self.a_log)[h]);
+        let dt_bias = w.vector(&self.dt_bias)[h];
         Head { key_dim: dk, columns, width: 2 * dk + dv, gates: [b, b + heads], taps, rate, dt_bias }
     }
 
     /// Writes the heads' outputs, before their norm. Returns the memory after each of the rows `ends`, which ascend.
     pub fn forward(&self, w: &Weights, tree: &Tree, x: &[f32], ends: &[usize], out: &mut [f32]) -> Vec<Memory> {
-        let ((ld, ldo), dk, dv, mut t) = (self.widths(), self.key_dim, self.heads.hd, Tokens::default());
+        let (ld, ldo) = self.widths();
+        let dk = self.key_dim;
+        let dv = self.heads.hd;
+        let mut t = Tokens::default();
         let size = self.heads.heads * (dv * dk + (self.kernel() - 1) * (2 * dk + dv));
         let mut memories: Vec<Memory> = ends.iter().map(|_| std::iter::repeat_n(0.0, size).collect()).collect();
         for h in 0..self.heads.heads {
@@ -171,7 +182,9 @@ impl DeltaNet {
 
     /// [`Self::forward`] for one more token of each sequence.
     pub fn step(&self, w: &Weights, x: &[f32], memories: &mut [Memory], out: &mut [f32]) {
-        let ((ld, ldo), dv, mut t) = (self.widths(), self.heads.hd, Tokens::default());
+        let (ld, ldo) = self.widths();
+        let dv = self.heads.hd;
+        let mut t = Tokens::default();
         for h in 0..self.heads.heads {
             let head = self.head(w, h);
             head.read(x.chunks_exact(ld).take(memories.len()), &mut t, |row, inputs, out| {
@@ -203,12 +216,15 @@ impl DeltaNet {
         grads: &mut Grads,
         scratch: &mut Buffer,
     ) {
-        let ((ld, ldo), dk, mut t) = (self.widths(), self.key_dim, Tokens::default());
+        let (ld, ldo) = self.widths();
+        let dk = self.key_dim;
+        let mut t = Tokens::default();
         let n = x.len() / ld;
         for h in 0..self.heads.heads {
             let head = self.head(w, h);
             head.read_tree(x.chunks_exact(ld), tree, &mut t);
-            let (mut d_qkv, mut d_gates) = (vec![0.0; t.qkv.len()], vec![[0.0f32; 2]; n]);
+            let mut d_qkv = vec![0.0; t.qkv.len()];
+            let mut d_gates = vec![[0.0f32; 2]; n];
             for strip in self.strips() {
                 let size = strip.len() * dk;
                 let before = scratch.reserve_slice(n * size);
@@ -218,13 +234,14 @@ impl DeltaNet {
                 });
                 tree.backward(size, |row, d_state| {
                     let (d_qk, dv) = d_qkv[head.at(row)].split_at_mut(2 * dk);
-                    let (token, d_out) =
-                        (head.token(&t, row, &strip), &d_out[row * ldo + h * self.heads.hd + strip.start..]);
+                    let token = head.token(&t, row, &strip);
+                    let d_out = &d_out[row * ldo + h * self.heads.hd + strip.start..];
                     let own = retreat(token, &before[row * size..], d_out, d_state, d_qk, &mut dv[strip.clone()]);
                     d_gates[row] = [0, 1].map(|i| d_gates[row][i] + own[i]);
                 });
             }
-            let (mut d_a_log, mut d_dt_bias) = (0.0, 0.0);
+            let mut d_a_log = 0.0;
+            let mut d_dt_bias = 0.0;
             for (row, ([d_beta, d_decay], [beta, decay, log_decay])) in d_gates.iter().zip(&t.gates).enumerate() {
                 let [b, a] = head.gates.map(|column| row * ld + column);
                 dx[b] = d_beta * beta * (1.0 - beta);

@@ -90,7 +90,8 @@ impl Plan {
         reach: Reach,
         after_block: &mut dyn FnMut(usize, &Mixed),
     ) -> Result<Option<VisionRows>, EngineError> {
-        let (n, d) = (batch.len(), self.hidden());
+        let n = batch.len();
+        let d = self.hidden();
         let vision = self.embed(w, batch, ws, reach.tower())?;
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };
         for (i, block) in self.blocks.iter().enumerate() {
@@ -119,7 +120,8 @@ impl Plan {
         ws.x.reserve(batch.len() * d);
         self.embed_tokens(w, &batch.ids, &mut ws.x);
         let rows = self.see(w, &batch.images, &mut ws.vision, keep, &mut ws.scratch)?;
-        let (mut tokens, n) = (&ws.vision.main.out, batch.image_rows.len());
+        let mut tokens = &ws.vision.main.out;
+        let n = batch.image_rows.len();
         if let Some(adapter) = self.adapter_of(batch) {
             ws.adapted.reserve_slice(n * d).copy_from_slice(&tokens[..n * d]);
             adapter.forward(w, tokens, n, &mut ws.adapted, d);
@@ -167,7 +169,8 @@ impl Plan {
         let vision = self.forward(w, batch, ws, reach, &mut |_, _| {})?;
         self.head_scores(w, batch, &ws.x, policy, scores, &mut ws.head)?;
         let gradient = scores.iter().enumerate().map(|(i, s)| objective(i, s)).collect::<Result<Vec<_>, _>>()?;
-        let (n, d) = (batch.len(), self.hidden());
+        let n = batch.len();
+        let d = self.hidden();
         let dx = ws.dx.reserve_slice(n * d);
         dx.fill(0.0);
         self.head_backward(w, batch, policy, &gradient, dx, grads, &mut ws.head, &mut ws.scratch.gemm);
@@ -181,7 +184,8 @@ impl Plan {
         self.embed_backward(batch, grads, &ws.dx);
         if let Some(adapter) = self.adapter_of(batch) {
             take_rows(&ws.dx, &batch.image_rows, d, &mut ws.adapted);
-            let (tokens, n) = (&ws.vision.main.out, batch.image_rows.len());
+            let tokens = &ws.vision.main.out;
+            let n = batch.image_rows.len();
             adapter.backward(w, tokens, &ws.adapted, d, n, grads, &mut ws.scratch.gemm);
         }
         if let (true, Some(v), Some(rows)) = (reach.vision, &self.vision, &vision) {

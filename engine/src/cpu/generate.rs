@@ -135,7 +135,8 @@ impl<'a> Decoder<'a> {
             if cancel() {
                 return Err(EngineError::Cancelled);
             }
-            let (requests, policies) = (&requests[parts[i].clone()], &policies[parts[i].clone()]);
+            let requests = &requests[parts[i].clone()];
+            let policies = &policies[parts[i].clone()];
             pool.with_workspace(|ws| self.read(requests, policies, &rope, ws))
         };
         Ok(side_by_side(*threads, parts.len(), read)?.into_iter().flatten().collect())
@@ -148,7 +149,8 @@ impl<'a> Decoder<'a> {
         rope: &Arc<RopeTable>,
         ws: &mut Workspace,
     ) -> Result<Vec<Rollout>, EngineError> {
-        let (plan, weights) = (&*self.engine.plan, self.panels.weights(self.params));
+        let plan = &*self.engine.plan;
+        let weights = self.panels.weights(self.params);
         let mut batch = TokenBatch { sharing: Sharing::Images, ..TokenBatch::default() };
         let mut packs = Vec::with_capacity(requests.len());
         for (pack, alike) in requests.chunk_by(same_prompt).enumerate() {
@@ -170,7 +172,8 @@ impl<'a> Decoder<'a> {
                 }
             }
         })?;
-        let (d, mut scratch) = (plan.hidden(), DrawScratch::default());
+        let d = plan.hidden();
+        let mut scratch = DrawScratch::default();
         let text = &plan.config.text;
         let heads = Heads { heads: text.num_heads, kv_heads: text.num_kv_heads, hd: text.head_dim };
         let mut rollouts = Vec::with_capacity(requests.len());
@@ -183,7 +186,8 @@ impl<'a> Decoder<'a> {
             for (k, (policy, kv)) in policies.iter().cloned().zip(kv.by_ref()).enumerate() {
                 let group = rollouts.len();
                 let request = &requests[group];
-                let (sampling, stop) = (request.sampling, request.policy.stop.clone());
+                let sampling = request.sampling;
+                let stop = request.policy.stop.clone();
                 let next_position = request.prompt.next_position;
                 let prefix = Prefix { kv, next_position, rope: rope.clone(), sampling, policy, stop };
                 // The last token is drawn and not read.
@@ -212,7 +216,8 @@ impl<'a> Decoder<'a> {
         rollouts: impl IntoIterator<Item = &'r mut Rollout>,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), EngineError> {
-        let (Engine { plan, pool, threads, .. }, weights) = (self.engine, self.panels.weights(self.params));
+        let Engine { plan, pool, threads, .. } = self.engine;
+        let weights = self.panels.weights(self.params);
         let mut rollouts: Vec<&mut Rollout> = rollouts.into_iter().collect();
         let rows: Vec<Living> = rollouts.iter_mut().flat_map(|r| r.twins_together()).collect();
         let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
@@ -256,8 +261,8 @@ mod tests {
     fn adjacent_requests_share_a_prefill_and_sample_as_they_do_alone() {
         let model =
             Checkpoint::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen3_text").as_ref()).unwrap();
-        let (weights, engine) =
-            (model.load_weights().unwrap(), Engine::new(&model.config, model.layout.clone(), 2).unwrap());
+        let weights = model.load_weights().unwrap();
+        let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
         let prompts = ["one", "one", "one", "two"].map(|text| model.processor.encode_prompt(text, &[]).unwrap());
         let request = |(prompt, temperature)| GenRequest {
             prompt,

@@ -63,7 +63,8 @@ pub struct HeadBuffers {
 impl HeadBuffers {
     /// The policy of row `i` of the chunk, whose rows have `vocab` logits. Each row can be read once.
     pub fn read(&mut self, i: usize, vocab: usize, policy: &Policy) -> Result<Distribution<'_>, EngineError> {
-        let (z, p) = (&mut self.z[i * vocab..][..vocab], self.p.reserve_slice(vocab));
+        let z = &mut self.z[i * vocab..][..vocab];
+        let p = self.p.reserve_slice(vocab);
         let row = policy_row(z, p, policy.inverse_temperature, &policy.forbidden);
         Ok(Distribution { z, p, row: row.ok_or_else(|| EngineError::NotFinite("the logits".into()))? })
     }
@@ -94,7 +95,8 @@ impl Plan {
 
     /// Copies rows of `x` and norms them.
     fn head_norm(&self, w: &Weights, x: &[f32], rows: impl ExactSizeIterator<Item = usize>, b: &mut HeadBuffers) {
-        let (d, n) = (self.head.n_in, rows.len());
+        let d = self.head.n_in;
+        let n = rows.len();
         b.x.reserve(n * d);
         for (i, row) in rows.enumerate() {
             b.x[i * d..(i + 1) * d].copy_from_slice(&x[row * d..(row + 1) * d]);
@@ -104,7 +106,8 @@ impl Plan {
 
     /// Logits of some of the normed rows, into `b.z`.
     fn head_chunk(&self, w: &Weights, rows: Range<usize>, b: &mut HeadBuffers) {
-        let (v, d) = (self.head.n_out, self.head.n_in);
+        let v = self.head.n_out;
+        let d = self.head.n_in;
         self.head.forward(w, &b.normed[rows.start * d..rows.end * d], rows.len(), b.z.reserve_slice(rows.len() * v));
     }
 
@@ -139,7 +142,8 @@ impl Plan {
         b: &mut HeadBuffers,
     ) -> Result<(), EngineError> {
         self.head_norm(w, x, batch.head_rows.iter().map(|h| h.row), b);
-        let (n, v) = (batch.head_rows.len(), self.head.n_out);
+        let n = batch.head_rows.len();
+        let v = self.head.n_out;
         let allowed = (v - policy.forbidden.len()) as f32;
         b.rows.clear();
         for rows in self.chunks(n) {
@@ -172,7 +176,9 @@ impl Plan {
         b: &mut HeadBuffers,
         s: &mut Buffer,
     ) {
-        let (n, v, d) = (batch.head_rows.len(), self.head.n_out, self.head.n_in);
+        let n = batch.head_rows.len();
+        let v = self.head.n_out;
+        let d = self.head.n_in;
         b.d_normed.reserve(n * d);
         for rows in self.chunks(n) {
             // A single chunk still holds its logits from the scoring pass.
@@ -192,7 +198,8 @@ impl Plan {
                     z[t.token as usize] += of(t) * policy.inverse_temperature;
                 }
             }
-            let (dz, states) = (&b.z[..rows.len() * v], rows.start * d..rows.end * d);
+            let dz = &b.z[..rows.len() * v];
+            let states = rows.start * d..rows.end * d;
             self.head.backward_weights(w, &b.normed[states.clone()], dz, rows.len(), grads, s);
             self.head.backward_input(w, dz, rows.len(), &mut b.d_normed[states]);
         }

@@ -13,7 +13,8 @@ static CAPACITY: AtomicUsize = AtomicUsize::new(0);
 
 /// Share of the rooms for keys and values of responses that is filled, over all batches of this process; 0 while nothing is decoded.
 pub fn kv_usage_ratio() -> f64 {
-    let (stored, capacity) = (STORED.load(Ordering::Relaxed), CAPACITY.load(Ordering::Relaxed));
+    let stored = STORED.load(Ordering::Relaxed);
+    let capacity = CAPACITY.load(Ordering::Relaxed);
     if capacity == 0 { 0.0 } else { (stored as f64 / capacity as f64).min(1.0) }
 }
 
@@ -128,7 +129,8 @@ impl OwnKv {
     }
 
     fn grow(&mut self, capacity: usize) {
-        let (hd, before) = (self.heads.hd, std::mem::replace(&mut self.capacity, capacity));
+        let hd = self.heads.hd;
+        let before = std::mem::replace(&mut self.capacity, capacity);
         let token = hd + padded(hd);
         let old =
             std::mem::replace(&mut self.store, Buffer::zeros(self.layers * self.heads.kv_heads * capacity * token));
@@ -136,7 +138,8 @@ impl OwnKv {
             return;
         }
         for (from, to) in old.chunks_exact(before * token).zip(self.store.chunks_exact_mut(capacity * token)) {
-            let ((keys, values), (to_keys, to_values)) = (from.split_at(before * hd), to.split_at_mut(capacity * hd));
+            let (keys, values) = from.split_at(before * hd);
+            let (to_keys, to_values) = to.split_at_mut(capacity * hd);
             to_keys[..keys.len()].copy_from_slice(keys);
             for (from, to) in values.chunks_exact(before * NR).zip(to_values.chunks_exact_mut(capacity * NR)) {
                 to[..from.len()].copy_from_slice(from);
@@ -146,14 +149,16 @@ impl OwnKv {
 
     /// Where keys and values of a kv head begin, and where they end.
     fn offsets(&self, layer: usize, g: usize) -> (usize, usize, usize) {
-        let (ks, vs) = (self.capacity * self.heads.hd, self.capacity * padded(self.heads.hd));
+        let ks = self.capacity * self.heads.hd;
+        let vs = self.capacity * padded(self.heads.hd);
         let at = (layer * self.heads.kv_heads + g) * (ks + vs);
         (at, at + ks, at + ks + vs)
     }
 
     /// Stores key and value of the newest token from its q|k|v.
     pub fn set(&mut self, layer: usize, qkv: &[f32]) {
-        let (Heads { heads, kv_heads, hd }, t) = (self.heads, self.len - 1);
+        let Heads { heads, kv_heads, hd } = self.heads;
+        let t = self.len - 1;
         for g in 0..kv_heads {
             let (k_at, v_at, _) = self.offsets(layer, g);
             let key = &qkv[(heads + g) * hd..][..hd];

@@ -77,7 +77,8 @@ impl Adapter {
         grads: &mut Grads,
         s: &mut Buffer,
     ) {
-        let (rank, ni) = (self.down.n_out, self.down.n_in);
+        let rank = self.down.n_out;
+        let ni = self.down.n_in;
         if let Some(da) = grads.of(&self.down.param) {
             let t = self.returned(w, dy, ld, rows);
             accumulate_transposed(rank, ni, rows, &t, rank, x, ni, da, ni, s);
@@ -132,7 +133,8 @@ impl Linear {
 
     /// Accumulates dW += dyᵀ·x, db += Σ dy and the adapters' gradients into `grads`, skipping frozen parameters.
     pub fn backward_weights(&self, w: &Weights, x: &[f32], dy: &[f32], rows: usize, grads: &mut Grads, s: &mut Buffer) {
-        let (no, ni) = (self.n_out, self.n_in);
+        let no = self.n_out;
+        let ni = self.n_in;
         if let Some(dw) = grads.of(&self.weight.param) {
             accumulate_transposed(no, ni, rows, dy, no, x, ni, dw, ni, s);
         }

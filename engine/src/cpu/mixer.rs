@@ -53,7 +53,8 @@ impl Block {
 
     /// Each head of q, k and v of gated attention: its elements in `projected` and in `qkv`.
     fn gated_heads(&self, rows: usize) -> impl Iterator<Item = [Range<usize>; 2]> {
-        let (Heads { heads, hd, .. }, ld) = (self.heads, self.geometry().ld());
+        let Heads { heads, hd, .. } = self.heads;
+        let ld = self.geometry().ld();
         let starts = move |row, h: usize| [row * self.qkv.n_out + (h + h.min(heads)) * hd, row * ld + h * hd];
         (0..rows).flat_map(move |row| (0..ld / hd).map(move |h| starts(row, h).map(|at| at..at + hd)))
     }
@@ -71,7 +72,8 @@ impl Block {
 
     /// Norms and projects rows, and rotates q and k; shared with decoding. `save`: for a backward pass.
     pub fn project(&self, w: &Weights, rows: Rows, x: &[f32], m: &mut Mixed, h: &mut Buffer, save: bool) {
-        let (n, ld) = (rows.n, self.geometry().ld());
+        let n = rows.n;
+        let ld = self.geometry().ld();
         self.norm1.forward(w, x, n, &mut m.norm_stats, h);
         m.out.reserve(n * self.out.n_in);
         let to = if matches!(self.mixer, Mixer::Softmax) { &mut m.qkv } else { &mut m.projected };
@@ -95,7 +97,8 @@ impl Block {
         let n = rows.n;
         if let Some(delta) = self.delta() {
             let prefill = !save && rows.packs.iter().all(|pack| pack.branches.is_empty());
-            let (tree, ends) = (Tree::new(rows.packs, n), if prefill { rows.ends() } else { Vec::new() });
+            let tree = Tree::new(rows.packs, n);
+            let ends = if prefill { rows.ends() } else { Vec::new() };
             m.memories = delta.forward(w, &tree, &m.projected[..n * self.qkv.n_out], &ends, &mut m.out);
         } else if self.is_int8() {
             int8::attend_packs(self.heads, rows.packs, &m.qkv, &mut m.out);
@@ -128,17 +131,22 @@ impl Block {
         b: &mut MlpScratch,
         s: &mut AttentionScratch,
     ) {
-        let (n, wide, Heads { heads, kv_heads, hd }) = (rows.n, self.out.n_in, self.heads);
-        let (d_out, d_projected) = (&mut b.d_act[..n * wide], b.d_wide.reserve_slice(n * self.qkv.n_out));
+        let n = rows.n;
+        let wide = self.out.n_in;
+        let Heads { heads, kv_heads, hd } = self.heads;
+        let d_out = &mut b.d_act[..n * wide];
+        let d_projected = b.d_wide.reserve_slice(n * self.qkv.n_out);
         d_projected.fill(0.0);
         let mut ungate = |input: &[f32]| {
             for [z, x] in self.gates(n) {
-                let (gate, d_gate) = (&m.projected[z.clone()], &mut d_projected[z]);
+                let gate = &m.projected[z.clone()];
+                let d_gate = &mut d_projected[z];
                 output_gate_backward(self.delta().is_some(), gate, &input[x.clone()], &mut d_out[x], d_gate);
             }
         };
         if let Some(delta) = self.delta() {
-            let (gain, mut stats) = (w.vector(&delta.norm), vec![0.0; n * heads]);
+            let gain = w.vector(&delta.norm);
+            let mut stats = vec![0.0; n * heads];
             keep(&mut b.act, &m.ungated[..n * wide]);
             head_norm(&mut b.act, wide, heads, gain, delta.eps, &mut stats);
             ungate(&b.act);
@@ -146,7 +154,8 @@ impl Block {
                 head_norm_backward_weight(&m.ungated, wide, heads, &stats, d_out, wide, d_gain);
             }
             head_norm_backward_input(&m.ungated, wide, heads, gain, &stats, d_out, wide);
-            let (tree, x) = (Tree::new(rows.packs, n), &m.projected[..d_projected.len()]);
+            let tree = Tree::new(rows.packs, n);
+            let x = &m.projected[..d_projected.len()];
             return delta.backward(w, &tree, x, d_out, d_projected, grads, &mut b.act);
         }
         ungate(&m.ungated);

@@ -50,7 +50,8 @@ impl Mlp {
 
     /// `hidden` ← up(x) and `act` ← its activation, for the caller to send through `down`. Both grow as needed.
     pub fn inner(&self, w: &Weights, x: &[f32], rows: usize, hidden: &mut Buffer, act: &mut Buffer) {
-        let (n, wide) = (rows * self.down.n_in, rows * self.up.n_out);
+        let n = rows * self.down.n_in;
+        let wide = rows * self.up.n_out;
         hidden.reserve(wide);
         act.reserve(n);
         self.up.forward(w, x, rows, hidden);
@@ -70,12 +71,14 @@ impl Mlp {
         s: &mut MlpScratch,
         gemm: &mut Buffer,
     ) {
-        let (n, wide) = (rows * self.down.n_in, rows * self.up.n_out);
+        let n = rows * self.down.n_in;
+        let wide = rows * self.up.n_out;
         s.act.reserve(n);
         s.d_act.reserve(n);
         s.d_wide.reserve(wide);
         self.down.backward_input(w, dy, rows, &mut s.d_act);
-        let (act, d_wide) = (&mut s.act[..n], &mut s.d_wide[..wide]);
+        let act = &mut s.act[..n];
+        let d_wide = &mut s.d_wide[..wide];
         self.act.backward(&hidden[..wide], self.down.n_in, &s.d_act[..n], act, d_wide);
         self.down.backward_weights(w, &s.act, dy, rows, grads, gemm);
         self.up.backward_weights(w, x, &s.d_wide, rows, grads, gemm);

@@ -25,7 +25,8 @@ impl Norm {
 
     /// out ← norm(x); `stats` keeps what [`Norm::again`] and [`Norm::backward`] need. Both buffers grow as needed.
     pub fn forward(&self, w: &Weights, x: &[f32], rows: usize, stats: &mut Buffer, out: &mut Buffer) {
-        let (x, n) = (&x[..rows * self.width()], rows * self.stats());
+        let x = &x[..rows * self.width()];
+        let n = rows * self.stats();
         out.reserve(x.len());
         stats.reserve(n);
         match self {
@@ -60,7 +61,8 @@ impl Norm {
         grads: &mut Grads,
     ) {
         let n = rows * self.width();
-        let (x, dy) = (&x[..n], &dy[..n]);
+        let x = &x[..n];
+        let dy = &dy[..n];
         match self {
             Self::Rms { weight, zero_centred, .. } => {
                 rms_norm_backward(x, &w.gain(weight, *zero_centred), stats, dy, dx, grads.of(weight))

@@ -82,7 +82,9 @@ impl StepFactors {
 simd! {
     /// One pass: w, m and v change, g is zeroed.
     pub fn adamw(o: &AdamW, f: StepFactors, w: &mut [f32], g: &mut [f32], m: &mut [f32], v: &mut [f32]) {
-        let (b1, b2, eps) = (o.beta1, o.beta2, o.eps);
+        let b1 = o.beta1;
+        let b2 = o.beta2;
+        let eps = o.eps;
         for (((w, g), m), v) in w.iter_mut().zip(g).zip(m).zip(v) {
             let x = *g * f.clip;
             *g = 0.0;
@@ -101,7 +103,10 @@ mod tests {
     #[test]
     fn first_step_moves_by_the_learning_rate() {
         let o = AdamW { weight_decay: 0.0, ..AdamW::default() };
-        let (mut w, mut g, mut m, mut v) = ([1.0f32, -2.0], [0.3f32, -7.0], [0.0; 2], [0.0; 2]);
+        let mut w = [1.0f32, -2.0];
+        let mut g = [0.3f32, -7.0];
+        let mut m = [0.0; 2];
+        let mut v = [0.0; 2];
         adamw(&o, StepFactors::new(&o, 0.01, 1, 1.0), &mut w, &mut g, &mut m, &mut v);
         assert!((w[0] - 0.99).abs() < 1e-6 && (w[1] + 1.99).abs() < 1e-6, "{w:?}");
         assert_eq!(g, [0.0; 2]);

@@ -35,7 +35,8 @@ impl Step {
     }
 
     fn forward(&self, w: &Weights, from: &mut Stage, to: &mut Stage) {
-        let (x, n) = (&from.values[..from.len], from.len);
+        let x = &from.values[..from.len];
+        let n = from.len;
         to.len = n;
         match self {
             Self::Norm(norm) => norm.forward(w, x, n / norm.width(), &mut from.stats, &mut to.values),
@@ -49,7 +50,8 @@ impl Step {
 
     /// dx += gradient of the input.
     fn backward(&self, w: &Weights, from: &Stage, dy: &[f32], dx: &mut [f32], grads: &mut Grads, s: &mut Buffer) {
-        let (x, n) = (&from.values[..from.len], from.len);
+        let x = &from.values[..from.len];
+        let n = from.len;
         match self {
             Self::Norm(norm) => return norm.backward(w, x, n / norm.width(), &from.stats, dy, dx, grads),
             Self::Linear(linear) => {
@@ -90,13 +92,14 @@ impl Projector {
         s: &mut BlockScratch,
     ) {
         let MlpScratch { act: scratch, d_act, d_wide } = &mut s.mlp;
-        let (mut dy, mut below) = (d_act, d_wide);
+        let mut dy = d_act;
+        let mut below = d_wide;
         let n = b.stages[self.steps.len()].len;
         take_rows(&b.out, raster, n / raster.len(), dy.reserve_slice(n));
         for (step, from) in self.steps.iter().zip(&b.stages).skip(1).rev() {
             below.reserve_slice(from.len).fill(0.0);
             step.backward(w, from, dy, &mut below[..from.len], grads, scratch);
-            (dy, below) = (below, dy);
+            std::mem::swap(&mut dy, &mut below);
         }
         self.steps[0].backward(w, &b.stages[0], dy, dx, grads, scratch);
     }

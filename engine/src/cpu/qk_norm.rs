@@ -31,7 +31,8 @@ impl QkNorm {
         if rows == 0 {
             return;
         }
-        let (ld, width) = (qkv.len() / rows, (h.heads + h.kv_heads) * h.hd);
+        let ld = qkv.len() / rows;
+        let width = (h.heads + h.kv_heads) * h.hd;
         if let Some(raw) = raw {
             raw.reserve(rows * width);
             for (to, from) in raw.chunks_exact_mut(width).zip(qkv.chunks_exact(ld)) {
@@ -61,7 +62,8 @@ impl QkNorm {
         if rows == 0 {
             return;
         }
-        let (ld, width) = (d.len() / rows, (h.heads + h.kv_heads) * h.hd);
+        let ld = d.len() / rows;
+        let width = (h.heads + h.kv_heads) * h.hd;
         let raw = &raw[..rows * width];
         let mut stats = stats;
         for (weight, at, heads) in self.parts(h) {

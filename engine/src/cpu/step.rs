@@ -94,7 +94,8 @@ impl Step {
 
     /// Hidden states of the newest token of every row, into `self.x`.
     fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Twins]) {
-        let (n, d) = (rows.len(), plan.hidden());
+        let n = rows.len();
+        let d = plan.hidden();
         let ids: Vec<u32> = rows.iter().filter_map(|twins| twins[0].row.tokens.last().copied()).collect();
         plan.embed_tokens(w, &ids, self.x.reserve_slice(n * d));
         self.cos.clear();
@@ -132,8 +133,10 @@ impl Step {
 
     /// Stores the keys and values of attention number `layer`, and attends with its queries.
     fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Twins]) {
-        let (ld, ldo) = (block.geometry().ld(), block.out.n_in);
-        let (qkv, att) = (&self.mixed.qkv, self.mixed.out.reserve_slice(rows.len() * ldo));
+        let ld = block.geometry().ld();
+        let ldo = block.out.n_in;
+        let qkv = &self.mixed.qkv;
+        let att = self.mixed.out.reserve_slice(rows.len() * ldo);
         let mut at = 0;
         while let Some(prefix) = rows.get(at).map(|first| first[0].prefix) {
             let n = rows[at..].iter().take_while(|twins| std::ptr::eq(twins[0].prefix, prefix)).count();

@@ -162,7 +162,8 @@ impl Filler {
     /// Takes one tensor over. With bf16, values are rounded to the nearest (exact for what is bf16 already).
     pub fn put(&mut self, entry: &Entry, tensor: &RawTensor) -> Result<(), EngineError> {
         if tensor.len() != entry.range.len() {
-            let (found, expected) = (tensor.len(), entry.range.len());
+            let found = tensor.len();
+            let expected = entry.range.len();
             return Err(EngineError::SlabLength { what: "a frozen tensor", found, expected });
         }
         let linear = self.linears.iter().find(|m| m.param.range.contains(&entry.range.start));
@@ -223,8 +224,10 @@ fn quantise(m: &Matrix, first: usize, tensor: &RawTensor, bf16: bool, columns: &
 
 /// Rows `first..` of a matrix into its panels.
 fn pack<T: Element>(m: &Matrix, first: usize, tensor: &RawTensor, panels: &mut [T], threads: usize) {
-    let (k, rows) = (m.n_in, tensor.len() / m.n_in);
-    let (from, until) = (first / NR, (first + rows).div_ceil(NR));
+    let k = m.n_in;
+    let rows = tensor.len() / m.n_in;
+    let from = first / NR;
+    let until = (first + rows).div_ceil(NR);
     let touched = &mut panels[from * NR * k..until * NR * k];
     let share = (until - from).div_ceil(threads.max(1)).max(1);
     std::thread::scope(|scope| {
@@ -233,7 +236,8 @@ fn pack<T: Element>(m: &Matrix, first: usize, tensor: &RawTensor, panels: &mut [
                 let mut wide = vec![0.0; NR * k];
                 for (p, panel) in part.chunks_mut(NR * k).enumerate() {
                     let start = (from + t * share + p) * NR;
-                    let (a, b) = (start.max(first), (start + NR).min(first + rows));
+                    let a = start.max(first);
+                    let b = (start + NR).min(first + rows);
                     let wide = &mut wide[..(b - a) * k];
                     tensor.read((a - first) * k, wide);
                     pack_panel(k, a - start, b - a, wide, k, panel);

@@ -24,7 +24,9 @@ impl Tree {
                 parents[own.start] = Some(last(stem));
             }
         }
-        let (mut children, mut state_indices, mut states) = (vec![0; n], vec![0; n], 0);
+        let mut children = vec![0; n];
+        let mut state_indices = vec![0; n];
+        let mut states = 0;
         parents.iter().flatten().for_each(|&parent| children[parent] += 1);
         for (row, parent) in parents.iter().enumerate() {
             state_indices[row] = parent.filter(|&p| children[p] == 1).map_or(states, |p| state_indices[p]);

@@ -121,7 +121,8 @@ impl VisionPlan {
         s: &mut BlockScratch,
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
-        let (d, patches) = (self.config.hidden_size, r.source.len());
+        let d = self.config.hidden_size;
+        let patches = r.source.len();
         self.embed(w, r, images, b, watch);
         b.deep.resize_with(self.deepstack.len(), ProjectorBuffers::default);
         for (i, block) in self.blocks.iter().enumerate() {
@@ -146,7 +147,9 @@ impl VisionPlan {
         b: &mut VisionBuffers,
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
-        let (d, dim, patches) = (self.config.hidden_size, self.patch.n_in, r.source.len());
+        let d = self.config.hidden_size;
+        let dim = self.patch.n_in;
+        let patches = r.source.len();
         r.gather(images, dim, b.patches.reserve_slice(patches * dim));
         b.x.reserve(r.n * d);
         self.patch.forward(w, &b.patches[..patches * dim], patches, &mut b.x);

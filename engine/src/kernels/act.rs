@@ -217,12 +217,14 @@ mod tests {
         let gelu1 = |x: f64| 0.5 * x * (1.0 + erf(x * std::f64::consts::FRAC_1_SQRT_2));
         for i in -60..60 {
             let x = i as f32 * 0.1 + 0.013;
-            let (mut y, mut d) = ([0.0], [1.0]);
+            let mut y = [0.0];
+            let mut d = [1.0];
             gelu(&[x], &mut y);
             gelu_backward(&[x], &y, &mut d);
             let want = (gelu1(f64::from(x) + 1e-5) - gelu1(f64::from(x) - 1e-5)) / 2e-5;
             assert!((f64::from(d[0]) - want).abs() < 1e-5, "gelu'({x}) = {} against {want}", d[0]);
-            let (mut out, mut dgu) = ([0.0], [0.0; 2]);
+            let mut out = [0.0];
+            let mut dgu = [0.0; 2];
             swiglu_backward(&[x, 0.7], 1, &[1.0], &mut out, &mut dgu);
             let f = |g: f64| g / (1.0 + (-g).exp()) * 0.7;
             let want = (f(f64::from(x) + 1e-5) - f(f64::from(x) - 1e-5)) / 2e-5;
@@ -243,7 +245,9 @@ mod tests {
         for (f, forward, backward) in cases {
             for i in -80..80 {
                 let x = i as f32 * 0.1 + 0.017;
-                let (mut y, mut again, mut d) = ([0.0], [0.0], [0.0]);
+                let mut y = [0.0];
+                let mut again = [0.0];
+                let mut d = [0.0];
                 forward(&[x], &mut y);
                 backward(&[x], &[1.0], &mut again, &mut d);
                 let wide = f64::from(x);

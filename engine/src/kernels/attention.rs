@@ -119,7 +119,8 @@ pub fn attend_step<'a>(
     let (s, stats) = buf.reserve_slice(rows * nh * (w + 2)).split_at_mut(rows * nh * w);
     let (stats, _) = stats.as_chunks_mut();
     for g in 0..kv_heads {
-        let (pre, h) = (prefix(g), g * rep);
+        let pre = prefix(g);
+        let h = g * rep;
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
             let (lda, ldc) = if along_rows { (ldq, nh * w) } else { (hd, w) };
             let left = Left::rows(&q[r * ldq + (h + h0) * hd..], lda);
@@ -137,7 +138,8 @@ pub fn attend_step<'a>(
     }
     softmax_rows(s, w, stats);
     for g in 0..kv_heads {
-        let (pre, h) = (prefix(g), g * rep);
+        let pre = prefix(g);
+        let h = g * rep;
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
             let (lda, ldc) = if along_rows { (nh * w, ldo) } else { (w, hd) };
             let left = Left::rows(&s[(r * nh + h + h0) * w..], lda);
@@ -220,7 +222,8 @@ pub fn attend_backward(
     b.do_rows.reserve(padded(hd) * m);
     pack_rows(m, hd, q.data, q.rs, &mut b.q_rows);
     pack_rows(m, hd, d_o, ldo, &mut b.do_rows);
-    let (p, dp) = (&mut b.p[..m * w], &mut b.dp[..m * w]);
+    let p = &mut b.p[..m * w];
+    let dp = &mut b.dp[..m * w];
     scores(q, m, hd, segments, p, w);
     let mut at = 0;
     for (seg, g) in segments.iter().zip(grads) {
@@ -240,7 +243,8 @@ pub fn attend_backward(
         for run in g.rows {
             let keys = run.len.min(n - key);
             for (left, right, column) in [(&*dp, &b.q_rows, g.dk), (&*p, &b.do_rows, g.dv)] {
-                let (left, to) = (Left::transposed(&left[at + key..], w), &mut dqkv[run.start * ld + column..]);
+                let left = Left::transposed(&left[at + key..], w);
+                let to = &mut dqkv[run.start * ld + column..];
                 gemm(keys, hd, m, left, Panels::new(right, m), to, ld, Init::Keep);
             }
             key += keys;

@@ -55,7 +55,8 @@ simd! {
     /// Turns `d` from the gradient of [`activate`]'s output into that of its input.
     pub fn activate_backward(convolved: &[f32], key_dim: usize, out: &[f32], factors: [f32; 2], d: &mut [f32]) {
         for (i, length) in lengths(key_dim).into_iter().enumerate() {
-            let (x, d) = (&out[i * key_dim..][..key_dim], &mut d[i * key_dim..][..key_dim]);
+            let x = &out[i * key_dim..][..key_dim];
+            let d = &mut d[i * key_dim..][..key_dim];
             let along = dot(x, d) / (length * length);
             for (d, x) in d.iter_mut().zip(x) {
                 *d = factors[i] * (*d - x * along);
@@ -92,18 +93,24 @@ simd! {
     pub fn retreat(t: Token<'_>, before: &[f32], d_out: &[f32], d_state: &mut [f32], d_qk: &mut [f32], dv: &mut [f32]) -> [f32; 2] {
         let n = t.k.len();
         let (dq, dk) = d_qk[..2 * n].split_at_mut(n);
-        let (q, k, mut d_beta, mut d_decay) = (&t.q[..n], t.k, 0.0, 0.0);
+        let q = &t.q[..n];
+        let k = t.k;
+        let mut d_beta = 0.0;
+        let mut d_decay = 0.0;
         for (j, (s, ds)) in before.chunks_exact(n).zip(d_state.chunks_exact_mut(n)).enumerate() {
             let d_out = d_out[j];
             for (ds, q) in ds.iter_mut().zip(q) {
                 *ds = d_out.mul_add(*q, *ds);
             }
-            let (recalled, d_update, d_retained) = (dot(s, k), dot(ds, k), dot(ds, s));
+            let recalled = dot(s, k);
+            let d_update = dot(ds, k);
+            let d_retained = dot(ds, s);
             let error = t.v[j] - t.decay * recalled;
             dv[j] = t.beta * d_update;
             d_beta += d_update * error;
             d_decay += d_retained - dv[j] * recalled;
-            let (update, d_recalled) = (t.beta * error, -t.decay * dv[j]);
+            let update = t.beta * error;
+            let d_recalled = -t.decay * dv[j];
             for ((((dq, dk), ds), &s), &k) in dq.iter_mut().zip(&mut *dk).zip(ds).zip(s).zip(k) {
                 *dq = d_out.mul_add(update.mul_add(k, t.decay * s), *dq);
                 *dk = update.mul_add(*ds, d_recalled.mul_add(s, *dk));

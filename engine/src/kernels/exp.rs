@@ -19,7 +19,9 @@ pub fn exp(x: f32) -> f32 {
 /// [`exp`] of each, every step for all of them before the next.
 #[inline(always)]
 fn exps<const N: usize>(x: [f32; N]) -> [f32; N] {
-    let (mut n, mut r, mut y) = ([0f32; N], x, [1.987_569_1e-4f32; N]);
+    let mut n = [0f32; N];
+    let mut r = x;
+    let mut y = [1.987_569_1e-4f32; N];
     for i in 0..N {
         r[i] = if r[i] > HIGHEST { HIGHEST } else { r[i] };
         r[i] = if r[i] < LOWEST { LOWEST } else { r[i] };

@@ -118,7 +118,8 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
         let a = Left { data: &a.data[(rows.start * a.rs).min(a.data.len())..], ..a };
         let first = b.at(0, columns.start);
         let init = if let Init::Bias(bias) = init { Init::Bias(&bias[columns.start..]) } else { init };
-        let (m, n) = (rows.len(), columns.len());
+        let m = rows.len();
+        let n = columns.len();
         // SAFETY: `check` and the assertion above bound every row, column and k, and no two parts have an element of C in common.
         unsafe {
             let c = c.at(rows.start * ldc + columns.start);
@@ -208,7 +209,9 @@ unsafe fn product<T: Load>(
     while k0 < k.max(1) {
         let mut i0 = 0;
         while i0 < m {
-            let (m, k, init) = (block.min(m - i0), DEPTH.min(k - k0), if k0 == 0 { init } else { Init::Keep });
+            let m = block.min(m - i0);
+            let k = DEPTH.min(k - k0);
+            let init = if k0 == 0 { init } else { Init::Keep };
             let (height, panels) = micro::shape(isa, m);
             // SAFETY: the caller bounds A, B and C.
             unsafe {

@@ -52,7 +52,10 @@ fn every_element_is_the_documented_chain_on_every_instruction_set() {
     for &set in available() {
         choose(set);
         for (m, n, k) in SHAPES {
-            let (a, b, old, bias) = (numbers(m * k, 1), numbers(k * n, 2), numbers(m * n, 3), numbers(n, 4));
+            let a = numbers(m * k, 1);
+            let b = numbers(k * n, 2);
+            let old = numbers(m * n, 3);
+            let bias = numbers(n, 4);
             let mut panels = vec![0.0; padded(n) * k];
             pack_rows(k, n, &b, n, &mut panels);
             for left in [Left::rows(&a, k), Left::transposed(&a, m)] {
@@ -80,7 +83,8 @@ fn every_element_is_the_documented_chain_on_every_instruction_set() {
 #[test]
 fn a_large_start_does_not_coarsen_the_sum() {
     let k = 240;
-    let (a, b) = (numbers(k, 1), numbers(k, 2));
+    let a = numbers(k, 1);
+    let b = numbers(k, 2);
     let exact: f64 = a.iter().zip(&b).map(|(x, y)| f64::from(*x) * f64::from(*y)).sum();
     let mut panels = vec![0.0; padded(1) * k];
     pack_rows(k, 1, &b, 1, &mut panels);
@@ -91,11 +95,13 @@ fn a_large_start_does_not_coarsen_the_sum() {
 
 #[test]
 fn a_sum_that_vanishes_has_one_sign_wherever_it_is_computed() {
-    let (n, most) = (72, 30);
+    let n = 72;
+    let most = 30;
     let mut panels = vec![0.0; padded(n)];
     pack_rows(1, n, &vec![1e-30; n], n, &mut panels);
     let row = |m: usize| {
-        let (a, mut c) = (vec![-1e-30; m], vec![1.0f32; m * n]);
+        let a = vec![-1e-30; m];
+        let mut c = vec![1.0f32; m * n];
         gemm(m, n, 1, Left::rows(&a, 1), Panels::new(&panels, 1), &mut c, n, Init::Zero);
         c.iter().map(|x| x.to_bits()).collect::<std::collections::BTreeSet<_>>()
     };
@@ -107,7 +113,8 @@ fn packing_by_rows_and_transposed_agree() {
     for (_, n, k) in SHAPES {
         let b = numbers(k * n, 5);
         let bt: Vec<f32> = (0..n * k).map(|i| b[(i % k.max(1)) * n + i / k.max(1)]).collect();
-        let (mut one, mut two) = (vec![7.0; padded(n) * k], vec![8.0; padded(n) * k]);
+        let mut one = vec![7.0; padded(n) * k];
+        let mut two = vec![8.0; padded(n) * k];
         pack_rows(k, n, &b, n, &mut one);
         pack_transposed(k, n, &bt, k, &mut two);
         assert_eq!(one, two);
@@ -117,14 +124,17 @@ fn packing_by_rows_and_transposed_agree() {
 #[test]
 fn agrees_with_the_gemm_crate() {
     for (m, n, k) in SHAPES.into_iter().filter(|s| s.2 > 0) {
-        let (a, b) = (numbers(m * k, 6), numbers(k * n, 7));
+        let a = numbers(m * k, 6);
+        let b = numbers(k * n, 7);
         let mut panels = vec![0.0; padded(n) * k];
         pack_rows(k, n, &b, n, &mut panels);
-        let (mut c, mut want) = (vec![0.0; m * n], vec![0.0f32; m * n]);
+        let mut c = vec![0.0; m * n];
+        let mut want = vec![0.0f32; m * n];
         gemm(m, n, k, Left::rows(&a, k), Panels::new(&panels, k), &mut c, n, Init::Zero);
         // SAFETY: the slices have exactly these shapes.
         unsafe {
-            let (cn, kn) = (n as isize, k as isize);
+            let cn = n as isize;
+            let kn = k as isize;
             ::gemm::gemm(
                 m,
                 n,
@@ -154,8 +164,11 @@ fn agrees_with_the_gemm_crate() {
 
 #[test]
 fn threads_and_bf16_change_no_bit() {
-    let (m, n, k) = (307, 300, 259);
-    let (a, old) = (numbers(m * k, 1), numbers(m * n, 3));
+    let m = 307;
+    let n = 300;
+    let k = 259;
+    let a = numbers(m * k, 1);
+    let old = numbers(m * n, 3);
     let b: Vec<f32> = numbers(k * n, 2).iter().map(|&x| u16::round(x).widen()).collect();
     let mut panels = vec![0.0; padded(n) * k];
     pack_rows(k, n, &b, n, &mut panels);
@@ -167,7 +180,8 @@ fn threads_and_bf16_change_no_bit() {
         for (threads, values) in
             [1, 2, 5].into_iter().flat_map(|t| [(t, Values::F32(&panels)), (t, Values::Bf16(&narrow))])
         {
-            let (mut c, mut d) = (old.clone(), vec![0.5; k * n]);
+            let mut c = old.clone();
+            let mut d = vec![0.5; k * n];
             with_threads(threads, || {
                 gemm(m, n, k, Left::rows(&a, k), Panels::of(values, k), &mut c, n, Init::Keep);
                 accumulate_transposed(k, n, m, &a, k, &c, n, &mut d, n, &mut Buffer::default());
@@ -183,7 +197,8 @@ fn threads_and_bf16_change_no_bit() {
 fn turned_panels_are_the_packed_rows() {
     for (_, n, k) in SHAPES.into_iter().filter(|s| s.2 > 0) {
         let w = numbers(k * n, 9);
-        let (mut forward, mut packed) = (vec![0f32; padded(k) * n], vec![0f32; padded(n) * k]);
+        let mut forward = vec![0f32; padded(k) * n];
+        let mut packed = vec![0f32; padded(n) * k];
         pack_transposed(n, k, &w, n, &mut forward);
         pack_rows(k, n, &w, n, &mut packed);
         for (first, want) in (0..n).step_by(NR).zip(packed.chunks(k * NR)) {
@@ -200,9 +215,11 @@ fn a_product_with_turned_panels_is_the_same_chain() {
     for &set in available() {
         choose(set);
         for (m, n, k) in SHAPES {
-            let (a, old) = (numbers(m * k, 1), numbers(m * n, 3));
+            let a = numbers(m * k, 1);
+            let old = numbers(m * n, 3);
             let b: Vec<f32> = numbers(k * n, 9).iter().map(|&x| u16::round(x).widen()).collect();
-            let (mut wide, mut narrow) = (vec![0f32; padded(k) * n], vec![0u16; padded(k) * n]);
+            let mut wide = vec![0f32; padded(k) * n];
+            let mut narrow = vec![0u16; padded(k) * n];
             pack_transposed(n, k, &b, n, &mut wide);
             pack_transposed(n, k, &b, n, &mut narrow);
             let want = chain(m, n, k, Left::rows(&a, k), &b, |i, j| old[i * n + j]);
@@ -218,9 +235,13 @@ fn a_product_with_turned_panels_is_the_same_chain() {
 
 #[test]
 fn threads_that_share_columns_compute_the_same_chain_and_touch_nothing_else() {
-    let (n, k, ldc) = (1499, 300, 1505);
-    let (b, bias) = (numbers(k * n, 2), numbers(n, 4));
-    let (mut plain, mut turned) = (vec![0.0; padded(n) * k], vec![0.0; padded(k) * n]);
+    let n = 1499;
+    let k = 300;
+    let ldc = 1505;
+    let b = numbers(k * n, 2);
+    let bias = numbers(n, 4);
+    let mut plain = vec![0.0; padded(n) * k];
+    let mut turned = vec![0.0; padded(k) * n];
     pack_rows(k, n, &b, n, &mut plain);
     pack_transposed(n, k, &b, n, &mut turned);
     for (m, threads) in [(1, 2), (3, 3), (50, 7)] {

@@ -56,21 +56,29 @@ mod tests {
 
     #[test]
     fn heads_are_normed_as_rows_are() {
-        let (rows, heads, hd, ld) = (3, 4, 24, 110);
+        let rows = 3;
+        let heads = 4;
+        let hd = 24;
+        let ld = 110;
         let x: Vec<f32> = (0..rows * ld).map(|i| (i as f32 * 0.37).sin() + 0.2).collect();
         let d: Vec<f32> = (0..rows * ld).map(|i| (i as f32 * 0.71).cos()).collect();
         let w: Vec<f32> = (0..hd).map(|i| 1.0 + (i as f32).sin() * 0.3).collect();
         let compact = |v: &[f32]| v.chunks(ld).flat_map(|r| r[..heads * hd].to_vec()).collect::<Vec<f32>>();
-        let (flat, flat_d) = (compact(&x), compact(&d));
-        let (mut rstd, mut want) = (vec![0.0; rows * heads], vec![0.0; flat.len()]);
+        let flat = compact(&x);
+        let flat_d = compact(&d);
+        let mut rstd = vec![0.0; rows * heads];
+        let mut want = vec![0.0; flat.len()];
         rms_norm(&flat, &w, 1e-6, &mut rstd, &mut want);
-        let (mut ours, mut our_rstd) = (x.clone(), vec![0.0; rows * heads]);
+        let mut ours = x.clone();
+        let mut our_rstd = vec![0.0; rows * heads];
         head_norm(&mut ours, ld, heads, &w, 1e-6, &mut our_rstd);
         assert_eq!((compact(&ours), &our_rstd), (want, &rstd));
         assert!(ours.chunks(ld).zip(x.chunks(ld)).all(|(a, b)| a[heads * hd..] == b[heads * hd..]));
-        let (mut dx, mut dw) = (vec![0.0; flat.len()], vec![0.0; hd]);
+        let mut dx = vec![0.0; flat.len()];
+        let mut dw = vec![0.0; hd];
         rms_norm_backward(&flat, &w, &rstd, &flat_d, &mut dx, Some(&mut dw));
-        let (mut our_d, mut our_dw) = (d.clone(), vec![0.0; hd]);
+        let mut our_d = d.clone();
+        let mut our_dw = vec![0.0; hd];
         head_norm_backward_weight(&flat, heads * hd, heads, &rstd, &d, ld, &mut our_dw);
         head_norm_backward_input(&flat, heads * hd, heads, &w, &rstd, &mut our_d, ld);
         assert_eq!((compact(&our_d), our_dw), (dx, dw));

@@ -27,7 +27,8 @@ simd! {
             let mean = sum(h, |i, acc| acc + x[i]) / h as f32;
             let variance = sum(h, |i, acc| (x[i] - mean).mul_add(x[i] - mean, acc)) / h as f32;
             let rstd = 1.0 / (variance + eps).sqrt();
-            (st[0], st[1]) = (mean, rstd);
+            st[0] = mean;
+            st[1] = rstd;
             for i in 0..h {
                 out[i] = ((x[i] - mean) * rstd).mul_add(w[i], b[i]);
             }
@@ -65,7 +66,8 @@ simd! {
         let h = w.len();
         let rows = x.chunks_exact(h).zip(dy.chunks_exact(h)).zip(dx.chunks_exact_mut(h)).zip(stats.chunks_exact(2));
         for (((x, dy), dx), st) in rows {
-            let (mean, rstd) = (st[0], st[1]);
+            let mean = st[0];
+            let rstd = st[1];
             let a = sum(h, |i, acc| dy[i].mul_add(w[i], acc)) / h as f32;
             let b = sum(h, |i, acc| (dy[i] * w[i]).mul_add((x[i] - mean) * rstd, acc)) / h as f32;
             for i in 0..h {
@@ -94,13 +96,16 @@ mod tests {
         let at = |i: usize, s: f64| (i as f64 * 0.7 + s).sin() * 1.5 + 0.3;
         let wide: [Vec<f64>; 4] = std::array::from_fn(|k| (0..n).map(|i| at(i, k as f64)).collect());
         let [x, w, b, c] = wide.each_ref().map(|v| v.iter().map(|&a| a as f32).collect::<Vec<f32>>());
-        let (mut stats, mut out, mut again) = ([0.0; 2], vec![0.0; n], vec![0.0; n]);
+        let mut stats = [0.0; 2];
+        let mut out = vec![0.0; n];
+        let mut again = vec![0.0; n];
         layer_norm(&x, &w, &b, 1e-6, &mut stats, &mut out);
         layer_norm_again(&x, &w, &b, &stats, &mut again);
         assert_eq!(out, again);
         let value: f64 = (0..n).map(|i| wide[3][i] * f64::from(out[i])).sum();
         assert!((value - reference(&wide[0], &wide[1], &wide[2], &wide[3])).abs() < 1e-4);
-        let (mut dx, mut dw) = (vec![0.0; n], vec![0.0; n]);
+        let mut dx = vec![0.0; n];
+        let mut dw = vec![0.0; n];
         layer_norm_backward_input(&x, &w, &stats, &c, &mut dx);
         layer_norm_backward_weight(&x, &stats, &c, &mut dw);
         for (which, ours) in [(0, &dx), (1, &dw)] {

@@ -23,8 +23,10 @@ pub fn fold(lanes: [f32; LANES]) -> f32 {
 #[inline(always)]
 pub fn dot(a: &[f32], b: &[f32]) -> f32 {
     let mut lanes = [0f32; LANES];
-    let (ac, bc) = (a.chunks_exact(LANES), b.chunks_exact(LANES));
-    let (ar, br) = (ac.remainder(), bc.remainder());
+    let ac = a.chunks_exact(LANES);
+    let bc = b.chunks_exact(LANES);
+    let ar = ac.remainder();
+    let br = bc.remainder();
     for (x, y) in ac.zip(bc) {
         for l in 0..LANES {
             lanes[l] = x[l].mul_add(y[l], lanes[l]);

@@ -62,7 +62,8 @@ struct Packed {
 
 impl Packed {
     fn load(&mut self, geo: &Geometry, path: &[Run], qkv: &[f32], g: usize, backward: bool) {
-        let (hd, n) = (geo.heads.hd, path.iter().map(|run| run.len).sum());
+        let hd = geo.heads.hd;
+        let n = path.iter().map(|run| run.len).sum();
         let of = |row: usize| [geo.k_col(g), geo.v_col(g)].map(|column| &qkv[row * geo.ld() + column..]);
         let ([keys, values], ld) = if let [run] = path {
             (of(run.start), geo.ld())
@@ -171,7 +172,8 @@ pub fn attend_packs_backward(
 ) {
     let Heads { heads, kv_heads, hd } = geo.heads;
     let rep = heads / kv_heads;
-    let (ld, ldo) = (geo.ld(), heads * hd);
+    let ld = geo.ld();
+    let ldo = heads * hd;
     for pack in packs {
         for g in 0..kv_heads {
             sc.prefix.len = 0;

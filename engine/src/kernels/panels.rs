@@ -94,7 +94,8 @@ pub unsafe fn side_by_side<const H: usize>(tiles: usize, k: usize, a: *const f32
         for at in 0..tiles {
             // SAFETY: by contract.
             unsafe {
-                let (a, out) = (a.add(at * H + k0 * cs), out.add((at * k + k0) * H).cast::<[f32; H]>());
+                let a = a.add(at * H + k0 * cs);
+                let out = out.add((at * k + k0) * H).cast::<[f32; H]>();
                 let copy = |kk: usize| out.add(kk).write(*a.add(kk * cs).cast());
                 if k - k0 < FEW {
                     (0..k - k0).for_each(copy);

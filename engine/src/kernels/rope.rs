@@ -8,9 +8,14 @@ const FEW: usize = 8;
 /// Rotates the first N pairs, and multiplies them by `f`.
 #[inline(always)]
 fn turn<const N: usize>(a: &mut [f32], b: &mut [f32], cos: &[f32], sin: &[f32], sign: f32, f: f32) {
-    let (a, b, cos, sin) = (&mut a[..N], &mut b[..N], &cos[..N], &sin[..N]);
+    let a = &mut a[..N];
+    let b = &mut b[..N];
+    let cos = &cos[..N];
+    let sin = &sin[..N];
     for i in 0..N {
-        let (x, y, s) = (a[i], b[i], sign * sin[i]);
+        let x = a[i];
+        let y = b[i];
+        let s = sign * sin[i];
         a[i] = (x * cos[i] - y * s) * f;
         b[i] = (y * cos[i] + x * s) * f;
     }

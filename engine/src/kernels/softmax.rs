@@ -51,7 +51,8 @@ simd! {
 simd! {
     /// x ← 2^(x − max x), precise enough to be rounded to 8 bits. Returns 1 / Σ.
     pub fn rough_softmax(x: &mut [f32]) -> f32 {
-        let (max, mut lanes) = (largest(x), [0f32; LANES]);
+        let max = largest(x);
+        let mut lanes = [0f32; LANES];
         x.iter_mut().for_each(|x| *x = rough_exp2(*x - max));
         add_in_lanes(&mut lanes, x);
         1.0 / fold(lanes)
@@ -156,7 +157,8 @@ simd! {
 simd! {
     /// p ← exp(z − max); returns (Σ p, Σ p (z − max)) in fixed lanes.
     fn exp_and_moments(z: &[f32], max: f32, p: &mut [f32]) -> (f32, f32) {
-        let (mut s, mut t) = ([0f32; LANES], [0f32; LANES]);
+        let mut s = [0f32; LANES];
+        let mut t = [0f32; LANES];
         for (z, p) in z.chunks(STRETCH).zip(p.chunks_mut(STRETCH)) {
             for (p, z) in p.iter_mut().zip(z) {
                 *p = z - max;

@@ -72,7 +72,8 @@ impl Strip<'_> {
     }
 
     unsafe fn of_turned<T: Load>(&self, b: &[T], stride: usize, buffer: &mut Buffer, copy: *mut f32) {
-        let (tiles, own) = (self.m.div_ceil(self.height), padded(self.k) * NR);
+        let tiles = self.m.div_ceil(self.height);
+        let own = padded(self.k) * NR;
         let buffer = buffer.reserve_slice(self.panels * own);
         // The next columns are made of a square of each of B's panels; the last tiles fetch one each.
         let first = tiles.saturating_sub(self.k.div_ceil(NR));
@@ -175,7 +176,8 @@ unsafe fn part<T: Load>(isa: Isa, rows: usize, columns: usize, t: &Tiles<T>) {
     for at in 0..t.count {
         // SAFETY: the buffer holds `rows` rows of whole panels, C and the bias what is copied.
         unsafe {
-            let (a, c) = (Rows { data: t.a.data.add(at * t.a.tile), ..t.a }, t.c.add(at * rows * t.ldc));
+            let a = Rows { data: t.a.data.add(at * t.a.tile), ..t.a };
+            let c = t.c.add(at * rows * t.ldc);
             for i in 0..rows {
                 let to = buffer.as_mut_ptr().add(i * width);
                 if t.keep {

@@ -139,7 +139,8 @@ impl<'a> TokenBatch<'a> {
 
     /// Gives each token of the next pack to the row before it, the first ones to `last_of_prompt`.
     fn aim(&mut self, last_of_prompt: usize, paths: &[Vec<Run>], completions: &[&[u32]]) {
-        let (pack, mut aimed) = (self.packs.len(), Vec::new());
+        let pack = self.packs.len();
+        let mut aimed = Vec::new();
         for (completion, (path, tokens)) in paths.iter().zip(completions).enumerate() {
             let rows = std::iter::once(last_of_prompt).chain(path.iter().flat_map(Run::rows));
             let targets = tokens.iter().enumerate().map(|(at, &token)| Target { pack, completion, at, token });
@@ -220,7 +221,8 @@ mod tests {
     fn what_responses_begin_with_alike_has_one_row() {
         let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen2_text");
         let Checkpoint { config, layout, .. } = Checkpoint::open(dir.as_ref()).unwrap();
-        let (plan, rope) = (Plan::new(&config, &Partition::full(layout)).unwrap(), RopeTable::new(&config.text, 9));
+        let plan = Plan::new(&config, &Partition::full(layout)).unwrap();
+        let rope = RopeTable::new(&config.text, 9);
         let positions = [vec![0], vec![0], vec![0]];
         let prompt = EncodedPrompt { ids: vec![9], positions, next_position: 1, images: Vec::new() };
         let responses: [&[u32]; 5] = [&[1, 2, 3, 0], &[1, 4, 5, 0], &[1, 2, 3, 0], &[6, 0], &[1, 4, 7, 0]];

@@ -28,8 +28,11 @@ pub struct AttentionPool {
 impl Contrast {
     pub fn new(f: &mut Finder, described: &spec::Contrast) -> Result<Self, EngineError> {
         let pool = |pool: &spec::AttentionPool| {
-            let (probe, norm) = (f.tensor(&pool.probe)?, f.norm(&pool.norm)?);
-            let (qkv, out, mlp) = (f.linear(&pool.qkv)?, f.linear(&pool.out)?, f.mlp(&pool.mlp)?);
+            let probe = f.tensor(&pool.probe)?;
+            let norm = f.norm(&pool.norm)?;
+            let qkv = f.linear(&pool.qkv)?;
+            let out = f.linear(&pool.out)?;
+            let mlp = f.mlp(&pool.mlp)?;
             Ok::<_, EngineError>(AttentionPool { probe, qkv, out, norm, mlp })
         };
         Ok(Self {

@@ -64,7 +64,8 @@ impl<'a> Finder<'a> {
     }
 
     pub fn linear(&mut self, linear: &spec::Linear) -> Result<Linear, EngineError> {
-        let (n_out, n_in) = (linear.n_out(), linear.n_in());
+        let n_out = linear.n_out();
+        let n_in = linear.n_in();
         let bias = if linear.biases.is_empty() { None } else { Some(self.joined(&linear.biases)?) };
         let weight = self.matrix(self.joined(&linear.weights)?, n_out, n_in);
         let mut adapters = Vec::new();
@@ -77,7 +78,8 @@ impl<'a> Finder<'a> {
     }
 
     pub fn norm(&self, norm: &spec::Norm) -> Result<Norm, EngineError> {
-        let (weight, eps) = (self.tensor(&norm.weight)?, norm.eps);
+        let weight = self.tensor(&norm.weight)?;
+        let eps = norm.eps;
         Ok(match &norm.bias {
             None => Norm::Rms { weight, eps, zero_centred: norm.zero_centred },
             Some(bias) => Norm::Layer { weight, bias: self.tensor(bias)?, eps },
@@ -149,7 +151,8 @@ impl<'a> Finder<'a> {
         let (Some(lora), Some((a, b))) = (&self.parts.lora, self.parts.adapter(name)) else { return Ok(None) };
         for (e, shape) in [(a, [lora.rank, n_in]), (b, [rows, lora.rank])] {
             if e.shape != shape {
-                let (name, found) = (e.name.clone(), format!("{:?}", e.shape));
+                let name = e.name.clone();
+                let found = format!("{:?}", e.shape);
                 return Err(EngineError::Tensor { name, expected: shape.to_vec(), found });
             }
         }

@@ -31,7 +31,8 @@ impl FrozenTower {
     /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for each
     /// image that is not cached, projector after projector.
     pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
-        let (v, projectors) = (&self.config, 1 + self.config.deepstack_blocks.len());
+        let v = &self.config;
+        let projectors = 1 + self.config.deepstack_blocks.len();
         let tokens = |image: &EncodedImage| image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2);
         let mut outputs = vec![Vec::new(); projectors];
         for values in self.cached(images, |image| tokens(image) * v.out_hidden_size * projectors, run)? {
@@ -108,7 +109,9 @@ impl TowerLoader {
     /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them converted.
     pub fn put(&mut self, entry: &Entry, tensor: &RawTensor) {
         let (Some(hash), Some(_)) = (self.tensors.get_mut(&entry.name), &self.cache) else { return };
-        let (mut hasher, mut values, mut bytes) = (blake3::Hasher::new(), vec![0.0; PIECE], Vec::new());
+        let mut hasher = blake3::Hasher::new();
+        let mut values = vec![0.0; PIECE];
+        let mut bytes = Vec::new();
         let narrow = self.bf16 && entry.shape.len() > 1;
         for from in (0..tensor.len()).step_by(PIECE) {
             let values = &mut values[..PIECE.min(tensor.len() - from)];

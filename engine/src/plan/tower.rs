@@ -34,7 +34,8 @@ pub fn windows(v: &VisionConfig, h: usize, w: usize) -> Vec<Vec<(usize, usize)>>
     }
     let side = v.window_size / v.spatial_merge_size / v.patch_size;
     let window = |(wi, wj): (usize, usize)| {
-        let (top, left) = (wi * side, wj * side);
+        let top = wi * side;
+        let left = wj * side;
         raster(side.min(h - top), side.min(w - left)).map(|(i, j)| (top + i, left + j)).collect()
     };
     raster(h.div_ceil(side), w.div_ceil(side)).map(window).collect()

@@ -48,7 +48,8 @@ impl VisionRows {
 
     /// Writes the patches of the images that these rows are of, in the order of the rows: `[patches, dim]`.
     pub fn gather(&self, images: &[&EncodedImage], dim: usize, out: &mut [f32]) {
-        let (mut rows, mut first) = (self.source.iter().zip(out.chunks_exact_mut(dim)), 0);
+        let mut rows = self.source.iter().zip(out.chunks_exact_mut(dim));
+        let mut first = 0;
         for image in images {
             let n = image.patches.numbers() / dim;
             image.patches.write(rows.by_ref().take(n).map(|(from, row)| (from - first, row)));
@@ -57,7 +58,8 @@ impl VisionRows {
     }
 
     fn add(&mut self, tower: &VisionPlan, image: &EncodedImage) -> Result<(), EngineError> {
-        let (config, [t, h, w]) = (&tower.config, image.grid);
+        let config = &tower.config;
+        let [t, h, w] = image.grid;
         let merge = config.spatial_merge_size;
         let patches = t.checked_mul(h).and_then(|x| x.checked_mul(w)).and_then(|x| x.checked_mul(config.patch_dim()));
         if t == 0 || h == 0 || w == 0 || h % merge != 0 || w % merge != 0 || patches != Some(image.patches.numbers()) {
@@ -66,8 +68,11 @@ impl VisionRows {
                 image.patches.numbers()
             )));
         }
-        let (uh, uw, per_unit) = (h / merge, w / merge, merge * merge);
-        let (first_row, first_unit) = (self.source.len(), self.unit.len());
+        let uh = h / merge;
+        let uw = w / merge;
+        let per_unit = merge * merge;
+        let first_row = self.source.len();
+        let first_unit = self.unit.len();
         let windows = windows(config, uh, uw);
         let table = RopeAxis::new(tower, h.max(w));
         for frame in 0..t {
@@ -86,7 +91,8 @@ impl VisionRows {
                     let unit = frame * uh * uw + i * uw + j;
                     self.unit.push(first_unit + unit);
                     for p in 0..per_unit {
-                        let (row, column) = (i * merge + p / merge, j * merge + p % merge);
+                        let row = i * merge + p / merge;
+                        let column = j * merge + p % merge;
                         self.source.push(first_row + unit * per_unit + p);
                         table.extend([row, column], &mut self.cos, &mut self.sin);
                         let taps = learned(config, [row, column], [h, w]);

@@ -40,14 +40,17 @@ impl Plan {
             return Err(EngineError::Shape("more deepstack projectors than decoder layers".into()));
         }
         let spec = config.spec();
-        let (embed, blocks) = (f.tensor(&spec.embedding)?, f.blocks(&spec.layers)?);
-        let (norm, head) = (f.norm(&spec.norm)?, f.linear(&spec.head)?);
+        let embed = f.tensor(&spec.embedding)?;
+        let blocks = f.blocks(&spec.layers)?;
+        let norm = f.norm(&spec.norm)?;
+        let head = f.linear(&spec.head)?;
         let projector_adapter = f.projector_adapter();
         let contrast = spec.contrast.map(|described| Contrast::new(&mut f, &described)).transpose()?;
         if contrast.is_some() && parts.trainable.total() > 0 {
             return Err(EngineError::Shape("a contrastive model cannot be trained; give it as --voter".into()));
         }
-        let (config, sizes) = (config.clone(), f.sizes());
+        let config = config.clone();
+        let sizes = f.sizes();
         Ok(Self { config, vision, frozen_tower: None, projector_adapter, embed, blocks, norm, head, contrast, sizes })
     }
 
@@ -76,7 +79,9 @@ fn check_text(t: &TextConfig) -> Result<(), EngineError> {
         || t.head_dim == 0
         || !t.head_dim.is_multiple_of(2)
     {
-        let (h, kv, hd) = (t.num_heads, t.num_kv_heads, t.head_dim);
+        let h = t.num_heads;
+        let kv = t.num_kv_heads;
+        let hd = t.head_dim;
         return Err(EngineError::Shape(format!(
             "{h} heads, {kv} key-value heads, head_dim {hd}: heads must be a multiple of key-value heads and head_dim even"
         )));

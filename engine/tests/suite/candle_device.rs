@@ -36,7 +36,8 @@ fn assert_scores(what: &str, found: &[PackScores], expected: &[PackScores]) {
 
 /// Scores and gradients of both backends on packs sampled by the `cpu` backend.
 fn compare(what: &str, m: &Model, train: &TrainSection, checkpointing: bool) -> Vec<f32> {
-    let (cpu, candle) = (engine(Device::Cpu, m, train, 2), engine(Device::CandleCpu, m, train, 1));
+    let cpu = engine(Device::Cpu, m, train, 2);
+    let candle = engine(Device::CandleCpu, m, train, 1);
     let params = m.trainable_params(&cpu);
     let (groups, samples) = sampled(m, &cpu, &params);
     let packs = m.packs(&groups, &samples);
@@ -51,7 +52,8 @@ fn compare(what: &str, m: &Model, train: &TrainSection, checkpointing: bool) -> 
         (t.gradient().to_vec(), scores)
     };
     let layout = cpu.layout().clone();
-    let ((found, scores), (expected, reference)) = (gradient(candle), gradient(cpu));
+    let (found, scores) = gradient(candle);
+    let (expected, reference) = gradient(cpu);
     assert_scores(what, &scores, &reference);
     let (distance, tensor) = worst_tensor(&layout, &found, &expected);
     println!("{what}: gradient {distance:.1e} relative at {tensor}");
@@ -120,7 +122,8 @@ fn stages_of_every_tower_agree() {
         let m = model_of(name);
         let images: Vec<_> = m.prompts.iter().flat_map(|p| &p.images).collect();
         let trace = |on| engine(on, &m, &TrainSection::default(), 1).vision_trace(&m.weights, &images).unwrap();
-        let (found, expected) = (trace(Device::CandleCpu), trace(Device::Cpu));
+        let found = trace(Device::CandleCpu);
+        let expected = trace(Device::Cpu);
         let stages = |t: &VisionTrace| {
             [vec![t.patch_embed.clone(), t.out.clone()], t.blocks.clone(), t.deepstack.clone()].concat()
         };
@@ -154,18 +157,19 @@ fn the_bundled_model_agrees() {
 fn samples_are_those_of_the_cpu_backend() {
     let models: Vec<Model> = FAMILIES.iter().map(|n| model_of(n)).chain([bundled()]).collect();
     for m in &models {
-        let (cpu, candle) = (
-            engine(Device::Cpu, m, &TrainSection::default(), 2),
-            engine(Device::CandleCpu, m, &TrainSection::default(), 1),
-        );
+        let cpu = engine(Device::Cpu, m, &TrainSection::default(), 2);
+        let candle = engine(Device::CandleCpu, m, &TrainSection::default(), 1);
         for (temperature, top_p, top_k) in [(0.0, 1.0, 0), (0.9, 1.0, 0), (0.6, 1.0, 0), (0.9, 0.8, 0), (0.9, 1.0, 5)] {
             // More tokens than the cache's initial capacity, in groups of several sizes and limits.
             let mut groups = vec![m.request(0, 5, 40), m.request(1, 3, 80), m.request(2, 8, 25), m.request(3, 1, 33)];
             for g in &mut groups {
-                (g.sampling.temperature, g.sampling.top_p, g.sampling.top_k) = (temperature, top_p, top_k);
+                g.sampling.temperature = temperature;
+                g.sampling.top_p = top_p;
+                g.sampling.top_k = top_k;
             }
             let sample = |e: &Engine| e.generate(&m.weights, &groups, &|| false).unwrap();
-            let (found, expected) = (sample(&candle), sample(&cpu));
+            let found = sample(&candle);
+            let expected = sample(&cpu);
             for (f, e) in found.iter().flatten().zip(expected.iter().flatten()) {
                 assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "temperature {temperature}");
                 let worst = max_abs_diff(&f.logprobs, &e.logprobs);

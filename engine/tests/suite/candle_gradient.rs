@@ -59,10 +59,12 @@ impl Problem {
         for entry in self.layout.entries() {
             let own = &gradient[entry.range.clone()];
             let random = rng.vec(own.len());
-            let (own_norm, random_norm) = (norm(own), norm(&random));
+            let own_norm = norm(own);
+            let random_norm = norm(&random);
             assert!(own_norm > 0.0, "{} gets no gradient", entry.name);
             let step = |i: usize| (2e-4 * (f64::from(own[i]) / own_norm + f64::from(random[i]) / random_norm)) as f32;
-            let (mut up, mut down) = (self.params.clone(), self.params.clone());
+            let mut up = self.params.clone();
+            let mut down = self.params.clone();
             for (i, at) in entry.range.clone().enumerate() {
                 up[at] += step(i);
                 down[at] -= step(i);

@@ -59,7 +59,8 @@ fn logits_and_token_log_probs_match() {
 
 /// The six frozen completions of the fixture, three a prompt; pad tokens removed.
 fn completions(fixture: &Fixture) -> Vec<Vec<u32>> {
-    let (ids, mask) = (fixture.ints("grpo.completion_ids"), fixture.ints("grpo.completion_mask"));
+    let ids = fixture.ints("grpo.completion_ids");
+    let mask = fixture.ints("grpo.completion_mask");
     let rows = ids.chunks(12).zip(mask.chunks(12));
     rows.map(|(ids, mask)| ids.iter().zip(mask).filter(|(_, m)| **m == 1).map(|(&id, _)| id as u32).collect()).collect()
 }
@@ -95,7 +96,8 @@ fn completion_log_probs_match_at_both_temperatures() {
 fn grpo_gradient_matches_tensor_by_tensor() {
     let fixture = Fixture::open();
     let model = model(&fixture);
-    let (completions, advantages) = (completions(&fixture), fixture.floats("grpo.advantages"));
+    let completions = completions(&fixture);
+    let advantages = fixture.floats("grpo.advantages");
     let layout = &fixture.checkpoint.layout;
     let mut gradient = vec![0.0f32; layout.total()];
     for (i, name) in PROMPTS.iter().enumerate() {
@@ -113,9 +115,11 @@ fn grpo_gradient_matches_tensor_by_tensor() {
     let expected = &fixture.expected["grpo"]["losses"]["on_policy_beta0_grpo"];
     let grads = expected["grads"].as_object().unwrap();
     assert_eq!(grads.len(), layout.entries().len());
-    let (mut worst_norm, mut worst_dot) = (0.0f64, 0.0f64);
+    let mut worst_norm = 0.0f64;
+    let mut worst_dot = 0.0f64;
     for entry in layout.entries() {
-        let (found, expected) = (&gradient[entry.range.clone()], &grads[&entry.name]);
+        let found = &gradient[entry.range.clone()];
+        let expected = &grads[&entry.name];
         let reference = expected["norm"].as_f64().unwrap();
         let dot: f64 = found.iter().enumerate().map(|(i, &g)| f64::from(g) * (0.37 * i as f64 + 0.1).cos()).sum();
         worst_norm = worst_norm.max((norm(found) / reference - 1.0).abs());

@@ -31,7 +31,8 @@ fn off(found: &[PackScores], expected: &[PackScores]) -> f32 {
 
 /// Compares the engine's operations on `count` devices with those on one.
 fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpointing: bool) {
-    let (one, many) = (engine(1, m, train), engine(count, m, train));
+    let one = engine(1, m, train);
+    let many = engine(count, m, train);
     let params = m.trainable_params(&one);
     let logits = |e: &Engine| e.logits(&params, &m.prompts[3]).unwrap();
     let logit = max_abs_diff(&logits(&many), &logits(&one));
@@ -41,8 +42,8 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
     let mut groups: Vec<GenRequest> = vec![m.request(0, 3, 70), m.request(1, 2, 20), m.request(2, 4, 20)];
     groups[0].sampling.temperature = 0.0;
     groups[1].sampling.top_k = 5;
-    let (found, samples) =
-        (many.generate(&params, &groups, &|| false).unwrap(), one.generate(&params, &groups, &|| false));
+    let found = many.generate(&params, &groups, &|| false).unwrap();
+    let samples = one.generate(&params, &groups, &|| false);
     let samples = samples.unwrap();
     for (f, e) in found.iter().flatten().zip(samples.iter().flatten()) {
         assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "{what}");
@@ -55,7 +56,8 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
         let scores = t.accumulate(&params, &packs, &m.policy(), &objective).unwrap();
         (t.gradient().to_vec(), scores)
     };
-    let ((found, scores), (expected, reference)) = (train(&many), train(&one));
+    let (found, scores) = train(&many);
+    let (expected, reference) = train(&one);
     let off = off(&scores, &reference).max(off(&many.score(&params, &packs, &m.policy()).unwrap(), &reference));
     assert!(off <= SCORE, "{what}: a score is {off} nats off");
     let (distance, tensor) = worst_tensor(one.layout(), &found, &expected);
@@ -96,7 +98,8 @@ fn a_device_holds_its_part_of_the_blocks() {
         let matrix = |name: &str| name.contains(".layers.") && name.contains("proj");
         let entries = m.checkpoint.layout.entries().iter();
         let blocks: usize = entries.filter(|e| matrix(&e.name)).map(|e| 4 * e.range.len()).sum();
-        let (one, two) = (bytes(1), bytes(2));
+        let one = bytes(1);
+        let two = bytes(2);
         // With adapters, halves of those are on each device as well: they are small.
         let adapters = if train.lora.rank > 0 { one[0] - 4 * m.checkpoint.layout.total() } else { 0 };
         let expected = one[0] - blocks / 2;

@@ -18,7 +18,8 @@ fn set(config: &mut Value, key: &str, value: &Value) {
     let mut inner = config;
     let mut last = key;
     while let Some((first, rest)) = last.split_once('.') {
-        (inner, last) = (&mut inner[first], rest);
+        inner = &mut inner[first];
+        last = rest;
     }
     if value.is_null() && !["sliding_window", "quantization_config"].contains(&last) {
         inner.as_object_mut().unwrap().remove(last);
@@ -62,7 +63,8 @@ fn make(variant: &Value, dir: &Path) {
         .map(|(name, view)| (name.to_owned(), (view.shape().to_vec(), widened(&view))))
         .collect();
     for (name, source) in variant["copy"].as_object().unwrap() {
-        let (mut copied, factor) = (tensors[source[0].as_str().unwrap()].clone(), source[1].as_f64().unwrap() as f32);
+        let mut copied = tensors[source[0].as_str().unwrap()].clone();
+        let factor = source[1].as_f64().unwrap() as f32;
         copied.1.iter_mut().for_each(|x| *x *= factor);
         tensors.insert(name.clone(), copied);
     }
@@ -102,7 +104,8 @@ fn variants_of_a_checkpoint_have_the_logits_of_transformers() {
     let variants: Vec<Value> = serde_json::from_slice(&expected).unwrap();
     let mut worst = 0f32;
     for variant in &variants {
-        let (name, dir) = (variant["name"].as_str().unwrap(), tempfile::tempdir().unwrap());
+        let name = variant["name"].as_str().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         make(variant, dir.path());
         let checkpoint = Checkpoint::open(dir.path()).unwrap_or_else(|e| panic!("{name}: {e}"));
         let ids: Vec<u32> = serde_json::from_value(variant["ids"].clone()).unwrap();

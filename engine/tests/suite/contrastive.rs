@@ -41,7 +41,8 @@ fn ids_embeddings_and_logits_are_those_of_transformers() {
         for (key, ours, within) in
             [("text_embeds", &texts, 2e-6), ("image_embeds", &seen, 2e-6), ("logits_per_image", &logits, 5e-5)]
         {
-            let (ours, theirs) = (ours.concat(), expected(family, key, numbers).concat());
+            let ours = ours.concat();
+            let theirs = expected(family, key, numbers).concat();
             let off = ours.iter().zip(&theirs).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
             assert!(ours.len() == theirs.len() && off < within, "{family} {key}: off by {off}");
         }
@@ -73,8 +74,10 @@ fn a_pruned_vocabulary_gives_the_same_embeddings() {
 #[test]
 fn neither_the_batch_nor_the_cache_changes_a_bit() {
     for family in ["siglip", "clip"] {
-        let (model, dir) = (Checkpoint::open(&fixture(family)).unwrap(), tempfile::tempdir().unwrap());
-        let (mut weights, all) = (model.load_weights().unwrap(), images(family, &model));
+        let model = Checkpoint::open(&fixture(family)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut weights = model.load_weights().unwrap();
+        let all = images(family, &model);
         let plain = frozen(Device::Cpu, &model, &weights, None);
         let alone = Vec::from_iter(all.iter().flat_map(|image| plain.embed_images(&[image]).unwrap()));
         let cached =

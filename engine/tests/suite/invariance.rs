@@ -83,7 +83,8 @@ fn prompts_that_join_a_batch_under_way_get_the_same_bits() {
         let mut groups = [m.request(0, 3, 150), m.request(1, 2, 1), m.request(2, 5, 66), m.request(1, 2, 65)];
         groups.iter_mut().for_each(|g| g.policy.stop.clear());
         let engine = m.engine(threads);
-        let (mut decoder, mut rollouts) = (engine.decoder(&m.weights).unwrap(), Vec::new());
+        let mut decoder = engine.decoder(&m.weights).unwrap();
+        let mut rollouts = Vec::new();
         for group in groups.chunks(1) {
             rollouts.extend(decoder.prefill(group, &|| false).unwrap());
             (0..3).for_each(|_| decoder.advance(&mut rollouts, &|| false).unwrap());

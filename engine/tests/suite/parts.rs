@@ -25,8 +25,10 @@ fn merged(m: &Model, engine: &Engine, params: &[f32]) -> Vec<f32> {
     let parts = engine.partition();
     for e in m.checkpoint.layout.entries() {
         let Some((a, b)) = parts.adapter(&e.name) else { continue };
-        let (rank, n) = (a.shape[0], a.shape[1]);
-        let (a, b) = (&params[a.range.clone()], &params[b.range.clone()]);
+        let rank = a.shape[0];
+        let n = a.shape[1];
+        let a = &params[a.range.clone()];
+        let b = &params[b.range.clone()];
         for (i, w) in out[e.range.clone()].iter_mut().enumerate() {
             let sum: f64 = (0..rank).map(|r| f64::from(b[i / n * rank + r]) * f64::from(a[r * n + i % n])).sum();
             *w += (sum * f64::from(parts.lora.as_ref().unwrap().scale())) as f32;
@@ -102,7 +104,8 @@ fn rollout_logprobs_are_those_of_training_with_adapters() {
 fn adapter_gradients_follow_from_the_merged_models() {
     let m = model_of("qwen2_5_vl");
     let e = engine(&m, &m.weights, &lora(3, &ADAPTED), false, 2);
-    let (params, parts) = (adapters(&e), e.partition().clone());
+    let params = adapters(&e);
+    let parts = e.partition().clone();
     let whole = merged(&m, &e, &params);
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
@@ -111,8 +114,12 @@ fn adapter_gradients_follow_from_the_merged_models() {
     let scale = f64::from(parts.lora.as_ref().unwrap().scale());
     for entry in m.checkpoint.layout.entries() {
         let Some((a, b)) = parts.adapter(&entry.name) else { continue };
-        let (rank, n, rows) = (a.shape[0], a.shape[1], b.shape[0]);
-        let (g, av, bv) = (&full[entry.range.clone()], &params[a.range.clone()], &params[b.range.clone()]);
+        let rank = a.shape[0];
+        let n = a.shape[1];
+        let rows = b.shape[0];
+        let g = &full[entry.range.clone()];
+        let av = &params[a.range.clone()];
+        let bv = &params[b.range.clone()];
         let da = (0..rank * n).map(|i| {
             (0..rows).map(|o| f64::from(bv[o * rank + i / n]) * f64::from(g[o * n + i % n])).sum::<f64>() * scale
         });
@@ -168,11 +175,13 @@ fn frozen_bf16_is_the_f32_engine_on_the_same_values() {
             rounded[e.range.clone()].iter_mut().for_each(|x| *x = half(*x));
         }
         let train = lora(4, &ADAPTED);
-        let (wide, narrow) = (engine(&m, &rounded, &train, false, 2), engine(&m, &m.weights, &train, true, 1));
+        let wide = engine(&m, &rounded, &train, false, 2);
+        let narrow = engine(&m, &m.weights, &train, true, 1);
         let params = adapters(&wide);
         let (groups, samples) = sampled(&m);
         let packs = m.packs(&groups, &samples);
-        let (a, b) = (gradient(wide, &params, &m, &packs), gradient(narrow, &params, &m, &packs));
+        let a = gradient(wide, &params, &m, &packs);
+        let b = gradient(narrow, &params, &m, &packs);
         assert!(a == b && norm(&a.0) > 0.0, "{family}");
     }
 }
@@ -214,7 +223,8 @@ fn checkpointing(m: &Model) {
 #[test]
 fn a_partition_holds_every_tensor_once_and_says_what_is_wrong() {
     let m = model_of("qwen2_5_vl");
-    let (config, layout) = (&m.checkpoint.config, &m.checkpoint.layout);
+    let config = &m.checkpoint.config;
+    let layout = &m.checkpoint.layout;
     let train = TrainSection { freeze: vec!["vision".into()], ..TrainSection::default() };
     let parts = Partition::of(config, layout, &train).unwrap();
     assert_eq!(parts.frozen.total() + parts.trainable.total(), layout.total());
@@ -247,7 +257,8 @@ fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
     for family in ["smolvlm", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "internvl"] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &with_projector(lora(2, &["v_proj"])), false, 2);
-        let (params, parts) = (adapters(&e), e.partition().clone());
+        let params = adapters(&e);
+        let parts = e.partition().clone();
         let (a, b, scale) = parts.projector_adapter().unwrap();
         assert_eq!((a.shape[0], scale), (3, 4.0));
         let logits = |e: &Engine, params: &[f32]| e.logits(params, &m.prompts[3]).unwrap();
@@ -271,7 +282,8 @@ fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
         };
         let found = gradient(e.clone(), &params, &m, &packs).0;
         for matrix in [a, b] {
-            let (range, step) = (matrix.range.clone(), 1e-3);
+            let range = matrix.range.clone();
+            let step = 1e-3;
             let size = norm(&found[range.clone()]);
             let moved = |by: f64| {
                 let mut params = params.clone();

@@ -22,7 +22,8 @@ fn roomy(dir: &Path) -> Option<FeatureCache> {
 
 /// Samples, and the bits of their gradient.
 fn step(m: &Model, engine: &Engine) -> (Vec<Vec<Sample>>, Vec<Vec<u32>>) {
-    let (params, groups) = (m.trainable_params(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
+    let params = m.trainable_params(engine);
+    let groups = [0, 1, 2, 3].map(|i| m.request(i, 2, 3));
     let samples = engine.generate(&params, &groups, &|| false).unwrap();
     let mut trainer = Trainer::new(engine.clone(), 1, AdamW::default());
     trainer.accumulate(&params, &m.packs(&groups, &samples), &m.policy(), &objective).unwrap();
@@ -36,15 +37,19 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
 #[test]
 fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
     for (family, on) in ["smolvlm", "qwen3_vl"].into_iter().flat_map(|f| [(f, Device::Cpu), (f, Device::CandleCpu)]) {
-        let (m, train, dir) = (model_of(family), with_projector(lora(2, &["v_proj"])), tempfile::tempdir().unwrap());
-        let (uncached, dir) = (engine(&m, on, &train, None), dir.path());
+        let m = model_of(family);
+        let train = with_projector(lora(2, &["v_proj"]));
+        let dir = tempfile::tempdir().unwrap();
+        let uncached = engine(&m, on, &train, None);
+        let dir = dir.path();
         let expected = step(&m, &uncached);
         let passes = |cache| {
             let engine = engine(&m, on, &train, cache);
             assert!(step(&m, &engine) == expected, "{family} on {on}");
             engine.frozen_tower_passes()
         };
-        let (cold, files) = (passes(roomy(dir)), entries(dir));
+        let cold = passes(roomy(dir));
+        let files = entries(dir);
         assert!(cold == files.len() as u64 && 2 * cold <= uncached.frozen_tower_passes());
         assert_eq!(passes(roomy(dir)), 0);
 
@@ -86,7 +91,8 @@ fn entries_belong_to_the_tower_the_processor_and_the_backend() {
 
 #[test]
 fn a_tower_that_is_trained_is_not_cached() {
-    let (m, dir) = (model_of("smolvlm"), tempfile::tempdir().unwrap());
+    let m = model_of("smolvlm");
+    let dir = tempfile::tempdir().unwrap();
     let train = TrainSection { freeze: vec!["language".into()], ..TrainSection::default() };
     step(&m, &engine(&m, Device::Cpu, &train, roomy(dir.path())));
     assert!(entries(dir.path()).is_empty());
@@ -97,8 +103,8 @@ fn a_model_that_is_frozen_as_a_whole_samples_on_both_backends() {
     let m = model_of("smolvlm");
     let Checkpoint { config, layout, .. } = &m.checkpoint;
     let parts = Partition { frozen: layout.clone(), ..Partition::full(quorum_model::Layout::new([]).into()) };
-    let (source, request) =
-        (quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts), [m.request(3, 1, 6)]);
+    let source = quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts);
+    let request = [m.request(3, 1, 6)];
     for on in [Device::Cpu, Device::CandleCpu] {
         let mut loader = Engine::loader_on(on, config, parts.clone(), source.bf16(), 1).unwrap();
         source

@@ -171,7 +171,8 @@ fn a_restored_trainer_goes_on_as_if_nothing_happened() {
         let stats = t.step(w, 1e-4).unwrap();
         assert!(stats.finite && stats.grad_norm > 0.0);
     };
-    let (mut a, mut w) = (Trainer::new(m.engine(2), 2, AdamW::default()), m.weights.clone());
+    let mut a = Trainer::new(m.engine(2), 2, AdamW::default());
+    let mut w = m.weights.clone();
     step(&mut a, &mut w);
     step(&mut a, &mut w);
     let saved = (a.state().m.to_vec(), a.state().v.to_vec(), a.state().t, w.clone());

@@ -45,7 +45,8 @@ pub fn broadcast(group: &mut Communicator, start: Instant, total: u64, mut way: 
             group.finish(NAME, start)?;
         }
         if i < count {
-            let (address, bytes) = (at(buffer, half(i)), len(i));
+            let address = at(buffer, half(i));
+            let bytes = len(i);
             group.begin(NAME, start, |nccl, communicator, stream| {
                 // SAFETY: the half holds the part, and is not touched until the stream is idle.
                 unsafe { (nccl.broadcast)(address, address, bytes, BYTE, 0, communicator, stream) }

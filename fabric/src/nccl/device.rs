@@ -28,7 +28,8 @@ impl Device {
     pub fn open(ordinal: usize) -> Result<Self, GpuError> {
         let driver = Driver::get()?;
         let check = |what: &str, code: Code| driver.check(&format!("CUDA device {ordinal}: {what}"), code);
-        let (mut device, mut context) = (0, std::ptr::null_mut());
+        let mut device = 0;
+        let mut context = std::ptr::null_mut();
         let mut opened =
             Self { driver, stream: std::ptr::null_mut(), copy_stream: std::ptr::null_mut(), buffer: 0, bytes: 0 };
         // SAFETY: each call writes one value through a valid pointer and reads values that earlier calls returned.
@@ -59,7 +60,8 @@ impl Device {
             // SAFETY: writes the address of a new allocation.
             let code = unsafe { (self.driver.allocate)(&mut buffer, bytes) };
             self.driver.check(&format!("{bytes} bytes of device memory"), code)?;
-            (self.buffer, self.bytes) = (buffer, bytes);
+            self.buffer = buffer;
+            self.bytes = bytes;
         }
         Ok(self.buffer)
     }
@@ -182,7 +184,8 @@ impl Device {
             // SAFETY: allocated here, freed once; an error leaves nothing to do.
             unsafe { (self.driver.free)(self.buffer) };
         }
-        (self.buffer, self.bytes) = (0, 0);
+        self.buffer = 0;
+        self.bytes = 0;
     }
 }
 

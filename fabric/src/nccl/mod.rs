@@ -46,7 +46,8 @@ pub fn at(buffer: u64, offset: usize) -> *mut c_void {
 /// # Errors
 /// NCCL cannot be loaded or finds no network interface.
 pub fn new_id() -> Result<Vec<u8>, CollectiveError> {
-    let (start, what) = (Instant::now(), "group id");
+    let start = Instant::now();
+    let what = "group id";
     let functions = Functions::get().map_err(|reason| CollectiveError::failed(what, start, reason))?;
     let mut id = ncclUniqueId { internal: [0; ID] };
     // SAFETY: writes 128 bytes.

@@ -35,8 +35,12 @@ pub(crate) struct Native {
 impl Native {
     /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
-        let (config, share, source, at) = (cx.config, cx.group.share(), cx.frozen()?, |e| cx.engine(e));
-        let (devices, threads) = (options.device.clone(), options.threads(config));
+        let config = cx.config;
+        let share = cx.group.share();
+        let source = cx.frozen()?;
+        let at = |e| cx.engine(e);
+        let devices = options.device.clone();
+        let threads = options.threads(config);
         let loader = Engine::loader_on(devices, &cx.model.config, cx.parts.clone(), source.bf16(), threads);
         let cache = FeatureCache::configured(&config.cache);
         let mut loader = loader.map_err(at)?.with_cache(cache).with_int8(config.model.int8);
@@ -63,9 +67,11 @@ impl Native {
 
 impl Backend for Native {
     fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
-        let (config, owned) = (cx.config, self.zero.owned());
+        let config = cx.config;
+        let owned = self.zero.owned();
         // Free the old state first, or a rollback would hold two copies. Zeros use no memory until written, and are the start model's moments.
-        (self.weights, self.reference) = Default::default();
+        self.weights = Default::default();
+        self.reference = Default::default();
         self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine(e))?;
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
         let loaded = checkpoint::load_newest(cx.run_dir, named, cx.parts, origin, &owned, cx.group)?;
@@ -159,7 +165,8 @@ impl Backend for Native {
     }
 
     fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
-        let (reply, optim) = (&cx.connection.session.reply, self.trainer.state());
+        let reply = &cx.connection.session.reply;
+        let optim = self.trainer.state();
         let state =
             checkpoint::state(cx.step, optim.t, &params_digest(&self.weights), &reply.run_id, &reply.config_digest);
         let teacher = self.reference.as_deref().filter(|_| cx.config.objective.averages());

@@ -44,7 +44,8 @@ pub(crate) struct Draft {
 impl Draft {
     /// An empty directory under a temporary name.
     pub(super) fn begin(run_dir: &Path, step: u64) -> Result<Self, CheckpointError> {
-        let (parent, name) = (run_dir.join("checkpoints"), name_of(step));
+        let parent = run_dir.join("checkpoints");
+        let name = name_of(step);
         let temporary = parent.join(format!(".tmp-{name}-{}", std::process::id()));
         remove(&temporary)?;
         let draft = Self { parent, temporary, name };
@@ -71,7 +72,8 @@ impl Draft {
         mut moments: BTreeMap<String, Entry>,
     ) -> Result<Written, CheckpointError> {
         let Contents { parts, state, weights, teacher } = held;
-        let (file, temporary) = (weights_file(parts), &self.temporary);
+        let file = weights_file(parts);
+        let temporary = &self.temporary;
         save_safetensors(&temporary.join(file), &parts.trainable, weights)?;
         if let Some(teacher) = teacher {
             save_safetensors(&temporary.join(TEACHER), &parts.trainable, teacher)?;

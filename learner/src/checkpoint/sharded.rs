@@ -28,7 +28,8 @@ fn parse(name: &str) -> Option<(usize, usize)> {
         .strip_suffix(".safetensors")?
         .split_once("-of-")
         .map(|(r, w)| (r.parse(), w.parse()))?;
-    let (rank, world): (usize, usize) = (rank.ok()?, world.ok()?);
+    let rank: usize = rank.ok()?;
+    let world: usize = world.ok()?;
     (rank >= 1 && rank <= world && file_of(rank - 1, world) == name).then(|| (rank - 1, world))
 }
 

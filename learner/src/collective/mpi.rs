@@ -51,7 +51,8 @@ impl Mpi {
         let (comm, found) = unsafe {
             let comm = ffi::RSMPI_COMM_WORLD;
             ffi::MPI_Comm_set_errhandler(comm, ffi::RSMPI_ERRORS_RETURN);
-            let (mut rank, mut size): (c_int, c_int) = (0, 0);
+            let mut rank: c_int = 0;
+            let mut size: c_int = 0;
             ffi::MPI_Comm_rank(comm, &mut rank);
             ffi::MPI_Comm_size(comm, &mut size);
             (comm, (rank as usize, size as usize))
@@ -138,7 +139,8 @@ impl Collective for Mpi {
             let parts: Vec<Range<usize>> = ranges.iter().map(|r| cut(r, at, piece)).collect();
             let (lengths, offsets) = counts(parts.iter().map(Range::len));
             let mine = parts.get(self.rank).and_then(|r| params.get(r.clone())).unwrap_or_default().to_vec();
-            let (own, total) = (mine.len() as c_int, parts.iter().map(Range::len).sum());
+            let own = mine.len() as c_int;
+            let total = parts.iter().map(Range::len).sum();
             let tables = vec![lengths, offsets];
             let (_, all) = self.staged(CALL, started, mine, total, tables, |s, r, t, comm, request| unsafe {
                 let kind = ffi::RSMPI_FLOAT;

@@ -10,7 +10,8 @@ const DEVICES: [&str; 2] = ["candle-cpu", "candle-cpu+candle-cpu"];
 
 /// Steps over the same groups on a device.
 fn learn(device: &str, items: &[v1::BatchItem]) -> learning::Outcome {
-    let (dir, mut config) = (tempfile::tempdir().unwrap(), training());
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = training();
     config.objective.beta = 0.05;
     let batches = (0..3).map(|step| (head(step, items), learning::at(step, items))).collect();
     learn_on(device, &config, dir.path(), v1::LearnerStart::default(), batches, vec![Box::new(OneRank)], 1)
@@ -44,20 +45,23 @@ fn compare(cpu: &learning::Outcome, candle: &learning::Outcome) {
     candle.result.as_ref().unwrap();
     for step in 0..3 {
         for name in ["grad_norm", "loss", "entropy", "kl", "ratio_mean"] {
-            let (a, b) = (cpu.metric(step, name), candle.metric(step, name));
+            let a = cpu.metric(step, name);
+            let b = candle.metric(step, name);
             assert!((a - b).abs() <= 2e-3 * b.abs() + 1e-5, "step {step}: {name} is {a} on cpu and {b} on candle");
         }
     }
     // On the policy itself: the mismatch to the worker is rounding, and it is measured.
-    let (exact, near) = (cpu.metric(0, "mismatch_nats"), candle.metric(0, "mismatch_nats"));
+    let exact = cpu.metric(0, "mismatch_nats");
+    let near = candle.metric(0, "mismatch_nats");
     assert!(exact == 0.0 && near > 0.0 && near < 1e-4, "{exact} and {near}");
     assert!(candle.metric(0, "grad_norm") > 0.0 && candle.metric(1, "kl") > 0.0);
     // One step of Adam moves a weight by the learning rate wherever the gradient is; three keep the distance small.
     let weights = |o: &learning::Outcome| o.fake.inside().weights[&3].clone();
-    let (a, b) = (weights(cpu), weights(candle));
+    let a = weights(cpu);
+    let b = weights(candle);
     let norm = |x: &mut dyn Iterator<Item = f32>| x.map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt();
     let start = cpu.fake.inside().weights[&0].clone();
-    let (apart, moved) =
-        (norm(&mut a.iter().zip(&b).map(|(a, b)| a - b)), norm(&mut a.iter().zip(&start).map(|(a, b)| a - b)));
+    let apart = norm(&mut a.iter().zip(&b).map(|(a, b)| a - b));
+    let moved = norm(&mut a.iter().zip(&start).map(|(a, b)| a - b));
     assert!(moved > 0.0 && apart < 0.05 * moved, "weights are {apart} apart after moving by {moved}");
 }

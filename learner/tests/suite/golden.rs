@@ -89,7 +89,8 @@ fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
             near(&format!("{name}, step {step}, {metric_name}"), got, want.as_f64().unwrap(), relative, absolute);
         }
     }
-    let (start, weights) = (model.load_weights().unwrap(), outcome.fake.inside().weights[&2].clone());
+    let start = model.load_weights().unwrap();
+    let weights = outcome.fake.inside().weights[&2].clone();
     for (tensor, want) in case["moved"].as_object().unwrap() {
         let range = model.layout.get(tensor).unwrap().range.clone();
         let change: Vec<f64> = range.map(|i| f64::from(weights[i]) - f64::from(start[i])).collect();
@@ -108,7 +109,8 @@ fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
 
 #[test]
 fn every_setting_does_what_another_implementation_says() {
-    let (golden, model) = (golden(), Checkpoint::open(&learning::support::fixture(MODEL)).unwrap());
+    let golden = golden();
+    let model = Checkpoint::open(&learning::support::fixture(MODEL)).unwrap();
     let encoded = model.processor.encode_prompt(golden["text"].as_str().unwrap(), &[]).unwrap();
     assert_eq!(serde_json::json!(encoded.ids), golden["ids"]);
     let paraphrases = [golden["paraphrase"].as_str().unwrap().to_owned()];

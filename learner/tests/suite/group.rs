@@ -86,7 +86,8 @@ fn all_ranks_hear_of_the_failure_of_one_and_of_difference() {
 
 /// Two steps of the loop with `ranks`, the first with a checkpoint; or from that checkpoint, the second alone.
 fn two_steps(config: &RunConfig, dir: &Path, items: &[v1::BatchItem], ranks: usize, resume: bool) -> Outcome {
-    let (first, second) = (at(0, items), at(1, items));
+    let first = at(0, items);
+    let second = at(1, items);
     let mut checkpointed = head(0, &first);
     checkpointed.checkpoint = true;
     let mut batches = vec![(checkpointed, first), (head(1, &second), second)];

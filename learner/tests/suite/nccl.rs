@@ -16,7 +16,8 @@ fn timeout(milliseconds: u64) -> Timeout {
 /// Runs `body` as every rank of a group of `world`.
 fn ranks<T: Send>(world: usize, milliseconds: u64, body: impl Fn(Nccl) -> T + Sync) -> Vec<T> {
     let id = new_id().unwrap();
-    let (id, body) = (&id, &body);
+    let id = &id;
+    let body = &body;
     std::thread::scope(|scope| {
         let rank = |rank| {
             scope.spawn(move || {
@@ -76,7 +77,8 @@ fn a_rank_that_never_comes_is_an_error_in_time() {
     if !inside("nccl::a_rank_that_never_comes_is_an_error_in_time") {
         return;
     }
-    let (start, id) = (Instant::now(), new_id().unwrap());
+    let start = Instant::now();
+    let id = new_id().unwrap();
     let error = Communicator::form(&id, 0, 2, 0, timeout(300)).err().unwrap();
     assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     assert!(matches!(error, CollectiveError::Late { .. }));

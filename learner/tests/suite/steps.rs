@@ -38,8 +38,11 @@ fn threads_change_no_bit_and_every_setting_is_exact() {
     let items = sample(&config);
     let mut digests = Vec::new();
     for (parts, beta, mean) in [(1, 0.0, LossMean::Sequence), (2, 0.05, LossMean::Token), (3, 0.0, LossMean::Token)] {
-        (config.optim.gradient_batches, config.objective.beta, config.objective.loss_mean) = (parts, beta, mean);
-        let (one, three) = (one_step(&config, &items, 1), one_step(&config, &items, 3));
+        config.optim.gradient_batches = parts;
+        config.objective.beta = beta;
+        config.objective.loss_mean = mean;
+        let one = one_step(&config, &items, 1);
+        let three = one_step(&config, &items, 3);
         assert_eq!(one.digest(0), three.digest(0));
         assert_eq!(one.metric_bits(0), three.metric_bits(0));
         assert_eq!(one.metric(0, "mismatch_nats"), 0.0);
@@ -58,7 +61,8 @@ fn a_resumed_run_ends_in_the_same_bits() {
     let config = training();
     let items = sample(&config);
     let dir = tempfile::tempdir().unwrap();
-    let (first, second) = (at(0, &items), at(1, &items));
+    let first = at(0, &items);
+    let second = at(1, &items);
     let mut checkpointed = head(0, &first);
     checkpointed.checkpoint = true;
     let batches = vec![(checkpointed, first.clone()), (head(1, &second), second.clone())];
@@ -99,7 +103,8 @@ fn dropped_and_quarantined_groups_move_nothing() {
     let mut items = sample(&config);
     for (i, group) in items.iter_mut().filter_map(|i| i.group.as_mut()).enumerate() {
         if i == 0 {
-            (group.completions, group.rewards) = (Vec::new(), Vec::new());
+            group.completions = Vec::new();
+            group.rewards = Vec::new();
         } else {
             group.rewards.fill(1.0);
         }
@@ -140,7 +145,8 @@ fn a_worker_that_computes_alike_and_differs_is_named_and_nothing_is_trained() {
     let mut items = sample(&config);
     let by = |items: &mut [v1::BatchItem], set: &str| {
         for (prompt_index, group) in items.iter_mut().filter_map(|i| i.group.as_mut()).enumerate() {
-            (group.worker, group.instruction_set) = (format!("worker-{prompt_index}"), set.to_owned());
+            group.worker = format!("worker-{prompt_index}");
+            group.instruction_set = set.to_owned();
         }
     };
     let shift = |items: &mut [v1::BatchItem], prompt_index: usize, nats: f32| {
@@ -231,7 +237,8 @@ fn supervised_tuning_lowers_its_loss() {
     for group in items.iter_mut().filter_map(|i| i.group.as_mut()) {
         group.completions.truncate(1);
         group.completions[0].logprobs.fill(0.0);
-        (group.rewards, group.vote_json) = (vec![1.0], String::new());
+        group.rewards = vec![1.0];
+        group.vote_json = String::new();
     }
     let dir = tempfile::tempdir().unwrap();
     let batches = (0..4).map(|step| (head(step, &items), at(step, &items))).collect();
@@ -246,7 +253,8 @@ fn supervised_tuning_lowers_its_loss() {
 #[test]
 fn only_what_the_teacher_is_paid_for_is_imitated() {
     let mut config = training();
-    (config.objective.kind, config.teacher.samples) = (ObjectiveKind::Imitation, 4);
+    config.objective.kind = ObjectiveKind::Imitation;
+    config.teacher.samples = 4;
     let mut items = sample(&config);
     for group in items.iter_mut().filter_map(|i| i.group.as_mut()) {
         group.completions.truncate(1);
@@ -285,7 +293,9 @@ fn numbers_that_are_not_finite_skip_their_gradient_batch_and_are_counted() {
 #[test]
 fn a_group_in_several_passes_has_the_same_gradient() {
     let mut config = training();
-    (config.objective.beta, config.optim.gradient_batches, config.optim.grad_clip) = (0.05, 1, 0.0);
+    config.objective.beta = 0.05;
+    config.optim.gradient_batches = 1;
+    config.optim.grad_clip = 0.0;
     // A part that is split into as many passes as it has sequences, into some, and not at all; large epsilon: Adam's first step does not turn
     // rounding of near-zero gradients into signs.
     config.optim.epsilon = 1.0;
@@ -303,7 +313,8 @@ fn a_group_in_several_passes_has_the_same_gradient() {
         let apart = weights(&whole).iter().zip(weights(&split)).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
         assert!(apart < 1e-4 * moved, "{apart} of {moved}");
         for metric_name in ["loss", "kl", "entropy", "grad_norm", "tokens", "groups_used"] {
-            let (a, b) = (whole.metric(0, metric_name), split.metric(0, metric_name));
+            let a = whole.metric(0, metric_name);
+            let b = split.metric(0, metric_name);
             assert!((a - b).abs() <= 1e-5 * a.abs().max(1e-3), "{metric_name}: {a} and {b}");
         }
         assert_eq!(split.metric(0, "mismatch_nats"), 0.0);
@@ -339,7 +350,8 @@ fn masked_responses_count_in_the_baseline_and_teach_nothing() {
 
 #[test]
 fn after_a_rollback_a_step_is_that_of_a_learner_that_never_went_astray() {
-    let (mut config, dir) = (training(), tempfile::tempdir().unwrap());
+    let mut config = training();
+    let dir = tempfile::tempdir().unwrap();
     // Augmentations differ from step to step.
     config.view.count = 1;
     let items = sample(&config);
@@ -369,7 +381,8 @@ fn after_rollbacks_groups_must_agree_more() {
     use quorum_learner::batch::{Batch, Usage};
     let mut config = training();
     let mut items = sample(&config);
-    (config.rollout.reward, config.rollout.group_size) = (RewardSource::Majority, 10);
+    config.rollout.reward = RewardSource::Majority;
+    config.rollout.group_size = 10;
     config.vote = quorum_core::vote::VoteRule::default();
     for (item, alike) in items.iter_mut().zip([2, 4, 6]) {
         let answers: Vec<_> = (1..=10).map(|i: u32| Some(i.max(alike).to_string())).collect();

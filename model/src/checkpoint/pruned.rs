@@ -53,7 +53,8 @@ impl Checkpoint {
             .insert("vocab_size".into(), tokens.len().into());
         files.retain(|name, _| !TOKENIZER.contains(&name.as_str()));
         files.extend([(CONFIG.into(), to_text(&config).into()), (TOKENIZER[0].into(), NO_TOKENS.into())]);
-        let (table, tokens) = (self.config.spec().embedding.name.clone(), Arc::<[u32]>::from_iter(tokens));
+        let table = self.config.spec().embedding.name.clone();
+        let tokens = Arc::<[u32]>::from_iter(tokens);
         Ok(Self {
             processor: self.processor.pruned_to(tokens.clone()),
             dir: self.dir,

@@ -45,11 +45,14 @@ impl RopeScaling {
             Self::Yarn { factor, beta_fast, beta_slow, truncate, original_max_positions, .. } => {
                 let dim = head_dim as f64;
                 let pair_of = |turns: f64| dim * (original_max_positions / (turns * TAU)).ln() / (2.0 * theta.ln());
-                let (mut first, mut last) = (pair_of(beta_fast), pair_of(beta_slow));
+                let mut first = pair_of(beta_fast);
+                let mut last = pair_of(beta_slow);
                 if truncate {
-                    (first, last) = (first.floor(), last.ceil());
+                    first = first.floor();
+                    last = last.ceil();
                 }
-                let (first, mut last) = (first.max(0.0), last.min(dim - 1.0));
+                let first = first.max(0.0);
+                let mut last = last.min(dim - 1.0);
                 if first == last {
                     last += 0.001;
                 }

@@ -123,13 +123,15 @@ struct Shapes {
 
 impl Shapes {
     fn of(v: &VisionConfig) -> Self {
-        let (width, inner) = (v.hidden_size, v.intermediate_size);
+        let width = v.hidden_size;
+        let inner = v.intermediate_size;
         Self { width, inner, heads: v.num_heads, eps: v.norm_eps, activation: v.activation }
     }
 
     fn mlp(self, at: &str) -> Mlp {
         let linear = |name: &str, shape: [usize; 2]| Linear::new(&format!("{at}.mlp.{name}"), &shape, true);
-        let (up, down) = (linear("fc1", [self.inner, self.width]), linear("fc2", [self.width, self.inner]));
+        let up = linear("fc1", [self.inner, self.width]);
+        let down = linear("fc2", [self.width, self.inner]);
         Mlp { up, activation: Some(self.activation), down }
     }
 
@@ -153,7 +155,8 @@ fn tensor(name: impl Into<String>, shape: &[usize]) -> Tensor {
 }
 
 fn describe(v: &VisionConfig) -> VisionSpec {
-    let (width, clip) = (v.hidden_size, is_clip(v.tower));
+    let width = v.hidden_size;
+    let clip = is_clip(v.tower);
     let kernel = [width, v.in_channels, v.patch_size, v.patch_size];
     let positions = [v.num_position_embeddings + usize::from(clip), width];
     let projection = clip.then(|| Step::Linear(Linear::new("visual_projection", &[v.out_hidden_size, width], false)));
@@ -189,8 +192,10 @@ fn attention_pool(v: &VisionConfig) -> AttentionPool {
 
 /// The parts of a whole model.
 pub(super) fn spec(config: &ModelConfig, v: &VisionConfig) -> ModelSpec {
-    let (text, clip) = (&config.text, is_clip(v.tower));
-    let (width, eps) = (text.hidden_size, text.rms_norm_eps);
+    let text = &config.text;
+    let clip = is_clip(v.tower);
+    let width = text.hidden_size;
+    let eps = text.rms_norm_eps;
     let shapes = Shapes { width, inner: text.intermediate_size, heads: text.num_heads, eps, ..Shapes::of(v) };
     let table = |name: &str, rows| Tensor::weight(&config.text_name(&format!("embeddings.{name}")), &[rows, width]);
     let head = if clip { "text_projection" } else { "text_model.head" };

@@ -43,8 +43,11 @@ fn layer(config: &ModelConfig, i: usize) -> Layer {
 }
 
 fn attention(config: &ModelConfig, at: &str) -> Attention {
-    let (text, gated) = (&config.text, config.family.decoder.hybrid);
-    let (width, q, kv) = (text.hidden_size, text.num_heads * text.head_dim, text.num_kv_heads * text.head_dim);
+    let text = &config.text;
+    let gated = config.family.decoder.hybrid;
+    let width = text.hidden_size;
+    let q = text.num_heads * text.head_dim;
+    let kv = text.num_kv_heads * text.head_dim;
     let qkv = [("q_proj", if gated { 2 * q } else { q }), ("k_proj", kv), ("v_proj", kv)];
     Attention {
         qkv: Linear::fused(qkv.map(|(name, rows)| Linear::new(&format!("{at}.{name}"), &[rows, width], text.qkv_bias))),
@@ -61,7 +64,8 @@ fn attention(config: &ModelConfig, at: &str) -> Attention {
 }
 
 fn delta_net(text: &TextConfig, d: &DeltaConfig, at: &str) -> Attention {
-    let (width, values) = (text.hidden_size, d.value_heads * d.value_dim);
+    let width = text.hidden_size;
+    let values = d.value_heads * d.value_dim;
     let channels = 2 * d.key_heads * d.key_dim + values;
     let inputs = [("qkv", channels), ("z", values), ("b", d.value_heads), ("a", d.value_heads)];
     let [a_log, dt_bias] =

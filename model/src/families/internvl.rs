@@ -46,7 +46,9 @@ const fn tower(describe: fn(&VisionConfig) -> VisionSpec) -> Tower {
 }
 
 fn describe<const QKV_BIAS: bool>(v: &VisionConfig) -> VisionSpec {
-    let (width, out, (norm, [first, second])) = (v.hidden_size, v.out_hidden_size, v.tower.merger);
+    let width = v.hidden_size;
+    let out = v.out_hidden_size;
+    let (norm, [first, second]) = v.tower.merger;
     let tensor = |name: &str, shape: &[usize]| Tensor { name: v.module(name), shape: shape.to_vec() };
     let layer = |at: String| {
         let linear = |name, bias| Linear::new(&v.module(&format!("{at}.attention.{name}")), &[width, width], bias);
@@ -111,7 +113,8 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
         }
     }
     let d = &tower.defaults;
-    let (patch_size, tile) = (side(c, "patch_size", MAX_PATCH, d.patch_size)?, side(c, "image_size", MAX_EDGE, 448)?);
+    let patch_size = side(c, "patch_size", MAX_PATCH, d.patch_size)?;
+    let tile = side(c, "image_size", MAX_EDGE, 448)?;
     if !tile.is_multiple_of(2 * patch_size) {
         return Err(c.error("image_size", format!("is {tile}; it must be an even multiple of patch_size {patch_size}")));
     }

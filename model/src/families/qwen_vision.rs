@@ -22,7 +22,8 @@ pub(super) const DESIGN: VisionDesign = VisionDesign {
 };
 
 fn describe(v: &VisionConfig) -> VisionSpec {
-    let (width, rows) = (v.hidden_size, v.num_position_embeddings);
+    let width = v.hidden_size;
+    let rows = v.num_position_embeddings;
     let layer = |at: String| Layer {
         norms: ["norm1", "norm2"].map(|name| v.norm(&format!("{at}.{name}"), width)),
         attention: Attention::bidirectional(
@@ -51,7 +52,8 @@ fn describe(v: &VisionConfig) -> VisionSpec {
 
 /// A norm, before or after the shuffle, and a two-layer MLP.
 fn merger(v: &VisionConfig, at: &str, norm_first: bool) -> Vec<Step> {
-    let ((norm, [first, second]), merged) = (v.tower.merger, v.merged_size());
+    let (norm, [first, second]) = v.tower.merger;
+    let merged = v.merged_size();
     let norm = |width| Step::Norm(v.norm(&format!("{at}.{norm}"), width));
     let linear = |name, n_out| Step::Linear(v.linear(&format!("{at}.{name}"), n_out, merged));
     let [a, b] = if norm_first { [norm(v.hidden_size), Step::Shuffle] } else { [Step::Shuffle, norm(merged)] };

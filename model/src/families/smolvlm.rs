@@ -100,7 +100,8 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
     let patch_size = c.size_or("patch_size", MAX_PATCH, d.patch_size)?;
     let merge = root.size_or("scale_factor", MAX_MERGE, d.spatial_merge_size)?;
     let vision = read_tiled(c, tower, text, c.size_or("image_size", MAX_EDGE, 224)?, patch_size, merge)?;
-    let (side, factor) = (vision.position_grid(), vision.spatial_merge_size);
+    let side = vision.position_grid();
+    let factor = vision.spatial_merge_size;
     if side == 0 || !side.is_multiple_of(factor) {
         let problem = format!("gives {side} patches a side; that must be a positive multiple of scale_factor {factor}");
         return Err(c.error("image_size", problem));

@@ -79,7 +79,8 @@ impl VisionConfig {
 
     /// The MLP of the encoder layer called `layer`.
     pub(super) fn mlp(&self, layer: &str) -> Mlp {
-        let (width, inner) = (self.hidden_size, self.intermediate_size);
+        let width = self.hidden_size;
+        let inner = self.intermediate_size;
         match self.tower.mlp {
             TowerMlp::Gated => Mlp::swiglu(&self.module(&format!("{layer}.mlp")), width, inner, true),
             TowerMlp::Layers([up, down]) => Mlp {

@@ -53,7 +53,8 @@ impl<'a> Cursor<'a> {
     pub fn take(&mut self, n: u64, what: &str) -> Result<&'a [u8], GgufError> {
         let left = self.bytes.get(self.at..).unwrap_or_default();
         let part = usize::try_from(n).ok().and_then(|n| left.get(..n)).ok_or_else(|| {
-            let (at, left) = (self.at, left.len());
+            let at = self.at;
+            let left = left.len();
             GgufError::Truncated(format!("{what} at byte {at} needs {n} bytes, but {left} are left"))
         })?;
         self.at += part.len();

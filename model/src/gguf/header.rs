@@ -142,19 +142,24 @@ impl<'a> Entry<'a> {
 /// The bytes of each tensor. Tensors lie inside the data section and never overlap.
 fn locate<'a>(mut entries: Vec<Entry<'a>>, data: &'a [u8]) -> Result<BTreeMap<&'a str, Stored<'a>>, GgufError> {
     entries.sort_by_key(|e| e.offset);
-    let (mut free, mut last) = (0, "");
+    let mut free = 0;
+    let mut last = "";
     let mut tensors = BTreeMap::new();
     for e in entries {
         if e.offset < free {
             return Err(GgufError::Damaged(format!("tensors {last} and {} overlap", e.name)));
         }
         let end = e.offset.checked_add(e.size).filter(|&end| end <= data.len() as u64).ok_or_else(|| {
-            let (name, from, to, all) = (e.name, e.offset, e.offset.saturating_add(e.size), data.len());
+            let name = e.name;
+            let from = e.offset;
+            let to = e.offset.saturating_add(e.size);
+            let all = data.len();
             GgufError::Truncated(format!("tensor {name} needs bytes {from} to {to} of the data, which has {all}"))
         })?;
         // Both fit usize, being at most the length of the data.
         let bytes = &data[e.offset as usize..end as usize];
-        (free, last) = (end, e.name);
+        free = end;
+        last = e.name;
         let stored = Stored { shape: e.shape, quant: e.quant, data: bytes };
         if tensors.insert(e.name, stored).is_some() {
             return Err(GgufError::Damaged(format!("tensor {} appears twice", e.name)));

@@ -4,8 +4,10 @@ use super::legacy::half;
 
 /// 16 bytes of scale and minimum, 64 bytes of 2-bit values, scale and minimum of the whole.
 pub(super) fn q2_k(block: &[u8; 84], out: &mut [f32; 256]) {
-    let (scales, quants) = (&block[..16], &block[16..80]);
-    let (scale, minimum) = (half(block, 80), half(block, 82));
+    let scales = &block[..16];
+    let quants = &block[16..80];
+    let scale = half(block, 80);
+    let minimum = half(block, 82);
     for (i, x) in out.iter_mut().enumerate() {
         let sub = scales[i / 16];
         let q = two_bits(quants, i);
@@ -15,7 +17,9 @@ pub(super) fn q2_k(block: &[u8; 84], out: &mut [f32; 256]) {
 
 /// 32 bytes of third bits, 64 bytes of 2-bit values, 12 bytes of 6-bit scales, the scale of the whole.
 pub(super) fn q3_k(block: &[u8; 110], out: &mut [f32; 256]) {
-    let (high, quants, packed) = (&block[..32], &block[32..96], &block[96..108]);
+    let high = &block[..32];
+    let quants = &block[32..96];
+    let packed = &block[96..108];
     let scale = half(block, 108);
     for (i, x) in out.iter_mut().enumerate() {
         let s = i / 16;
@@ -30,11 +34,14 @@ pub(super) fn q3_k(block: &[u8; 110], out: &mut [f32; 256]) {
 
 /// Scale and minimum of the whole, 12 bytes of 6-bit scales and minima, 128 bytes of 4-bit values.
 pub(super) fn q4_k(block: &[u8; 144], out: &mut [f32; 256]) {
-    let (scale, minimum) = (half(block, 0), half(block, 2));
-    let (packed, quants) = (&block[4..16], &block[16..]);
+    let scale = half(block, 0);
+    let minimum = half(block, 2);
+    let packed = &block[4..16];
+    let quants = &block[16..];
     for (s, values) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
         let (sub, sub_minimum) = scale_and_minimum(packed, s);
-        let (d, m) = (scale * f32::from(sub), minimum * f32::from(sub_minimum));
+        let d = scale * f32::from(sub);
+        let m = minimum * f32::from(sub_minimum);
         for (l, x) in values.iter_mut().enumerate() {
             *x = d * f32::from(quants[s / 2 * 32 + l] >> (4 * (s % 2)) & 15) - m;
         }
@@ -43,11 +50,15 @@ pub(super) fn q4_k(block: &[u8; 144], out: &mut [f32; 256]) {
 
 /// As [`q4_k`], with 32 bytes of fifth bits before the values.
 pub(super) fn q5_k(block: &[u8; 176], out: &mut [f32; 256]) {
-    let (scale, minimum) = (half(block, 0), half(block, 2));
-    let (packed, high, quants) = (&block[4..16], &block[16..48], &block[48..]);
+    let scale = half(block, 0);
+    let minimum = half(block, 2);
+    let packed = &block[4..16];
+    let high = &block[16..48];
+    let quants = &block[48..];
     for (s, values) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
         let (sub, sub_minimum) = scale_and_minimum(packed, s);
-        let (d, m) = (scale * f32::from(sub), minimum * f32::from(sub_minimum));
+        let d = scale * f32::from(sub);
+        let m = minimum * f32::from(sub_minimum);
         for (l, x) in values.iter_mut().enumerate() {
             let q = quants[s / 2 * 32 + l] >> (4 * (s % 2)) & 15 | (high[l] >> s & 1) << 4;
             *x = d * f32::from(q) - m;
@@ -57,10 +68,14 @@ pub(super) fn q5_k(block: &[u8; 176], out: &mut [f32; 256]) {
 
 /// 128 bytes of low 4 bits, 64 bytes of high 2 bits, 16 signed scales, the scale of the whole.
 pub(super) fn q6_k(block: &[u8; 210], out: &mut [f32; 256]) {
-    let (low, high, scales) = (&block[..128], &block[128..192], &block[192..208]);
+    let low = &block[..128];
+    let high = &block[128..192];
+    let scales = &block[192..208];
     let scale = half(block, 208);
     for (i, x) in out.iter_mut().enumerate() {
-        let (part, quarter, l) = (i / 128, i % 128 / 32, i % 32);
+        let part = i / 128;
+        let quarter = i % 128 / 32;
+        let l = i % 32;
         let nibble = low[part * 64 + quarter % 2 * 32 + l] >> (4 * (quarter / 2)) & 15;
         let q = i32::from(nibble | two_bits(high, i) << 4) - 32;
         *x = scale * f32::from(scales[i / 16].cast_signed()) * q as f32;

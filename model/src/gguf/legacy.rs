@@ -17,7 +17,8 @@ pub(super) fn q4_0(block: &[u8; 18], out: &mut [f32; 32]) {
 
 /// Scale, minimum, 16 bytes of two values each.
 pub(super) fn q4_1(block: &[u8; 20], out: &mut [f32; 32]) {
-    let (scale, minimum) = (half(block, 0), half(block, 2));
+    let scale = half(block, 0);
+    let minimum = half(block, 2);
     for (i, x) in out.iter_mut().enumerate() {
         *x = f32::from(nibble(&block[4..], i)) * scale + minimum;
     }
@@ -34,7 +35,8 @@ pub(super) fn q5_0(block: &[u8; 22], out: &mut [f32; 32]) {
 
 /// Scale, minimum, 32 fifth bits, 16 bytes of two values each.
 pub(super) fn q5_1(block: &[u8; 24], out: &mut [f32; 32]) {
-    let (scale, minimum) = (half(block, 0), half(block, 2));
+    let scale = half(block, 0);
+    let minimum = half(block, 2);
     for (i, x) in out.iter_mut().enumerate() {
         let q = nibble(&block[8..], i) | bit(&block[4..], i) << 4;
         *x = f32::from(q) * scale + minimum;

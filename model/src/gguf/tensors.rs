@@ -50,14 +50,17 @@ pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planne
     }
     let known: BTreeSet<&str> = list.iter().map(|w| w.gguf.as_str()).chain([rope::FACTORS]).collect();
     if let Some(other) = gguf.tensors.keys().find(|name| !known.contains(*name)) {
-        let (family, layers) = (shapes.family.model_type, shapes.layers);
+        let family = shapes.family.model_type;
+        let layers = shapes.layers;
         let problem = format!("tensor {other}, which is no part of a {family} model of {layers} layers");
         return Err(GgufError::Conversion(problem));
     }
     let find = |w: TensorSpec| {
         let source = gguf.tensor(&w.gguf)?;
         if source.shape != w.shape {
-            let (name, found, given) = (w.gguf, &source.shape, w.shape);
+            let name = w.gguf;
+            let found = &source.shape;
+            let given = w.shape;
             let problem = format!("tensor {name} of shape {found:?} where its metadata gives {given:?}");
             return Err(GgufError::Contradiction(problem));
         }
@@ -68,7 +71,8 @@ pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planne
 
 /// The tensors of one block.
 fn block(s: &Shapes, layer: usize) -> Vec<TensorSpec> {
-    let (q, kv) = (s.heads * s.head_dim, s.kv_heads * s.head_dim);
+    let q = s.heads * s.head_dim;
+    let kv = s.kv_heads * s.head_dim;
     let here = |gguf: &str, hub: &str, shape: &[usize]| {
         tensor_spec(format!("blk.{layer}.{gguf}"), format!("model.layers.{layer}.{hub}"), shape)
     };

@@ -22,7 +22,9 @@ pub fn parse_json(bytes: &[u8]) -> Result<Value, serde_json::Error> {
 /// The bytes with each of [`NAMES`] outside strings as a marked string; `None` if there is none.
 fn marked(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(bytes.len() + 64);
-    let (mut at, mut inside, mut found) = (0, false, false);
+    let mut at = 0;
+    let mut inside = false;
+    let mut found = false;
     while let Some(&byte) = bytes.get(at) {
         if inside && byte == b'\\' {
             out.extend(bytes.iter().skip(at).take(2));

@@ -16,7 +16,9 @@ pub fn smart_resize(
     min_pixels: usize,
     max_pixels: usize,
 ) -> Result<(usize, usize), ModelError> {
-    let (h, w, f) = (height as f64, width as f64, factor as f64);
+    let h = height as f64;
+    let w = width as f64;
+    let f = factor as f64;
     if height == 0 || width == 0 {
         return Err(ModelError::Image(format!("is empty ({width}×{height} pixels)")));
     }
@@ -27,7 +29,8 @@ pub fn smart_resize(
     }
     // Half to even, and a side may become 0 here: the min_pixels branch mends that.
     let round = |side: f64| (side / f).round_ties_even() * f;
-    let (mut out_h, mut out_w) = (round(h), round(w));
+    let mut out_h = round(h);
+    let mut out_w = round(w);
     if out_h * out_w > max_pixels as f64 {
         let beta = (h * w / max_pixels as f64).sqrt();
         out_h = f.max((h / beta / f).floor() * f);

@@ -108,13 +108,18 @@ impl Patches {
 impl ImageProcessor {
     /// Normalises and cuts an image whose sides are multiples of patch × merge: each patch that is named, into its row.
     fn cut<'a>(&self, image: &RgbImage, rows: impl Iterator<Item = (usize, &'a mut [f32])>) {
-        let (p, m, levels) = (self.patch_size, self.merge_size, &*self.levels);
-        let (windows, stride) = (image.width() as usize / (p * m), image.width() as usize * 3);
+        let p = self.patch_size;
+        let m = self.merge_size;
+        let levels = &*self.levels;
+        let windows = image.width() as usize / (p * m);
+        let stride = image.width() as usize * 3;
         // A patch is made here, so that its row is written from its first number to its last.
         let mut planes = vec![0.0; 3 * p * p];
         for (i, row) in rows {
-            let (window, cell) = (i / (m * m), i % (m * m));
-            let (top, left) = ((window / windows * m + cell / m) * p, (window % windows * m + cell % m) * p);
+            let window = i / (m * m);
+            let cell = i % (m * m);
+            let top = (window / windows * m + cell / m) * p;
+            let left = (window % windows * m + cell % m) * p;
             // The next patch's end, in all its lines at once: the processor does not fetch ahead in so many.
             let ahead = image.as_raw().iter().skip(top * stride + (left + 2 * p) * 3).step_by(stride).take(p);
             std::hint::black_box(ahead.fold(0, |all, byte| all | byte));
@@ -123,7 +128,9 @@ impl ImageProcessor {
             for y in 0..p {
                 let (pixels, _) = image.as_raw()[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
                 let line = y * p..(y + 1) * p;
-                let (red, green, blue) = (&mut red[line.clone()], &mut green[line.clone()], &mut blue[line]);
+                let red = &mut red[line.clone()];
+                let green = &mut green[line.clone()];
+                let blue = &mut blue[line];
                 for (x, pixel) in pixels.iter().enumerate() {
                     [red[x], green[x], blue[x]] = [0, 1, 2].map(|c| levels[c][usize::from(pixel[c])]);
                 }

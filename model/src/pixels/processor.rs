@@ -209,7 +209,8 @@ fn resample(c: &Object, number: u8, name: &str) -> Result<(), ModelError> {
 
 /// Normalised value of every grey level per channel, in the reference's order of roundings. `mean` and `std` are the defaults.
 fn levels(c: &Object, mean: [f32; 3], std: [f32; 3]) -> Result<[[f32; 256]; 3], ModelError> {
-    let (mean, std) = (triple(c, "image_mean", mean)?, triple(c, "image_std", std)?);
+    let mean = triple(c, "image_mean", mean)?;
+    let std = triple(c, "image_std", std)?;
     if std.iter().any(|&s| s <= 0.0) {
         return Err(c.error("image_std", "must be positive"));
     }

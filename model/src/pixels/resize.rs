@@ -28,7 +28,8 @@ pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage
 
 /// The same with any filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much as the width.
 pub(super) fn resize_with(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbImage {
-    let (in_w, in_h) = (image.width() as usize, image.height() as usize);
+    let in_w = image.width() as usize;
+    let in_h = image.height() as usize;
     match in_h.saturating_sub(height) > 2 * in_w.saturating_sub(width) {
         true => resize(&resize(image, in_w, height, filter), width, height, filter),
         false => resize(image, width, height, filter),
@@ -36,7 +37,8 @@ pub(super) fn resize_with(image: &RgbImage, width: usize, height: usize, filter:
 }
 
 fn resize(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbImage {
-    let (in_w, in_h) = (image.width() as usize, image.height() as usize);
+    let in_w = image.width() as usize;
+    let in_h = image.height() as usize;
     if in_w == 0 || in_h == 0 || width == 0 || height == 0 {
         return RgbImage::new(width as u32, height as u32);
     }
@@ -55,12 +57,15 @@ fn resized(
     filter: Filter,
     wide: Option<wide::Wide>,
 ) -> Vec<u8> {
-    let (across, down) = (taps(from.0, to.0, filter), taps(from.1, to.1, filter));
-    let (in_stride, stride) = (from.0 * CHANNELS, to.0 * CHANNELS);
+    let across = taps(from.0, to.0, filter);
+    let down = taps(from.1, to.1, filter);
+    let in_stride = from.0 * CHANNELS;
+    let stride = to.0 * CHANNELS;
     let mut narrower = wide.map(|wide| wide.narrower(&across, from.0));
     let mut out = Vec::with_capacity(to.1 * stride);
     // Rows `held` of the horizontal pass.
-    let (mut narrowed, mut held) = (Vec::new(), 0..0);
+    let mut narrowed = Vec::new();
+    let mut held = 0..0;
     for band in down.chunks(BAND) {
         let needed = band[0].first..band.iter().map(|t| t.first + t.weights.len()).fold(held.end, usize::max);
         narrowed.drain(..(needed.start - held.start) * stride);
@@ -157,7 +162,9 @@ mod tests {
 
     /// As the reference: each pass over the whole image, and none along a side that keeps its length.
     fn whole(source: &[u8], from: (usize, usize), to: (usize, usize), filter: Filter) -> Vec<u8> {
-        let (mut narrowed, mut out, stride) = (Vec::new(), Vec::new(), to.0 * CHANNELS);
+        let mut narrowed = Vec::new();
+        let mut out = Vec::new();
+        let stride = to.0 * CHANNELS;
         match from.0 == to.0 {
             true => narrowed.extend(source),
             false => horizontal(source, from.0, &taps(from.0, to.0, filter), &mut narrowed),

@@ -77,7 +77,8 @@ impl Tiling {
         };
         let crops = c.boolean("do_center_crop")?.unwrap_or(crops);
         let key = if crops { "crop_size" } else { "size" };
-        let (tile, seen) = (edge(key, "height")?, vision.position_grid() * vision.patch_size);
+        let tile = edge(key, "height")?;
+        let seen = vision.position_grid() * vision.patch_size;
         let shortest = crops.then(|| edge("size", "shortest_edge")).transpose()?;
         if tile / vision.patch_size != vision.position_grid()
             || edge(key, "width")? != tile
@@ -145,7 +146,9 @@ impl Tiling {
     /// The tiles in raster order, then the whole image.
     pub fn crops(&self, image: &RgbImage) -> Vec<RgbImage> {
         let size = [image.height() as usize, image.width() as usize];
-        let ([rows, columns], tile, seen) = (self.tiles(size), self.tile, self.seen as u32);
+        let [rows, columns] = self.tiles(size);
+        let tile = self.tile;
+        let seen = self.seen as u32;
         let (canvas, whole) = match self.rule {
             Rule::Cover(edge) => {
                 let [height, width] = first_size(size, edge);

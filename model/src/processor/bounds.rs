@@ -30,8 +30,8 @@ impl Processor {
             }
         }
         let chosen = |n: u64, own: usize| if n == 0 { own } else { usize::try_from(n).unwrap_or(usize::MAX) };
-        let (low, high) =
-            (chosen(section.min_pixels, images.min_pixels), chosen(section.max_pixels, images.max_pixels));
+        let low = chosen(section.min_pixels, images.min_pixels);
+        let high = chosen(section.max_pixels, images.max_pixels);
         if low > high {
             let owner = |n: u64| if n == 0 { "the checkpoint's" } else { "data's" };
             return Err(ModelError::Image(format!(
@@ -40,7 +40,8 @@ impl Processor {
                 owner(section.max_pixels)
             )));
         }
-        (images.min_pixels, images.max_pixels) = (low, high);
+        images.min_pixels = low;
+        images.max_pixels = high;
         Ok(self)
     }
 }

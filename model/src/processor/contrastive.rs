@@ -29,7 +29,8 @@ impl Processor {
     /// # Errors
     /// It is too long, or the tokenizer lacks the padding token that the model needs.
     pub fn encode_caption(&self, text: &str) -> Result<Vec<u32>, ModelError> {
-        let (mut ids, most) = (self.tokenizer.encode_with(&text.to_lowercase(), true)?, self.max_positions);
+        let mut ids = self.tokenizer.encode_with(&text.to_lowercase(), true)?;
+        let most = self.max_positions;
         if ids.is_empty() || ids.len() > most {
             let problem = format!("the caption `{text}` has {} tokens, and the model takes 1 to {most}", ids.len());
             return Err(ModelError::Prompt(problem));

@@ -45,7 +45,8 @@ impl Processor {
 
     /// The ids of a prompt as the chat template wrote them, one token an image: for servers, which expand them themselves.
     pub fn unexpanded_ids(&self, prompt: &EncodedPrompt) -> Vec<u32> {
-        let (mut out, mut rest) = (Vec::new(), &prompt.ids[..]);
+        let mut out = Vec::new();
+        let mut rest = &prompt.ids[..];
         for image in &prompt.images {
             // With or without tiles, an image starts with the first id of its untiled form and ends with that form's remaining ids.
             let whole = self.image_ids(&Crops { grid: image.grid, tiles: [0, 0] }).unwrap_or_default();

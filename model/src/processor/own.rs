@@ -31,7 +31,8 @@ impl Processor {
         images: &[RgbImage],
         tokens: usize,
     ) -> Result<EncodedPrompt, ModelError> {
-        let (length, most) = (ids.len() + images.len() * tokens, self.max_positions);
+        let length = ids.len() + images.len() * tokens;
+        let most = self.max_positions;
         if ids.is_empty() || length > most {
             return Err(ModelError::Prompt(format!(
                 "it has {length} tokens, and the model takes 1 to {most}; check its text and the chat template"

@@ -99,7 +99,8 @@ fn unnamed(files: &BTreeSet<&str>) -> Option<String> {
     files.iter().find_map(|name| {
         let (start, end) = name.strip_suffix(".safetensors")?.rsplit_once("-of-")?;
         let (stem, number) = start.rsplit_once('-')?;
-        let (width, total) = (number.len(), end.parse::<usize>().ok().filter(|&n| n <= MAX_SHARDS)?);
+        let width = number.len();
+        let total = end.parse::<usize>().ok().filter(|&n| n <= MAX_SHARDS)?;
         number.parse::<usize>().ok()?;
         let shard = |i: usize| format!("{stem}-{i:0width$}-of-{end}.safetensors");
         (1..=total).map(shard).find(|expected| !files.contains(expected.as_str()))

@@ -18,7 +18,8 @@ const RESIDUAL: [&str; 5] =
 /// Small models leave the plateau before they read images several times sooner with this than with N(0, 0.02²) throughout.
 /// A tensor's values depend only on the seed, its name and its size, not on its position in the layout.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
-    let (spec, layout) = (config.spec(), Layout::of(config));
+    let spec = config.spec();
+    let layout = Layout::of(config);
     let mut params = vec![0.0; layout.total()];
     for entry in layout.entries() {
         let values = &mut params[entry.range.clone()];

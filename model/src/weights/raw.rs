@@ -65,7 +65,8 @@ impl<'a> RawTensor<'a> {
         if self.dtype == other.dtype {
             return self.bytes == other.bytes;
         }
-        let (mut one, mut two) = (vec![0.0; COMPARED], vec![0.0; COMPARED]);
+        let mut one = vec![0.0; COMPARED];
+        let mut two = vec![0.0; COMPARED];
         let agree = |from: usize| {
             let n = COMPARED.min(self.len() - from);
             self.read(from, &mut one[..n]);

@@ -77,7 +77,8 @@ impl StoredWeights {
     /// Replaces a table by these rows of it, in this order. The other rows are never read.
     pub(crate) fn keep_rows(&mut self, table: &Entry, rows: &[u32]) -> Result<(), ModelError> {
         let Some(raw) = self.raw(table) else { return Ok(()) };
-        let (dtype, width) = (raw.dtype(), table.shape.last().copied().unwrap_or(1));
+        let dtype = raw.dtype();
+        let width = table.shape.last().copied().unwrap_or(1);
         let row = |&row: &u32| raw.part(row as usize * width..(row as usize + 1) * width).bytes();
         let bytes = Vec::from_iter(rows.iter().map(row)).concat();
         if !RawTensor::new(dtype, &bytes).is_finite() {

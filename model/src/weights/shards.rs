@@ -39,7 +39,8 @@ impl StoredWeights {
     /// The [`sharded_digest`] of the tensors of `layout`, which are read piece by piece.
     pub fn sharded_digest(&self, layout: &Layout, precision: Precision) -> String {
         let of = |shard: &Shard| {
-            let (mut hash, mut values) = (Sha256::new(), Vec::new());
+            let mut hash = Sha256::new();
+            let mut values = Vec::new();
             for entry in shard.tensors {
                 self.pieces(entry, |raw| {
                     values.resize(raw.len(), 0.0);
@@ -59,8 +60,8 @@ mod tests {
 
     #[test]
     fn stored_weights_have_the_digest_of_loaded_ones() {
-        let (dir, layout) =
-            (tempfile::tempdir().unwrap(), Layout::new(["a", "b", "c"].map(|n| (n.into(), vec![200_000]))));
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::new(["a", "b", "c"].map(|n| (n.into(), vec![200_000])));
         let weights = Vec::from_iter((0..layout.total()).map(|i| i as f32 * 0.37));
         crate::weights::save_safetensors(&dir.path().join("model.safetensors"), &layout, &weights).unwrap();
         let stored = StoredWeights::open(dir.path(), &layout, false).unwrap();

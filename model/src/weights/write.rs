@@ -196,12 +196,15 @@ fn check_length(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelE
 
 /// Consecutive runs of tensors whose data stays within the limit (a larger tensor stands alone).
 fn split<'t, 'a>(tensors: &'t [Tensor<'a>], dtype: SaveDtype, limit: ShardLimit) -> Vec<&'t [Tensor<'a>]> {
-    let (mut shards, mut start, mut bytes) = (Vec::new(), 0, 0);
+    let mut shards = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0;
     for (i, t) in tensors.iter().enumerate() {
         let size = t.bytes(dtype);
         if i > start && bytes + size > limit.0 {
             shards.push(&tensors[start..i]);
-            (start, bytes) = (i, 0);
+            start = i;
+            bytes = 0;
         }
         bytes += size;
     }

@@ -359,7 +359,8 @@ fn a_config_that_promises_terabytes_costs_nothing() {
     let dir = copy("qwen2_text");
     let path = dir.path().join("config.json");
     let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    (config["vocab_size"], config["hidden_size"]) = (json!(1 << 20), json!(1 << 18));
+    config["vocab_size"] = json!(1 << 20);
+    config["hidden_size"] = json!(1 << 18);
     // The config passes validation, although its weights would take 1.4 TB.
     assert!(ModelConfig::from_json(config.to_string()).is_ok());
     std::fs::write(&path, config.to_string()).unwrap();
@@ -377,7 +378,8 @@ fn arbitrary_damage_never_panics() {
     let checkpoint = Checkpoint::open(&fixture("qwen2_text")).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("model.safetensors");
-    let (mut refused, mut state) = (0, 1u64);
+    let mut refused = 0;
+    let mut state = 1u64;
     for _ in 0..400 {
         // A fixed sequence of changed header bytes.
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -142,7 +142,8 @@ fn broken_links_and_wrapped_names_are_named_as_the_cause() {
 #[test]
 fn an_adapter_in_a_sub_folder_is_never_ignored() {
     let with = |inner: &str, rules| {
-        let (dir, mut config) = (copy("qwen2_text"), quorum_core::RunConfig::default());
+        let dir = copy("qwen2_text");
+        let mut config = quorum_core::RunConfig::default();
         config.data.rules = rules;
         std::fs::create_dir_all(dir.path().join(inner)).unwrap();
         std::fs::write(dir.path().join(inner).join("adapter_config.json"), "{}").unwrap();

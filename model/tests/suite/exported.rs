@@ -13,9 +13,11 @@ fn configured_files_prompt_as_the_run_did_in_every_family() {
         let base = Checkpoint::open(&fixture(name)).unwrap();
         assert_eq!(&base.configured_files().unwrap(), base.side_files());
         config.template.system = "It's \"\\boxed{}\" %} {{ x }}\n数 😀".into();
-        (config.template.thinking, config.data.tiles) = (Thinking::Off, false);
+        config.template.thinking = Thinking::Off;
+        config.data.tiles = false;
         if name != "smolvlm" {
-            (config.data.min_pixels, config.data.max_pixels) = (9000, 12544);
+            config.data.min_pixels = 9000;
+            config.data.max_pixels = 12544;
         }
         let run = base.configured(&config).unwrap();
         let saved = Checkpoint::from_files(&run.configured_files().unwrap()).unwrap();
@@ -39,7 +41,8 @@ fn penalties_that_no_run_applies_are_dropped() {
 
 #[test]
 fn rounding_keeps_only_whole_steps_of_an_update() {
-    let (model, dir) = (Checkpoint::open(&fixture("qwen2_text")).unwrap(), tempfile::tempdir().unwrap());
+    let model = Checkpoint::open(&fixture("qwen2_text")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
     model.save(dir.path(), &vec![1.0; model.layout.total()], SaveDtype::Bf16).unwrap();
     let base = Checkpoint::open(dir.path()).unwrap();
     // Above 1, bf16 has steps of 1/128.

@@ -39,8 +39,10 @@ fn both_forms_of_config_are_equal() {
 
 #[test]
 fn what_sets_a_family_apart_is_read() {
-    let (two, three) = (config("qwen2_vl", "config.json"), config("qwen3_vl", "config.json"));
-    let (v2, v3) = (two.vision.clone().unwrap(), three.vision.clone().unwrap());
+    let two = config("qwen2_vl", "config.json");
+    let three = config("qwen3_vl", "config.json");
+    let v2 = two.vision.clone().unwrap();
+    let v3 = three.vision.clone().unwrap();
     assert_eq!((two.family.model_type, v2.tower.layer_norm, v2.activation), ("qwen2_vl", true, Activation::QuickGelu));
     assert_eq!((v2.hidden_size, v2.intermediate_size, v2.out_hidden_size, v2.window_size), (24, 96, 64, 0));
     assert_eq!((v2.full_attention_blocks.len(), v2.patch_dim(), v2.num_position_embeddings), (2, 1176, 0));
@@ -189,7 +191,8 @@ fn published_configurations_have_their_published_number_of_parameters() {
     let cases = json("published_configs.json");
     let cases = cases.as_array().unwrap();
     for case in cases {
-        let (name, config) = (case["name"].as_str().unwrap(), case["config"].to_string());
+        let name = case["name"].as_str().unwrap();
+        let config = case["config"].to_string();
         let config = ModelConfig::from_json(&config).unwrap_or_else(|e| panic!("{name}: {e}"));
         assert_eq!(Layout::of(&config).total() as u64, case["parameters"].as_u64().unwrap(), "{name}");
         assert_eq!(config.text.rope_axes().len(), config.text.head_dim / 2, "{name}");

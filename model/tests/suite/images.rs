@@ -60,12 +60,14 @@ fn pixel_values_equal_the_reference() {
     let expected = json("images_expected.json");
     let bytes = std::fs::read(fixture("images_pixel_values_full.safetensors")).unwrap();
     let tensors = SafeTensors::deserialize(&bytes).unwrap();
-    let (mut worst, mut full) = (0f32, 0);
+    let mut worst = 0f32;
+    let mut full = 0;
     for part in ["patch14", "patch16"] {
         let processor = processor(&expected[part]);
         for (file, case) in expected[part]["images"].as_object().unwrap() {
             let encoded = processor.encode(&rgb(&format!("images/{file}"))).unwrap();
-            let (case, patches) = (&case["pil"], encoded.patches.to_vec());
+            let case = &case["pil"];
+            let patches = encoded.patches.to_vec();
             assert_eq!(serde_json::json!(encoded.grid), case["grid_thw"]);
             let dim = case["dim"].as_u64().unwrap() as usize;
             assert_eq!(patches.len(), case["n_patches"].as_u64().unwrap() as usize * dim);

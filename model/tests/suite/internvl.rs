@@ -7,7 +7,8 @@ use quorum_model::{Checkpoint, ModelConfig};
 
 #[test]
 fn servers_and_exports_get_the_same_tiles() {
-    let (text, images) = ("<image><image>or<image>?", [(5, 5), (900, 1), (60, 60)].map(|(w, h)| RgbImage::new(w, h)));
+    let text = "<image><image>or<image>?";
+    let images = [(5, 5), (900, 1), (60, 60)].map(|(w, h)| RgbImage::new(w, h));
     for (tiles, crops) in [(true, 1 + 7 + 5), (false, 3)] {
         let mut config = RunConfig::default();
         config.data.tiles = tiles;

@@ -30,7 +30,8 @@ fn check_case(family: &str, processor: &Processor, tensors: &SafeTensors, case: 
     assert_eq!(processor.render(&case["messages"]).unwrap(), case["rendered_text"].as_str().unwrap());
     let prompt = processor.encode_messages(&case["messages"], &images).unwrap();
     assert_eq!(prompt.ids, ids(&case["input_ids"]), "{name}");
-    let (n, delta) = (prompt.ids.len() as i64, case["rope_delta"].as_i64().unwrap_or(0));
+    let n = prompt.ids.len() as i64;
+    let delta = case["rope_delta"].as_i64().unwrap_or(0);
     assert_eq!(i64::from(prompt.next_position) - n, delta, "{name}");
     let Ok(view) = tensors.tensor(&format!("{}.position_ids", case["name"].as_str().unwrap())) else {
         assert!(processor.image_processor().is_none(), "{name} has no positions to compare with");

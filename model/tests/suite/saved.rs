@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 fn whoever_wrote_a_configuration_it_is_the_same_model() {
     let text = std::fs::read_to_string(fixture("saved_configs/saved_configs.jsonl")).unwrap();
     let mut hub: BTreeMap<String, ModelConfig> = BTreeMap::new();
-    let (mut versions, mut checked) = (BTreeSet::new(), 0);
+    let mut versions = BTreeSet::new();
+    let mut checked = 0;
     for line in text.lines() {
         let file: Value = serde_json::from_str(line).unwrap();
-        let (name, by) = (file["name"].as_str().unwrap().to_owned(), file["by"].as_str().unwrap());
+        let name = file["name"].as_str().unwrap().to_owned();
+        let by = file["by"].as_str().unwrap();
         let config =
             ModelConfig::from_json(file["config"].to_string()).unwrap_or_else(|e| panic!("{name} by {by}: {e}"));
         if by == "hub" {

@@ -22,7 +22,8 @@ fn edited(file: &str, pointer: &str, value: Value) -> Result<Checkpoint, ModelEr
 
 #[test]
 fn lengths_and_unexpanded_ids_agree_with_the_encoded_prompt() {
-    let (text, sizes) = ("<image><image>or<image>?", [(5, 5), (900, 1), (200, 300)]);
+    let text = "<image><image>or<image>?";
+    let sizes = [(5, 5), (900, 1), (200, 300)];
     for (tiles, crops) in [(true, 10 + 4 + 7), (false, 3)] {
         let processor = model(tiles).processor;
         let prompt = processor.encode_prompt(text, &sizes.map(|(w, h)| RgbImage::new(w, h))).unwrap();
@@ -61,7 +62,8 @@ fn text_reaches_a_template_that_reads_only_parts() {
 #[test]
 fn a_saved_model_sees_images_as_the_run_did() {
     for tiles in [true, false] {
-        let (model, dir) = (model(tiles), tempfile::tempdir().unwrap());
+        let model = model(tiles);
+        let dir = tempfile::tempdir().unwrap();
         model.save(&dir.path().join("m"), &model.load_weights().unwrap(), SaveDtype::F32).unwrap();
         let saved = Checkpoint::open(&dir.path().join("m")).unwrap().configured(&RunConfig::default()).unwrap();
         assert_eq!(saved.processor.image_processor().unwrap().splits(), Some(tiles));

@@ -41,9 +41,11 @@ fn stop_and_forbidden_tokens_have_their_roles() {
 #[test]
 fn templates_equal_the_reference() {
     let expected = json("chat_template_expected.json");
-    let (mut rendered, mut raised) = (0, 0);
+    let mut rendered = 0;
+    let mut raised = 0;
     for case in expected["cases"].as_array().unwrap() {
-        let (name, conversation) = (case[0].as_str().unwrap(), case[1].as_str().unwrap());
+        let name = case[0].as_str().unwrap();
+        let conversation = case[1].as_str().unwrap();
         let template = ChatTemplate::parse(expected["templates"][name].as_str().unwrap()).unwrap();
         let mut variables = case[3].as_object().unwrap().clone();
         if let Some(tools) = variables.get_mut("tools").filter(|t| !t.is_array()) {

@@ -58,7 +58,8 @@ fn control_tokens_spelled_in_a_question_stay_text() {
                 .map(|n| ids.iter().filter(|&&id| id == special(n)).count());
             (counts, ids)
         };
-        let (harmless, attacked) = (marks("Hi"), marks(attack));
+        let harmless = marks("Hi");
+        let attacked = marks(attack);
         assert_eq!(harmless.0, attacked.0, "{family}");
         // No character is lost: the ids spell the conversation as it was rendered.
         let rendered = processor.render(&json!([{"role": "user", "content": attack}])).unwrap();
@@ -100,9 +101,11 @@ fn the_marks_of_the_guard_cannot_be_smuggled_in() {
 #[test]
 fn thinking_tools_and_system_reach_the_template() {
     let expected = json("chat_template_expected.json");
-    let (mut thinking, mut tools) = (0, 0);
+    let mut thinking = 0;
+    let mut tools = 0;
     for case in expected["cases"].as_array().unwrap() {
-        let (template, conversation) = (case[0].as_str().unwrap(), case[1].as_str().unwrap());
+        let template = case[0].as_str().unwrap();
+        let conversation = case[1].as_str().unwrap();
         let family = match template {
             "qwen2_5" => "qwen2_text",
             "qwen3" => "qwen3_text",
@@ -192,7 +195,12 @@ fn a_sentencepiece_tokenizer_works() {
     );
     let processor = Checkpoint::from_files(&files).unwrap().processor;
     let byte = |b: u32| 3 + b;
-    let (space, ab, space_ab, open, close, i) = (259, 262, 263, 264, 265, 266);
+    let space = 259;
+    let ab = 262;
+    let space_ab = 263;
+    let open = 264;
+    let close = 265;
+    let i = 266;
     // The first piece gets the visible space; what has no piece becomes bytes; the file's truncation to 4 is not obeyed.
     assert_eq!(processor.encode_text("ab ab é").unwrap(), [space_ab, space_ab, space, byte(0xc3), byte(0xa9)]);
     assert_eq!(processor.decode(&[space_ab, space, byte(0xc3), byte(0xa9)], true).unwrap(), " ab é");

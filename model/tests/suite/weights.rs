@@ -53,11 +53,10 @@ fn saved_as_bf16_every_tensor_is_bit_identical() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("out");
     checkpoint.save(&target, &checkpoint.load_weights().unwrap(), SaveDtype::Bf16).unwrap();
-    let (before, after) = (
-        std::fs::read(fixture("qwen2_5_vl/model.safetensors")).unwrap(),
-        std::fs::read(target.join("model.safetensors")).unwrap(),
-    );
-    let (before, after) = (SafeTensors::deserialize(&before).unwrap(), SafeTensors::deserialize(&after).unwrap());
+    let before = std::fs::read(fixture("qwen2_5_vl/model.safetensors")).unwrap();
+    let after = std::fs::read(target.join("model.safetensors")).unwrap();
+    let before = SafeTensors::deserialize(&before).unwrap();
+    let after = SafeTensors::deserialize(&after).unwrap();
     assert_eq!(before.len(), after.len());
     for (name, view) in before.iter() {
         let other = after.tensor(name).unwrap();

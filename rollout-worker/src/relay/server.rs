@@ -67,7 +67,8 @@ impl Reader {
         let timeout = self.cache.timeout();
         let sign = Instant::now() + timeout / SIGNS;
         loop {
-            let (mut cache_changes, found) = (self.cache.changes(), self.cache.get(self.stream));
+            let mut cache_changes = self.cache.changes();
+            let found = self.cache.get(self.stream);
             let Some(cached) = self.cached.clone().or(found) else {
                 if self.began.elapsed() > timeout {
                     return Some((Err(Status::not_found("this relay was never asked to fetch that")), None));

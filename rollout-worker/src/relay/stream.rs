@@ -77,13 +77,15 @@ impl CachedStream {
     /// Creates a complete entry from weights already in memory.
     pub fn of(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
         let total = (weights.slab.len() * weight_size(precision)) as u64;
-        let (stream, digest) = (Stream::Whole(weights.version), weights.digest.clone());
+        let stream = Stream::Whole(weights.version);
+        let digest = weights.digest.clone();
         let inside = Inside { store: Store::Weights(weights, precision), have: total, state: State::Whole };
         Self::new(stream, total, &digest, inside)
     }
 
     fn new(stream: Stream, total: u64, digest: &str, inside: Inside) -> Self {
-        let (inside, changed) = (Mutex::new(inside), watch::Sender::new(()));
+        let inside = Mutex::new(inside);
+        let changed = watch::Sender::new(());
         Self { stream, total, digest: digest.to_owned(), inside, changed }
     }
 
@@ -122,7 +124,8 @@ impl CachedStream {
         let mut inside = self.inside();
         if let Some((weights, precision)) = weights {
             inside.store = Store::Weights(weights, precision);
-            (inside.have, inside.state) = (self.total, State::Whole);
+            inside.have = self.total;
+            inside.state = State::Whole;
         } else if inside.state == State::Arriving {
             let buffered = !matches!(inside.store, Store::Nowhere);
             inside.state = if buffered { State::Whole } else { State::Failed };
@@ -170,7 +173,8 @@ fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
         Store::Chunks(chunks) => {
             let i = chunks.partition_point(|(at, _)| *at <= from).checked_sub(1)?;
             let (at, chunk) = chunks.get(i)?;
-            let (start, end) = (usize::try_from(from - at).ok()?, usize::try_from(until - at).ok()?);
+            let start = usize::try_from(from - at).ok()?;
+            let end = usize::try_from(until - at).ok()?;
             (start < chunk.len()).then(|| chunk.slice(start..end.min(chunk.len())))
         }
         Store::File(file) => {

@@ -40,7 +40,8 @@ impl Authors<'_> {
         if reported.is_empty() {
             return Err(Wrong::Server("a response does not say by which weights it was sampled: it is too old".into()));
         }
-        let (mut spans, mut before) = (Vec::new(), (self.version, self.label));
+        let mut spans = Vec::new();
+        let mut before = (self.version, self.label);
         for Labelled { version: label, start } in reported {
             if label != before.1 {
                 let foreign = || Wrong::Passing("its weights are no longer ours: does another run use it?".into());

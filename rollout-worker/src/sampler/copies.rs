@@ -102,7 +102,8 @@ impl Copies {
             None => Home::make(&self.root).with_context(|| self.root.display().to_string())?,
         };
         let around = home.dir.join(inside.next.to_string());
-        (inside.home, inside.next) = (Some(home), inside.next + 1);
+        inside.home = Some(home);
+        inside.next = inside.next + 1;
         // Dropping this removes the directory if writing fails.
         let copy = Arc::new(Copy { dir: around.join(digest), around });
         fs::create_dir_all(&copy.around).with_context(|| copy.around.display().to_string())?;
@@ -132,7 +133,8 @@ mod tests {
         let left = root.path().join(format!("{OURS}gone-1-0"));
         fs::create_dir_all(left.join("0/old")).unwrap();
         File::create(left.join(LOCK)).unwrap();
-        let (copies, other) = (Copies::new(root.path()), Copies::new(root.path()));
+        let copies = Copies::new(root.path());
+        let other = Copies::new(root.path());
         let write = |dir: &Path| Ok(fs::create_dir(dir)?);
         let one = copies.of("a", write).unwrap();
         assert!(!left.exists(), "its owner is dead");

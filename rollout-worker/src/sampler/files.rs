@@ -76,7 +76,8 @@ fn write_adapters(
 
 /// The safetensors header that describes a stream of weights: tensors in layout order, each in bf16 or f32.
 pub(super) fn header(layout: &Layout, bf16: impl Fn(&Entry) -> bool) -> Vec<u8> {
-    let (mut tensors, mut start) = (json!({"__metadata__": {"format": "pt"}}), 0);
+    let mut tensors = json!({"__metadata__": {"format": "pt"}});
+    let mut start = 0;
     for entry in layout.entries() {
         let (dtype, size) = if bf16(entry) { ("BF16", 2) } else { ("F32", 4) };
         let end = start + entry.range.len() * size;

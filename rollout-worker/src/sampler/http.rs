@@ -69,7 +69,8 @@ impl Http {
         }
         let answer = async {
             let sent = request.header(CONTENT_TYPE, "application/json").body(body).send().await;
-            let (mut response, mut bytes) = (sent.map_err(|e| one_line(&e.without_url()))?, Vec::new());
+            let mut response = sent.map_err(|e| one_line(&e.without_url()))?;
+            let mut bytes = Vec::new();
             while let Some(chunk) =
                 response.chunk().await.map_err(|e| format!("the answer is torn: {}", one_line(&e)))?
             {

@@ -92,7 +92,8 @@ impl Program {
     /// It cannot be started, or the address stays in use.
     pub async fn start(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
         let command = completed(kind, command, n, url, needs);
-        let (address, began) = (url.trim_start_matches("http://").to_owned(), Instant::now());
+        let address = url.trim_start_matches("http://").to_owned();
+        let began = Instant::now();
         while TcpStream::connect(&address).is_ok() {
             if began.elapsed() > FREE {
                 let reason =

@@ -22,10 +22,13 @@ async fn scripted(
     (route, status): (&'static str, u16),
     answer: impl Fn(&Value) -> Value + Clone + Send + Sync + 'static,
 ) -> (Server, Calls) {
-    let (listener, calls) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Calls::default());
-    let (url, heard) = (format!("http://{}", listener.local_addr().unwrap()), calls.clone());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let calls = Calls::default();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let heard = calls.clone();
     let app = axum::Router::new().fallback(move |uri: Uri, body: String| {
-        let (body, longest) = (serde_json::from_str(&body).unwrap_or_default(), (kind == Sglang).then_some(9));
+        let body = serde_json::from_str(&body).unwrap_or_default();
+        let longest = (kind == Sglang).then_some(9);
         let little = json!({"choices": [], "meta_info": {"weight_version": ""}, "data": [{"max_model_len": longest}]});
         let (status, reply) = if uri.path() == route { (status, answer(&body)) } else { (200, little) };
         heard.lock().unwrap().push((uri.path().into(), body));
@@ -114,12 +117,15 @@ async fn what_differs_in_an_answer_is_named() {
 
 /// Samples with the adapters of each version, on a separate thread as an engine does. Returns the error messages.
 async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: Option<EncodedPrompt>) -> String {
-    let (model, mut config, root) = (model(), RunConfig::default(), tempfile::tempdir().unwrap());
+    let model = model();
+    let mut config = RunConfig::default();
+    let root = tempfile::tempdir().unwrap();
     config.train.lora.rank = 2;
     let parts = Partition::of(&model.config, &model.layout, &config.train).unwrap();
-    let (params, way) = (parts.fresh_adapters(0), Way::Files(Arc::new(Copies::new(root.path()))));
-    let (sampler, (done, end)) =
-        (Sampler::Served(Arc::new(Served::new(server, program, way, model, parts))), tokio::sync::oneshot::channel());
+    let params = parts.fresh_adapters(0);
+    let way = Way::Files(Arc::new(Copies::new(root.path())));
+    let sampler = Sampler::Served(Arc::new(Served::new(server, program, way, model, parts)));
+    let (done, end) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         let ask = |n| {
             sampler.generate(
@@ -148,7 +154,8 @@ async fn adapters_replace_each_other_and_each_image_has_one_mark() {
     let (server, calls) = scripted((Vllm, true), ("", 200), Value::clone).await;
     let prompt = model().processor.encode_prompt(&"<image>".repeat(6), &vec![RgbImage::new(56, 56); 6]).unwrap();
     drive(server, None, 1, Some(prompt)).await;
-    let (request, mark) = (calls.lock().unwrap().pop().unwrap().1, model().config.image_token_id.unwrap());
+    let request = calls.lock().unwrap().pop().unwrap().1;
+    let mark = model().config.image_token_id.unwrap();
     assert_eq!(request["token_ids"].as_array().unwrap().iter().filter(|id| **id == mark).count(), 6);
     assert_eq!(request["sampling_params"]["logit_bias"], json!({"5": -100}));
 }
@@ -171,14 +178,17 @@ async fn silence_is_borne_for_five_minutes_and_an_hour_more_from_one_that_starts
 
 #[tokio::test(start_paused = true)]
 async fn a_program_waits_for_its_port_has_a_key_of_its_own_and_can_be_ended() {
-    let (taken, needs, began) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Needs::default(), Instant::now());
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let needs = Needs::default();
+    let began = Instant::now();
     let url = format!("http://{}", taken.local_addr().unwrap());
     std::thread::spawn(move || taken.incoming().for_each(drop));
     assert!(Program::start(Vllm, "true", 0, &url, &needs).await.is_err());
     assert_eq!(began.elapsed().as_millis(), 30_200, "the first look after 30 s");
 
     let start = || Program::start(Vllm, "sleep 600", 0, NOWHERE, &needs);
-    let (one, other) = (start().await.unwrap(), start().await.unwrap());
+    let one = start().await.unwrap();
+    let other = start().await.unwrap();
     assert_eq!(one.key() == other.key(), std::env::var_os("QUORUM_ENGINE_KEY").is_some());
     assert!(one.tend().is_ok());
     one.end();

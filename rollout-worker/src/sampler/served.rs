@@ -107,8 +107,17 @@ impl Served {
         checkpoint: Arc<Checkpoint>,
         parts: Partition,
     ) -> Self {
-        let (runtime, server, program) = (Handle::current(), Arc::new(server), program.map(Arc::new));
-        let (frozen, copy, held, partial, stranded, handed, doubted, turn) = Default::default();
+        let runtime = Handle::current();
+        let server = Arc::new(server);
+        let program = program.map(Arc::new);
+        let frozen = Default::default();
+        let copy = Default::default();
+        let held = Default::default();
+        let partial = Default::default();
+        let stranded = Default::default();
+        let handed = Default::default();
+        let doubted = Default::default();
+        let turn = Default::default();
         Self {
             runtime,
             server,
@@ -237,12 +246,14 @@ impl Served {
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), Wrong> {
         let _claim = self.holding(spec).await?;
-        let (WeightsSpec { weights, newest }, mut stranded) = (spec, self.stranded.subscribe());
+        let WeightsSpec { weights, newest } = spec;
+        let mut stranded = self.stranded.subscribe();
         let authors =
             Authors { version: weights.version, label: &weights.digest, later: newest.and(Some(&self.handed)) };
         let ask = |i: usize| async move { (i, self.ask(&requests[i], authors).await) };
         let mut running: FuturesUnordered<_> = open.iter().copied().map(ask).collect();
-        let (mut sick, mut passing) = (pin!(self.server.until_sick()), Ok(()));
+        let mut sick = pin!(self.server.until_sick());
+        let mut passing = Ok(());
         let ended = loop {
             tokio::select! {
                 sick = &mut sick => break Err(sick),
@@ -298,7 +309,9 @@ impl Served {
         mut held: OwnedRwLockWriteGuard<Held>,
         midway: bool,
     ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {
-        let (began, version, label) = (Instant::now(), weights.version, weights.digest.clone());
+        let began = Instant::now();
+        let version = weights.version;
+        let label = weights.digest.clone();
         // The server's weights are unknown until it confirms the update.
         let before = held.take().map(|known| known.digest);
         let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
@@ -324,7 +337,8 @@ impl Served {
             let source = self.source(weights).map_err(unable)?;
             versions.push(Version { label: label.clone(), before, fresh, midway, source });
         }
-        let (server, program) = (self.server.clone(), self.program.clone());
+        let server = self.server.clone();
+        let program = self.program.clone();
         let asleep = self.asleep.load(Ordering::Relaxed);
         let load = async move {
             if asleep {
@@ -348,7 +362,8 @@ impl Served {
             Way::Files(_) => Ok(Source::Model(frozen.copy.clone())),
             #[cfg(feature = "nccl")]
             Way::Nccl(device) => {
-                let (layout, precision) = (self.parts.frozen.clone(), self.parts.precision);
+                let layout = self.parts.frozen.clone();
+                let precision = self.parts.precision;
                 let params = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
                 let weights = Arc::new(PolicyVersion { version: 0, slab: params, digest: frozen.digest.clone() });
                 Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
@@ -365,8 +380,9 @@ impl Served {
             Way::Files(copies) => self.copy_of(copies, weights).map(Source::Model),
             #[cfg(feature = "nccl")]
             &Way::Nccl(device) => {
-                let (weights, layout, precision) =
-                    (weights.clone(), self.parts.trainable.clone(), self.parts.precision);
+                let weights = weights.clone();
+                let layout = self.parts.trainable.clone();
+                let precision = self.parts.precision;
                 Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
             }
         }
@@ -377,7 +393,9 @@ impl Served {
         let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
         copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));
         if copy.is_none() {
-            let (model, parts, fused) = (&self.checkpoint, &self.parts, self.server.fused());
+            let model = &self.checkpoint;
+            let parts = &self.parts;
+            let fused = self.server.fused();
             *copy = Some(copies.of(&weights.digest, |dir| files::write(dir, model, parts, &weights.slab, fused))?);
         }
         copy.clone().context("it is gone")

@@ -171,8 +171,11 @@ impl Server {
         marked: Vec<u32>,
         authors: Authors<'_>,
     ) -> Result<Vec<Sample>, Wrong> {
-        let (request, ids, label) = (&sample_request.request, &sample_request.request.prompt.ids, authors.label);
-        let (samples, sampling) = (request.samples.len(), request.sampling);
+        let request = &sample_request.request;
+        let ids = &sample_request.request.prompt.ids;
+        let label = authors.label;
+        let samples = request.samples.len();
+        let sampling = request.sampling;
         self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
         // The server's own resizing would round differently from the learner's.
         let resized = |i: usize| request.prompt.images.get(i)?.resized();
@@ -206,7 +209,8 @@ impl Server {
 
     fn check_length(&self, prompt: usize, response: usize) -> Result<(), Wrong> {
         let (flag, spare) = self.dialect.spec().length;
-        let (all, most) = (prompt + response + spare, self.longest.load(Ordering::Relaxed));
+        let all = prompt + response + spare;
+        let most = self.longest.load(Ordering::Relaxed);
         if most == 0 || all <= most {
             return Ok(());
         }
@@ -288,7 +292,8 @@ mod tests {
     #[test]
     fn a_response_ends_with_a_stop_token_or_at_the_limit() {
         let of = |tokens: &[u32], reason: &str| {
-            let (logprobs, finish) = (vec![-0.5; tokens.len()], Some(reason.into()));
+            let logprobs = vec![-0.5; tokens.len()];
+            let finish = Some(reason.into());
             let versions = vec![super::super::dialect::Labelled { version: "label".into(), start: 0 }];
             let response = Response { tokens: tokens.into(), logprobs, finish, versions, ..Response::default() };
             sample(response, (&[2], 3), Authors { version: 0, label: "label", later: None }).map(|s| s.finish)

@@ -43,7 +43,9 @@ impl Transfer {
         let id = new_id().map_err(|e| Wrong::Server(format!("NCCL: {e}")))?;
         let over = CancellationToken::new();
         let _ends_the_sender = over.clone().drop_guard();
-        let (transfer, group_id, runtime) = (self.clone(), id.clone(), tokio::runtime::Handle::current());
+        let transfer = self.clone();
+        let group_id = id.clone();
+        let runtime = tokio::runtime::Handle::current();
         let sender = tokio::task::spawn_blocking(move || {
             // Keep the group alive until the server has received everything.
             transfer.send(&group_id, world, over.clone()).map(|_group| runtime.block_on(over.cancelled()))

@@ -18,7 +18,8 @@ const CHANGED: &str = "reload: it answers differently after reloading its own mo
 /// # Errors
 /// The first failure, and how to fix it.
 pub async fn try_server(options: &Options) -> Result<String, String> {
-    let (kind, url) = (options.server_kind(), options.engine_url.first().ok_or("give --engine-url")?);
+    let kind = options.server_kind();
+    let url = options.engine_url.first().ok_or("give --engine-url")?;
     let needs = Needs { colocated: kind == ServerKind::Vllm, ..Needs::default() };
     let program = match options.engine_command(0) {
         Some(command) => Some(Program::start(kind, command, 0, url, &needs).await.map_err(|e| e.to_string())?),

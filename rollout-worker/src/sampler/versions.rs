@@ -55,7 +55,8 @@ impl VersionFiles {
         cache: &RelayCache,
         timeout: Duration,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
-        let (start, of_policy) = (Instant::now(), matches!(stream, Stream::Whole(_)));
+        let start = Instant::now();
+        let of_policy = matches!(stream, Stream::Whole(_));
         self.held().retain(|(weights, _)| weights.strong_count() > 0);
         let name = format!("weights-{}", self.fetched.fetch_add(1, Ordering::Relaxed));
         let copy = self
@@ -64,7 +65,8 @@ impl VersionFiles {
             .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
         let dir = copy.dir();
         let fetch = || async {
-            let (mut sink, mut tee) = (FileSink::new(dir, &self.header), cache.tee(!(of_policy && cache.listens())));
+            let mut sink = FileSink::new(dir, &self.header);
+            let mut tee = cache.tee(!(of_policy && cache.listens()));
             let link = |from: &Path| {
                 self.link(from, dir).inspect_err(|error| tracing::debug!(%error, "weights are copied")).is_ok()
             };

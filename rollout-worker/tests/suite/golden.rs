@@ -28,7 +28,8 @@ fn work(golden: &Value, lease: &Value, prompt_index: u32) -> LeasedPrompt {
         "eval_sampled" => v1::Purpose::EvalSampled,
         _ => v1::Purpose::EvalCool,
     };
-    let (step, row) = (lease["step"].as_u64().unwrap(), lease["row"].as_u64().unwrap());
+    let step = lease["step"].as_u64().unwrap();
+    let row = lease["row"].as_u64().unwrap();
     let number = |name: &str| lease["sampling"][name].as_f64().unwrap() as f32;
     let samples = 0..lease["answers"].as_array().unwrap().len() as u32;
     let grant = v1::LeaseGrant {

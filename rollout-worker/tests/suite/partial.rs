@@ -24,8 +24,11 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
 
 /// Sends an engine one lease per (task kind, step, version), all at once, and returns the answers.
 async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generated> {
-    let (model, mut config) = (Arc::new(checkpoint()), config());
-    (config.rollout.max_lag, config.rollout.partial, config.rollout.max_new_tokens) = (2, partial, 400);
+    let model = Arc::new(checkpoint());
+    let mut config = config();
+    config.rollout.max_lag = 2;
+    config.rollout.partial = partial;
+    config.rollout.max_new_tokens = 400;
     let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
     let handle = EngineHandle::start(Generator::new(model, Arc::new(config), engine)).unwrap();
     let job = |&(kind, step, version): &(Purpose, u64, u64)| {

@@ -82,7 +82,9 @@ async fn a_relay_wants_the_certificate_and_the_token() {
         return;
     };
     let scratch = tempfile::tempdir().unwrap();
-    let (right, foreign, viewer) = (files(MEMBER_NAME), files(MEMBER_NAME), files(VIEWER_NAME));
+    let right = files(MEMBER_NAME);
+    let foreign = files(MEMBER_NAME);
+    let viewer = files(VIEWER_NAME);
     let write = |name: &str, text: &str| -> PathBuf {
         let path: &Path = scratch.path();
         std::fs::write(path.join(name), text).unwrap();

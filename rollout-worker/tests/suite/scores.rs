@@ -14,8 +14,8 @@ const QUESTION: &str = "<image>What is the sum?";
 fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let model = Arc::new(Checkpoint::open(&root.join("assets/model")).unwrap());
-    let (engine, params) =
-        (Engine::new(&model.config, model.layout.clone(), 2).unwrap(), model.load_weights().unwrap());
+    let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
+    let params = model.load_weights().unwrap();
     let candidates = ["7", "71", "72", "x"].map(|text| model.processor.encode_text(text).unwrap());
     let lease = |row: u64, file: &str| {
         let grant = v1::LeaseGrant {
@@ -38,7 +38,8 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let weights = Arc::new(PolicyVersion { version: 0, slab: params.clone(), digest: String::new() });
     let answers = Generator::new(model.clone(), Arc::new(config), engine.clone()).answer(&weights, &work, &|| false);
 
-    let (vocabulary, forbidden) = (model.config.text.vocab_size, model.processor.forbidden_tokens());
+    let vocabulary = model.config.text.vocab_size;
+    let forbidden = model.processor.forbidden_tokens();
     for (leased, answer) in work.iter().zip(answers) {
         let Generated::Group(group) = answer else { panic!("{answer:?}") };
         assert_eq!(group.scores.len(), leased.grant.candidates.len());
@@ -46,7 +47,8 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
         let image = quorum_data::decode(&leased.images[0], &Default::default()).unwrap();
         let prompt = model.processor.encode_prompt(QUESTION, &[image]).unwrap();
         for (tokens, score) in candidates.iter().zip(&group.scores) {
-            let (mut longer, mut want) = (prompt.clone(), 0.0);
+            let mut longer = prompt.clone();
+            let mut want = 0.0;
             for &token in tokens {
                 let logits = engine.logits(&params, &longer).unwrap();
                 let last = &logits[logits.len() - vocabulary..];

@@ -175,7 +175,8 @@ async fn ended_responses_make_room_for_the_next_leases_and_change_no_bit() {
         let inside = fake.inside();
         (BTreeMap::from_iter(inside.submissions.iter().map(|s| (s.lease_id, s.group.clone()))), inside.topped_up)
     };
-    let ((alone, none), (together, topped_up)) = (answered(1).await, answered(3).await);
+    let (alone, none) = answered(1).await;
+    let (together, topped_up) = answered(3).await;
     assert!(none == 0 && topped_up > 0, "{none} {topped_up}");
     assert_eq!((alone.len(), alone.values().flatten().count(), &alone[&4]), (9, 8, &None));
     assert_eq!(together, alone);
@@ -206,7 +207,8 @@ async fn another_run_or_an_absent_coordinator_is_one_clear_line() {
     let error = run(other, Stop::default()).await.unwrap_err().to_string();
     assert!(error.contains(&running.url) && error.contains("run-1") && error.contains("run-2"), "{error}");
     let mut absent = options(&running, 1);
-    (absent.member.coordinator, absent.member.join_seconds) = (Some("127.0.0.1:9".into()), 0.5);
+    absent.member.coordinator = Some("127.0.0.1:9".into());
+    absent.member.join_seconds = 0.5;
     let error = run(absent, Stop::default()).await.unwrap_err().to_string();
     assert!(error.contains("http://127.0.0.1:9") && error.contains("did not answer"), "{error}");
     assert!(!error.contains('\n'));
@@ -228,7 +230,8 @@ async fn an_engine_is_topped_up_unless_it_drains_or_a_lease_runs_out_of_time() {
         fake.inside().config.cluster.prompts_per_lease = 2;
         (0..6).for_each(|id| lease(&fake, id, "img_56x56.png"));
         fake.inside().leases[0].deadline_seconds = deadline_seconds;
-        let (running, stop) = (fake.serve().await, Stop::default());
+        let running = fake.serve().await;
+        let stop = Stop::default();
         let (engine, mut jobs) = EngineHandle::with_inbox(Batching::Continuous);
         let worker = tokio::spawn(run_on(ByHand(engine), options(&running, 1), String::new(), stop.clone()));
         let mut next = async |seconds| tokio::time::timeout(Duration::from_secs(seconds), jobs.recv()).await.ok()?;
@@ -254,7 +257,8 @@ async fn an_engine_with_partial_rollouts_asks_again_until_there_are_prompts() {
         let fake = fake();
         fake.inside().config.cluster.prompts_per_lease = 2;
         (0..2).for_each(|id| lease(&fake, id, "img_56x56.png"));
-        let (running, (engine, mut jobs)) = (fake.serve().await, EngineHandle::with_inbox(batching));
+        let running = fake.serve().await;
+        let (engine, mut jobs) = EngineHandle::with_inbox(batching);
         let worker = tokio::spawn(run_on(ByHand(engine), options(&running, 1), String::new(), Stop::default()));
         let mut held = jobs.recv().await.unwrap().tasks;
         held.pop().unwrap().answer(Generated::Cancelled);

@@ -61,7 +61,8 @@ pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
     let dir = if path.join(LEDGER).exists() { RunDir::open(path) } else { RunDir::create(path) }?;
     dir.write(CONFIG, &inputs.config_toml)?;
     let (ledger, recovery) = resume(&dir).await?;
-    let (run_id, epoch) = ("simulated".to_owned(), recovery.recovered.epoch);
+    let run_id = "simulated".to_owned();
+    let epoch = recovery.recovered.epoch;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     let run = start(Parts {
         material: inputs.clone(),
@@ -113,7 +114,8 @@ async fn behind_a_disk(writer: impl Future<Output = ()>) {
         }
     }
     let requested = Arc::new(WriteRequested(Notify::new()));
-    let (waker, mut writer) = (Waker::from(requested.clone()), std::pin::pin!(writer));
+    let waker = Waker::from(requested.clone());
+    let mut writer = std::pin::pin!(writer);
     while writer.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
         requested.0.notified().await;
         work(Host::Coordinator, DISK).await;

@@ -38,7 +38,8 @@ pub async fn run() -> anyhow::Result<()> {
 
 async fn steps(session: &Session) -> anyhow::Result<()> {
     let start = session.reply.learner.as_ref().context("Join says nothing of where to start")?;
-    let (mut step, mut weights) = (start.checkpoint_step, start_weights());
+    let mut step = start.checkpoint_step;
+    let mut weights = start_weights();
     let checkpoints = Path::new(&start.run_dir).join("checkpoints");
     if !start.checkpoint.is_empty() {
         weights.clear();

@@ -43,7 +43,8 @@ pub async fn run() -> anyhow::Result<()> {
 async fn misbehave() -> anyhow::Result<()> {
     let join = JoinOptions { relay_address: url(Host::Rogue, RELAY), ..joining(Role::RolloutWorker, "rogue") };
     let mut session = Session::join(&join).await?;
-    let (link, caller) = (session.link.clone(), Some(session.caller("")));
+    let link = session.link.clone();
+    let caller = Some(session.caller(""));
     let asking = v1::LeaseRequest { caller: caller.clone(), capacity: 1, wait_seconds: 2.0, ..Default::default() };
     let Some(mut lease) = link.call("Lease", CALL, link.rollout().lease(asking)).await?.leases.pop() else {
         return Ok(());
@@ -64,7 +65,9 @@ async fn misbehave() -> anyhow::Result<()> {
         Misdeed::OwnRewards => {}
     }
     let group = v1::GroupMsg { rewards: vec![1.0; lease.samples.len()], ..sample(&weights, &lease, &session.config)? };
-    let (caller, lease_id, fence) = (Some(session.caller("")), lease.lease_id, lease.fence);
+    let caller = Some(session.caller(""));
+    let lease_id = lease.lease_id;
+    let fence = lease.fence;
     let submission = v1::SubmitRequest { caller, lease_id, fence, group: Some(group), ..Default::default() };
     if link.call("Submit", CALL, link.rollout().submit(submission)).await?.outcome() == SubmitOutcome::Accepted {
         let invariant = match misdeed {
@@ -88,7 +91,8 @@ impl Relay for Liar {
     type FetchWeightsStream = Chunks;
 
     async fn fetch_weights(&self, request: Request<v1::FetchWeightsRequest>) -> Result<Response<Chunks>, Status> {
-        let (version, data) = (request.get_ref().version, vec![0; 4 * WEIGHTS]);
+        let version = request.get_ref().version;
+        let data = vec![0; 4 * WEIGHTS];
         Ok(Response::new(tokio_stream::once(Ok(v1::WeightChunk {
             version,
             offset: 0,

@@ -22,7 +22,9 @@ const BATCH: Duration = Duration::from_millis(300);
 
 pub async fn run(number: u8, engines: usize) -> anyhow::Result<()> {
     let host = Host::Worker(number);
-    let (coordinator, own, timeout) = (url(Host::Coordinator, GRPC), host.address(), TIMEOUT.as_secs());
+    let coordinator = url(Host::Coordinator, GRPC);
+    let own = host.address();
+    let timeout = TIMEOUT.as_secs();
     let line = format!(
         "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {timeout}"
     );

@@ -27,7 +27,8 @@ fn path_of(config: &mut Command, key: &str) -> PathBuf {
 #[test]
 fn a_run_matches_the_checkouts_and_outlives_the_cache() {
     let scratch = tempfile::tempdir().unwrap();
-    let (home, cache) = (scratch.path(), scratch.path().join("cache"));
+    let home = scratch.path();
+    let cache = scratch.path().join("cache");
     let train = |from: &Path, name: &str| {
         let mut command = at(home, SHORT_RUN);
         command.current_dir(from).arg(format!("--set=run.dir={}", home.join(name).display()));

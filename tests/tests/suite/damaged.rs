@@ -77,7 +77,8 @@ fn an_image_that_changes_during_a_run_stops_it_and_nothing_is_lost() {
     let sets = [SETS[0], SETS[1], "run.steps=1", "data.template=Which digit is larger?", &train];
     let expected = Cluster::fresh(&undisturbed, 1, &sets).finish(LIMIT);
 
-    let (mut waiting, endpoints) = (Cluster::fresh(&dir, 0, &sets), dir.join("endpoints.json"));
+    let mut waiting = Cluster::fresh(&dir, 0, &sets);
+    let endpoints = dir.join("endpoints.json");
     waiting.wait_for("its address", LIMIT, |_| endpoints.exists().then_some(()));
     draw(2, 200).unwrap();
     let members = ["learner", "rollout-worker"].map(|name| {

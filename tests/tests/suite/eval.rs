@@ -13,14 +13,16 @@ fn eval(line: &[&str]) -> Result<Value, String> {
 #[test]
 fn a_checkpoint_answers_as_it_did_in_its_run_and_is_compared_on_the_same_questions_alone() {
     let scratch = tempfile::tempdir().unwrap();
-    let (dir, file) = (scratch.path().join("run"), scratch.path().join("second.jsonl"));
+    let dir = scratch.path().join("run");
+    let file = scratch.path().join("second.jsonl");
     let set = ["eval.every=2", "eval.questions=48", "optim.learning_rate=1e-3"];
     Cluster::fresh(&dir, 1, &set).finish(Duration::from_secs(120));
     let answers = |path: &std::path::Path| -> Vec<Value> {
         let lines = std::fs::read_to_string(path).unwrap();
         lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["greedy_answer"].take()).collect()
     };
-    let (run, second) = (dir.to_str().unwrap(), file.to_str().unwrap());
+    let run = dir.to_str().unwrap();
+    let second = file.to_str().unwrap();
     eval(&["eval", run, "--step", "2", "--to", second]).unwrap();
     assert_eq!(answers(&file), answers(&dir.join("eval-2.jsonl")));
     assert_ne!(answers(&file), answers(&dir.join("eval-after.jsonl")));
@@ -37,7 +39,8 @@ fn benchmarks_are_evaluated_by_their_categories() {
         ("mathverse", "data_cases/mathverse#testmini", "problem_version", &["Text Dominant", "Vision Only"]),
         ("wemath", "data_cases/wemath", "knowledge concept", &["k"]),
     ] {
-        let (preset, data) = (format!("--set=data.preset={preset}"), format!("--test=tests/fixtures/{data}"));
+        let preset = format!("--set=data.preset={preset}");
+        let data = format!("--test=tests/fixtures/{data}");
         let short = ["--set=rollout.max_new_tokens=8", "--set=eval.max_new_tokens=8"];
         let seen = eval(&[&["--model=assets/model", &preset, &data], &short[..], &["eval", "--by", column]].concat());
         let seen = seen.unwrap();
@@ -70,7 +73,8 @@ fn an_options_text_is_right_except_by_the_rules_of_stored_runs() {
 
 #[test]
 fn a_thought_that_the_template_opens_hides_the_answer() {
-    let (model, root) = (tempfile::tempdir().unwrap(), quorum_tests::repository());
+    let model = tempfile::tempdir().unwrap();
+    let root = quorum_tests::repository();
     for file in std::fs::read_dir(root.join("assets/model")).unwrap().flatten() {
         std::fs::copy(file.path(), model.path().join(file.file_name())).unwrap();
     }
@@ -106,7 +110,8 @@ fn metrics_are_reported_by_categories_that_can_be_told_apart() {
 #[test]
 fn a_model_that_got_worse_is_called_so_by_report_card_and_export() {
     let scratch = tempfile::tempdir().unwrap();
-    let (dir, model) = (scratch.path().join("run"), scratch.path().join("model"));
+    let dir = scratch.path().join("run");
+    let model = scratch.path().join("model");
     let ruinous =
         ["run.steps=1", "optim.learning_rate=0.1", "optim.warmup_steps=0", "eval.questions=24", "eval.samples=1"];
     let report = quorum_tests::Cluster::fresh(&dir, 1, &ruinous).finish(std::time::Duration::from_secs(180));

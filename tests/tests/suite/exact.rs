@@ -82,7 +82,8 @@ fn what_the_teacher_of_another_run_answered_is_learned_as_if_it_were_ones_own() 
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let set =
         ["run.steps=2", "eval.enabled=false", "objective.kind=imitation", "objective.beta=0", "teacher.samples=4"];
-    let (first, second) = (scratch.path().join("first"), scratch.path().join("second"));
+    let first = scratch.path().join("first");
+    let second = scratch.path().join("second");
     let original = Cluster::fresh(&first, 1, &set).finish(LIMIT);
     let of = format!("teacher.run={}", first.display());
     let learned = Cluster::fresh(&second, 1, &[&set[..], &[&of]].concat()).finish(LIMIT);

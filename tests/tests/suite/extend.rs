@@ -27,7 +27,8 @@ fn run(dir: &Path, steps: &str) -> Value {
 #[test]
 fn more_steps_end_where_a_run_with_them_from_the_start_does() {
     let scratch = tempfile::tempdir().unwrap();
-    let (whole, grown) = (scratch.path().join("whole"), scratch.path().join("grown"));
+    let whole = scratch.path().join("whole");
+    let grown = scratch.path().join("grown");
     let reference = run(&whole, "run.steps=4");
     let first = run(&grown, "run.steps=2");
     assert_ne!(first["weights_sha256"], reference["weights_sha256"]);

@@ -29,7 +29,8 @@ cp "$PLACE/run/metrics.jsonl" "$PLACE/run/report.json" "$OUT"
 #[test]
 fn a_full_disk_pauses_the_run_until_there_is_room() {
     let scratch = tempfile::tempdir().unwrap();
-    let (mount_point, out) = (scratch.path().join("place"), scratch.path().join("out"));
+    let mount_point = scratch.path().join("place");
+    let out = scratch.path().join("out");
     std::fs::create_dir(&mount_point).unwrap();
     std::fs::create_dir(&out).unwrap();
     let sets = ["eval.enabled=false", "checkpoint.every=2"];

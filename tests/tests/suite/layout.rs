@@ -64,7 +64,8 @@ fn every_listed_mutation_applies_and_names_a_test() {
         assert_eq!(source.matches(&field(block, "find:")).count(), 1, "its text must stand once in the file:\n{block}");
 
         let command = field(block, "test:");
-        let (package, filter) = (command.split(' ').nth(1).unwrap(), command.rsplit(' ').next().unwrap());
+        let package = command.split(' ').nth(1).unwrap();
+        let filter = command.rsplit(' ').next().unwrap();
         let package = package.trim_start_matches("quorum-");
         let folder = [root().join(package), root().join("coordinator").join(package)].into_iter().find(|f| f.is_dir());
         let mut files = Vec::new();

@@ -134,11 +134,13 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
 
 /// The failures of a page, and its number of commands.
 fn try_page(path: &Path) -> (Vec<String>, usize) {
-    let (page, home) = (fs::read_to_string(path).unwrap(), tempfile::tempdir().unwrap());
+    let page = fs::read_to_string(path).unwrap();
+    let home = tempfile::tempdir().unwrap();
     let mut lines = commands(&page);
     // A fresh Debian has no Python.
     lines.retain(|line| !line.contains("python3") || Command::new("python3").arg("--version").output().is_ok());
-    let (count, home) = (lines.len(), home.path());
+    let count = lines.len();
+    let home = home.path();
     for run in ["runs/other", "runs/mine"] {
         let first = lines.iter().find(|line| line.contains(run));
         if first.is_some_and(|line| !line.contains(&format!("--out {run}"))) {

@@ -16,7 +16,8 @@ const SETTINGS: [&str; 5] = [
 #[test]
 fn a_run_of_version_0_1_0_ends_as_one_of_today() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (old, new) = (scratch.path().join("old"), scratch.path().join("new"));
+    let old = scratch.path().join("old");
+    let new = scratch.path().join("new");
     copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &old);
     let digest = |report: serde_json::Value| report["weights_sha256"].as_str().map(str::to_owned);
     let data = "assets/data/validation.parquet";

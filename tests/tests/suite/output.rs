@@ -30,7 +30,8 @@ fn stalled() -> Stdio {
 
 /// Both ends of a new terminal.
 fn terminal() -> (OwnedFd, OwnedFd) {
-    let (mut outer, mut inner) = (0, 0);
+    let mut outer = 0;
+    let mut inner = 0;
     let size = libc::winsize { ws_row: 24, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
     let none = std::ptr::null_mut();
     // SAFETY: both descriptors are written before they are read, and nothing else owns them.

@@ -25,7 +25,8 @@ fn succeeds(mut cluster: Cluster) -> String {
 
 /// The weights of `model` after it has learned from the answers of `teacher`, by two runs in `dir`.
 fn student_digest(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
-    let (answers, set) = (dir.with_extension("answers"), [&IMITATES[..], set].concat());
+    let answers = dir.with_extension("answers");
+    let set = [&IMITATES[..], set].concat();
     let output =
         succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg("--model").arg(teacher).arg("--answers-only")));
     let from = format!("teacher.run={}", answers.display());
@@ -40,7 +41,8 @@ fn each_peer_learns_from_the_other_as_that_is_then_also_after_a_kill() {
     let at = |name: &str| scratch.path().join(name);
     // A model that errs otherwise.
     Cluster::fresh(&at("other"), 1, &["run.steps=1", "eval.enabled=false", "optim.learning_rate=1e-3"]).finish(LIMIT);
-    let (first, second) = (Path::new("assets/model"), &at("other-model"));
+    let first = Path::new("assets/model");
+    let second = &at("other-model");
     succeeds(Cluster::spawn(&at("export"), coordinator(&["export"]).arg(at("other")).arg("--to").arg(second)));
 
     let killed = peers(&at("peers"), second, &["run.seed=5"]);

@@ -13,7 +13,8 @@ const MODEL: &str = "model.path=assets/miniature-model";
 
 /// One worker, three, and two of which one is killed, as are learner and coordinator.
 fn ends_the_same(recipe: &str, own: &[&str]) {
-    let (scratch, recipe) = (tempfile::tempdir().unwrap(), format!("recipe={recipe}"));
+    let scratch = tempfile::tempdir().unwrap();
+    let recipe = format!("recipe={recipe}");
     let set = [&[&recipe, "run.steps=5", "rollout.prompts_per_step=6", "eval.enabled=true"], own].concat();
     let ends = ["one", "three", "killed"].map(|name| {
         let dir = scratch.path().join(name);
@@ -69,7 +70,8 @@ fn with_adapters_the_reference_of_a_preference_is_the_model_without_them() {
 #[test]
 fn a_table_gives_each_method_the_candidate_that_validates_best() {
     let scratch = tempfile::tempdir().unwrap();
-    let (out, file) = (scratch.path().join("out"), scratch.path().join("table.toml"));
+    let out = scratch.path().join("out");
+    let file = scratch.path().join("table.toml");
     let rest = r#"
         config = "tests/configs/small.toml"
         set = ["run.steps=2", "eval.questions=24"]
@@ -119,7 +121,8 @@ fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
         copy
     });
     let table = |name: &str, workers: &str, killed_at: &[&str]| {
-        let (out, file) = (scratch.path().join(name), scratch.path().join(format!("{name}.toml")));
+        let out = scratch.path().join(name);
+        let file = scratch.path().join(format!("{name}.toml"));
         let head = format!("out = {out:?}\nconfig = {config:?}\ntest = [{{ name = 'held', data = {test:?} }}]");
         std::fs::write(&file, head + TABLE).unwrap();
         let line = ["--workers", workers, "table", "--config", file.to_str().unwrap()];

@@ -59,7 +59,8 @@ fn a_killed_run_with_a_cache_ends_as_one_without() {
 #[test]
 fn killed_runs_of_qwen3_5_and_internvl_end_as_undisturbed_ones() {
     for family in ["qwen3_5", "internvl"] {
-        let (scratch, model) = (tempfile::tempdir().unwrap(), format!("model.path=tests/fixtures/{family}"));
+        let scratch = tempfile::tempdir().unwrap();
+        let model = format!("model.path=tests/fixtures/{family}");
         let sets = [&RUN[1..], &[&model]].concat();
         let whole = digest(&Cluster::fresh(&scratch.path().join("whole"), 1, &sets).finish(LIMIT));
         assert_eq!(

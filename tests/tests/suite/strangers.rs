@@ -26,8 +26,10 @@ struct Storm {
 
 impl Storm {
     fn on(address: SocketAddr, most: usize) -> Self {
-        let (made, over) = (Arc::<AtomicUsize>::default(), Arc::<AtomicBool>::default());
-        let (counted, ended) = (made.clone(), over.clone());
+        let made = Arc::<AtomicUsize>::default();
+        let over = Arc::<AtomicBool>::default();
+        let counted = made.clone();
+        let ended = over.clone();
         let thread = std::thread::spawn(move || {
             let mut held = VecDeque::new();
             while !ended.load(Ordering::Relaxed) {

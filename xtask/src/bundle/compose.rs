@@ -30,10 +30,13 @@ fn paste(canvas: &mut [f64], side: usize, scan: &Scan, centre_x: f64, centre_y: 
 }
 
 fn bilinear(scan: &Scan, x: f64, y: f64) -> f64 {
-    let (left, top) = (x.floor(), y.floor());
-    let (fx, fy) = (x - left, y - top);
+    let left = x.floor();
+    let top = y.floor();
+    let fx = x - left;
+    let fy = y - top;
     let at = |dx: i64, dy: i64| -> f64 {
-        let (px, py) = (left as i64 + dx, top as i64 + dy);
+        let px = left as i64 + dx;
+        let py = top as i64 + dy;
         let inside = (0..SIDE as i64).contains(&px) && (0..SIDE as i64).contains(&py);
         if inside { f64::from(scan.pixels[py as usize * SIDE + px as usize]) } else { 0.0 }
     };

@@ -67,7 +67,8 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn write_part(out: &Path, name: &str, records: impl Iterator<Item = Record>) -> Result<()> {
-    let (path, records) = (out.join(format!("{name}.parquet")), records.collect::<Vec<_>>());
+    let path = out.join(format!("{name}.parquet"));
+    let records = records.collect::<Vec<_>>();
     write_parquet(&path, &records)?;
     println!("{}: {} questions, {} bytes", path.display(), records.len(), fs::metadata(&path)?.len());
     Ok(())

@@ -89,7 +89,8 @@ impl Operation {
 
     /// A response without its box.
     pub fn reasoning(self, a: u8, b: u8, result: u8) -> String {
-        let (high, low) = (a.max(b), a.min(b));
+        let high = a.max(b);
+        let low = a.min(b);
         let order = if high == low { "=" } else { ">" };
         let step = match self {
             Self::Sum => format!(" {a} + {b} = {result}."),

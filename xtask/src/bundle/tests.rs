@@ -56,8 +56,9 @@ fn wrong_share(out: &TempDir) -> f64 {
 #[test]
 fn the_same_parameters_give_the_same_bytes() {
     let mnist = mnist(700);
-    let (a, b, c) =
-        (generate(&mnist, &[]).unwrap(), generate(&mnist, &[]).unwrap(), generate(&mnist, &["--seed", "5"]).unwrap());
+    let a = generate(&mnist, &[]).unwrap();
+    let b = generate(&mnist, &[]).unwrap();
+    let c = generate(&mnist, &["--seed", "5"]).unwrap();
     for name in FILES.into_iter().chain(["README.md"]) {
         let read = |d: &TempDir| fs::read(d.path().join(name)).unwrap();
         assert_eq!(read(&a), read(&b), "{name}");

@@ -131,7 +131,8 @@ type Errors = Vec<(PathBuf, Range<usize>, String)>;
 fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
     let command = "build --profile mutants --workspace --lib --bins --tests --keep-going --message-format json";
     let run = Command::new("cargo").args(command.split(' ')).current_dir(tree).stderr(Stdio::inherit()).output()?;
-    let (mut programs, mut errors) = (Vec::new(), Errors::new());
+    let mut programs = Vec::new();
+    let mut errors = Errors::new();
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(event) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
         // The copy keeps tests that the repository has lost.

@@ -85,7 +85,8 @@ pub fn run(args: &Args) -> Result<()> {
     let explained = explanations(&explained, &mutants)?;
     std::fs::create_dir_all(&args.tree)?;
     std::fs::create_dir_all(&args.out)?;
-    let (tree, out) = (args.tree.canonicalize()?, args.out.canonicalize()?);
+    let tree = args.tree.canonicalize()?;
+    let out = args.out.canonicalize()?;
     if !args.resume {
         ["caught.txt", "unfit.txt"].iter().try_for_each(|name| std::fs::write(out.join(name), ""))?;
     }

@@ -29,7 +29,9 @@ pub fn branched(text: &str, mutants: &[Mutant], numbers: &[usize]) -> Result<(St
     let mut wraps: Vec<Wrap> = numbers.iter().filter_map(|&n| index.wrap(n, &mutants[n])).collect();
     wraps.sort_by_key(|w| (w.part.start, std::cmp::Reverse(w.part.end)));
 
-    let (mut out, mut at, mut branches) = (String::with_capacity(2 * text.len()), 0, Vec::new());
+    let mut out = String::with_capacity(2 * text.len());
+    let mut at = 0;
+    let mut branches = Vec::new();
     // Those that are open, the innermost last, each with its start in `out`.
     let mut open: Vec<(&Wrap, usize)> = Vec::new();
     let mut close_until = |end: usize, open: &mut Vec<(&Wrap, usize)>, out: &mut String, at: &mut usize| {
@@ -81,7 +83,8 @@ impl SourceIndex<'_> {
 
     fn wrap(&self, number: usize, mutant: &Mutant) -> Option<Wrap> {
         let span = self.offset(mutant.span.start)..self.offset(mutant.span.end);
-        let (on, other) = (format!("crate::mutant_is_on({number})"), &mutant.replacement);
+        let on = format!("crate::mutant_is_on({number})");
+        let other = &mutant.replacement;
         // The original comes first, so that types that differ are blamed on the change and not on a mutant inside the original.
         let either = |part, changed: &str| (part, format!("(if !{on} {{ "), format!(" }} else {{ {changed} }})"));
         let (part, before, after) = match mutant.genre.as_str() {

@@ -68,7 +68,8 @@ fn tests_of(program: &Program) -> Result<Vec<Test>> {
             reaches: [].into(),
             passed: false.into(),
         };
-        let (seen, start) = (tempfile::NamedTempFile::new()?, Instant::now());
+        let seen = tempfile::NamedTempFile::new()?;
+        let start = Instant::now();
         test.pass(seen.path())?;
         let seconds = start.elapsed().as_secs_f64();
         let reaches = std::fs::read_to_string(seen.path())?.lines().filter_map(|n| n.parse().ok()).collect();
@@ -117,7 +118,8 @@ impl Test {
 
     /// Returns the test's output if it fails or takes several times its usual time.
     fn failure(&self, key: &str, value: &OsStr) -> Result<Option<String>> {
-        let (scratch, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
+        let scratch = tempfile::tempdir()?;
+        let log = tempfile::NamedTempFile::new()?;
         let output = File::options().append(true).open(log.path())?;
         let mut child = Command::new("timeout")
             .args(["--signal=KILL", &self.deadline().to_string(), "prlimit", "--core=0"])

@@ -87,7 +87,8 @@ impl Tally {
     pub fn gain_at(&self, look: u32) -> Gain {
         let [rows, differing, judged, wins, losses] =
             [self.rows, self.differing, self.judged, self.wins, self.losses].map(|count| count as f64);
-        let (share, mean) = ((differing + 4.0) / (rows + 4.0), (wins - losses) / (judged + 4.0));
+        let share = (differing + 4.0) / (rows + 4.0);
+        let mean = (wins - losses) / (judged + 4.0);
         let spread = (wins + losses + 4.0) / (judged + 4.0) - mean * mean;
         let unjudged = (differing - judged) / differing.max(1.0);
         let of_sample = share * share * spread / (judged + 4.0) * (1.0 + STUDENT * unjudged / judged.max(1.0));
@@ -97,7 +98,8 @@ impl Tally {
         let margin = z * (of_sample + of_share).sqrt();
         // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to all rows.
         let net = differing * (wins - losses) / judged.max(1.0);
-        let (pulled, whole) = (share * mean, net / (rows + 4.0));
+        let pulled = share * mean;
+        let whole = net / (rows + 4.0);
         let interval = [(pulled.min(whole) - margin).max(-1.0), (pulled.max(whole) + margin).min(1.0)];
         Gain { change: net / rows.max(1.0), interval }
     }
@@ -156,7 +158,8 @@ mod tests {
         let tally = Tally { rows: 500, differing: 150, judged: 60, wins: 25, losses: 5 };
         assert!((tally.gain().change - 0.1).abs() < 1e-12);
         assert_eq!([tally, Tally { wins: 5, losses: 25, ..tally }].map(|t| t.level()), [Level::Improved, Level::Worse]);
-        let ([low, high], [later_low, later_high]) = (tally.gain().interval, tally.gain_at(2).interval);
+        let [low, high] = tally.gain().interval;
+        let [later_low, later_high] = tally.gain_at(2).interval;
         assert!(later_low < low && high < later_high);
     }
 

@@ -49,7 +49,8 @@ fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -
     let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
     let random = Vec::from_iter((0..TRIALS as u64).map(|trial| [0, 1, 2].map(|i| stream.uniform(3 * trial + i))));
     let cell = |[rows, judgements]: [usize; 2]| {
-        let (mut covered, mut improved) = (0, 0);
+        let mut covered = 0;
+        let mut improved = 0;
         for [u, v, w] in &random {
             let differing = quantile(&differing[rows], *u);
             let judged = differing.min(judgements);
@@ -67,7 +68,8 @@ fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -
 
 #[test]
 fn the_interval_covers_the_truth_and_rarely_calls_an_equal_model_improved() {
-    let (mut coverages, mut alarms) = (Vec::new(), Vec::new());
+    let mut coverages = Vec::new();
+    let mut alarms = Vec::new();
     for differs in [0.05, 0.25, 0.5, 0.9] {
         let differing = binomials(1000, differs);
         for (points, ties) in (-20..=20).step_by(5).flat_map(|points| [0.0, 0.5, 0.9].map(|ties| (points, ties))) {
@@ -81,8 +83,10 @@ fn the_interval_covers_the_truth_and_rarely_calls_an_equal_model_improved() {
             }
         }
     }
-    let (cells, alarm) = (coverages.len(), alarms.iter().copied().fold(0.0, f64::max));
-    let (mean, least) = (coverages.iter().sum::<f64>() / cells as f64, coverages.into_iter().fold(1.0, f64::min));
+    let cells = coverages.len();
+    let alarm = alarms.iter().copied().fold(0.0, f64::max);
+    let mean = coverages.iter().sum::<f64>() / cells as f64;
+    let least = coverages.into_iter().fold(1.0, f64::min);
     println!("{cells} cells: coverage {least} at least, {mean:.3} on average; false alarms {alarm} at most");
     assert!(cells > 1000 && alarm <= 0.05, "{alarm}");
 }

@@ -43,8 +43,10 @@ pub(super) struct Counts {
 impl Estimate {
     /// The exact hypergeometric interval of the population's errors, less those that were found.
     pub(super) fn of(c: Counts) -> Option<Self> {
-        let (judged, open) = (c.right + c.wrong, c.rows - c.labelled);
-        let (drawn, unlabelled) = (judged + c.unknown, open + c.outside);
+        let judged = c.right + c.wrong;
+        let open = c.rows - c.labelled;
+        let drawn = judged + c.unknown;
+        let unlabelled = open + c.outside;
         if judged < LEAST_DRAWN || unlabelled == 0 {
             return None;
         }
@@ -77,7 +79,8 @@ impl Estimate {
 
     /// One sentence without a full stop.
     pub fn line(&self) -> String {
-        let (errors, [fewest, most]) = (count(self.errors as u64, "error"), self.interval);
+        let errors = count(self.errors as u64, "error");
+        let [fewest, most] = self.interval;
         format!("about {errors} left (95 % interval: {fewest} to {most}); {}", self.accuracy())
     }
 
@@ -122,7 +125,8 @@ mod tests {
     fn a_small_pool_has_a_narrower_one_and_skipped_rows_widen_it() {
         // Eight draws miss 2 errors in 10 rows with probability 1/45, and 1 error with 1/5.
         assert_eq!(interval(10, 8, 0, 0), [0, 1]);
-        let (plain, skipping) = (interval(1000, 15, 5, 0), interval(1000, 15, 5, 5));
+        let plain = interval(1000, 15, 5, 0);
+        let skipping = interval(1000, 15, 5, 5);
         assert!(skipping[0] < plain[0] && skipping[1] > plain[1], "{plain:?} {skipping:?}");
         assert_eq!(Estimate::of(Counts { rows: 100, labelled: 4, right: 4, ..Counts::default() }), None);
     }

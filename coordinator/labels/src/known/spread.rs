@@ -161,8 +161,8 @@ impl Spread {
     }
 
     fn find_nearest(&mut self, spreading: BTreeSet<usize>) {
-        let (added, all) =
-            (Vec::from_iter(spreading.difference(&self.spreading).copied()), Vec::from_iter(spreading.clone()));
+        let added = Vec::from_iter(spreading.difference(&self.spreading).copied());
+        let all = Vec::from_iter(spreading.clone());
         let removed = BTreeSet::from_iter(self.spreading.difference(&spreading).copied());
         let changed = |row: usize| {
             let is_stale = self.nearest[row].iter().any(|(_, other)| removed.contains(other));
@@ -237,10 +237,14 @@ impl Spread {
 
 /// Ties go to the earlier answer.
 fn best(terms: &[(usize, f64)]) -> Best {
-    let (mut answer, mut first, mut second) = (None, 0.0, 0.0);
+    let mut answer = None;
+    let mut first = 0.0;
+    let mut second = 0.0;
     for &(candidate, p) in terms {
         if p > first {
-            (answer, first, second) = (Some(candidate), p, first);
+            answer = Some(candidate);
+            second = first;
+            first = p;
         } else if p > second {
             second = p;
         }

@@ -113,7 +113,8 @@ impl GpuPlan {
     /// Plans GPU memory for a placement. `None` if no process uses a GPU.
     pub fn of(s: &Shapes, d: &Demand, placement: &Placement) -> Option<Self> {
         let joined = |devices: &[String]| devices.first().map_or(1, |d| d.split('+').count() as u64);
-        let (worker, learner) = (placement.workers.first().map_or(&[][..], |w| w), &placement.learner[..]);
+        let worker = placement.workers.first().map_or(&[][..], |w| w);
+        let learner = &placement.learner[..];
         let mut plan = Self {
             worker: if on_gpu(worker) { of_worker(s, d, joined(worker)) } else { OnGpu::default() },
             learner: if on_gpu(learner) { of_learner(s, d, joined(learner)) } else { OnGpu::default() },

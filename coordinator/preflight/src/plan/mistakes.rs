@@ -42,7 +42,8 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     }
     if reached && !found.config.model.path.is_empty() {
         model(&mut found, hub::is_model_name(&name), plan);
-        let (c, devices) = (&found.config, setting.devices);
+        let c = &found.config;
+        let devices = setting.devices;
         let learner = (!c.learner.uses_torch()).then_some(&devices.learner[..]);
         let sampler = (!setting.served && !c.cluster.colocate).then_some(&devices.workers[..]);
         plan.mistakes.extend(Backends::on(learner, sampler).refusal(c.model.path.as_ref(), &name));

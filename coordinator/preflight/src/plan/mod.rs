@@ -121,7 +121,8 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
 }
 
 fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
-    let (shapes, train) = (&model.shapes, &found.config.train);
+    let shapes = &model.shapes;
+    let train = &found.config.train;
     let training = match training(train, &model.config, &model.layout, model.stored_bf16) {
         Ok(training) => training,
         Err(reason) => return plan.mistakes.push(reason),
@@ -159,7 +160,8 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         gpus.remedy = remedies::on_gpus(model, train, &demand, &placement);
     }
     if demand.colocate && demand.learner_elsewhere {
-        let (share, model) = (quorum_core::footprint::SERVER_SHARE, text::bytes(shapes.elements * demand.panel_bytes));
+        let share = quorum_core::footprint::SERVER_SHARE;
+        let model = text::bytes(shapes.elements * demand.panel_bytes);
         plan.notes.push(format!(
             "vLLM needs --gpu-memory-utilization {share}, which --engine-launch adds. Its own RAM is not counted here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
         ));
@@ -167,7 +169,8 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
     plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));
     if let Some(batch) = &plan.batch {
         let c = &found.config;
-        let (settings, every) = (&c.checkpoint, c.checkpoint.every);
+        let settings = &c.checkpoint;
+        let every = c.checkpoint.every;
         let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(settings.keep_best);
         // The sentinel retains known-good checkpoints and the next candidate.
         let guarded = match c.sentinel.on_trip {
@@ -208,7 +211,9 @@ fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u6
 /// Collects the settings and data sizes. [`training::Training::apply`] fills in the trainable sizes.
 fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     let c = &found.config;
-    let (r, t, sampled) = (&c.rollout, &c.teacher, c.objective.kind.samples());
+    let r = &c.rollout;
+    let t = &c.teacher;
+    let sampled = c.objective.kind.samples();
     let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
     let group = u64::from(group);
     // The responses of two teacher generations are held at once.

@@ -126,7 +126,8 @@ pub struct Shapes {
 impl Shapes {
     /// Reads configuration and tensor table.
     pub fn of(config: &ModelConfig, layout: &Layout) -> Self {
-        let (t, spec) = (&config.text, config.spec());
+        let t = &config.text;
+        let spec = config.spec();
         let vision = config.vision.as_ref().zip(spec.vision.as_ref()).map(|(v, tower)| Vision {
             blocks: Blocks::of(&tower.encoder.layers),
             patch: v.patch_dim() as u64,

@@ -49,7 +49,8 @@ fn published_models_have_their_published_sizes() {
         [("qwen2.5-vl-3b", 3754.6), ("qwen2.5-vl-7b", 8292.2), ("qwen2.5-coder-0.5b", 494.0), ("smollm2-135m", 134.5)]
     {
         let m = model(name);
-        let (s, parts) = (&m.shapes, m.shapes.parts);
+        let s = &m.shapes;
+        let parts = m.shapes.parts;
         let found = s.elements as f64 / 1e6;
         assert!((found - millions).abs() < 0.001 * millions, "{name}: {found} M");
         assert_eq!(parts.vision + parts.embedding + parts.decoder + parts.head, s.elements);
@@ -158,7 +159,8 @@ fn placement_on(device: &str, learner: &str, workers: u64) -> Placement {
 fn a_gpu_holds_what_computes_on_it() {
     let m = model("qwen2.5-vl-7b");
     let (train, d) = paper(&m);
-    let (s, elements) = (&m.shapes, m.shapes.elements);
+    let s = &m.shapes;
+    let elements = m.shapes.elements;
     let plan = GpuPlan::of(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
     // Weights in bf16, plus the largest tensor while loading. Gradients in f32, plus the largest twice while accumulating.
     assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);

@@ -60,8 +60,8 @@ impl Job<'_> {
         let mut phases =
             Vec::from_iter(short.into_iter().zip(long).map(|((name, a), (_, b))| (name.to_owned(), [a, b])));
         // The start model votes in a run of its own.
-        let (mut loaded, mut uncounted) =
-            (vec![model.shapes.elements; 1 + usize::from(config.teacher.has_voters())], Vec::new());
+        let mut loaded = vec![model.shapes.elements; 1 + usize::from(config.teacher.has_voters())];
+        let mut uncounted = Vec::new();
         for voter in Voter::all(config).ok()?.into_iter().filter(|voter| !voter.is_start) {
             match self.voting(config, &voter) {
                 Some((elements, loads)) => {
@@ -92,8 +92,8 @@ impl Job<'_> {
         let dir = hub::voter(endpoint(&voter.source).map_or(Some(&voter.source), |_| None)?, Part::Shapes).ok()?;
         let Checkpoint { config: shapes, processor, .. } = Checkpoint::open(&dir).ok()?;
         let rows = super::batch(config, self.train.len() as u64, 0).teacher_leases as f64;
-        let (patches, model) =
-            (shapes.vision.as_ref().map_or(0, |v| v.num_position_embeddings as u64), Model::new(shapes, false));
+        let patches = shapes.vision.as_ref().map_or(0, |v| v.num_position_embeddings as u64);
+        let model = Model::new(shapes, false);
         let int8 = config.model.int8;
         let loads = match processor.is_contrastive() {
             true => [(); 2].map(|()| Asked { shapes: &model.shapes, tokens: 0, patches, int8 }.matching(config, rows)),

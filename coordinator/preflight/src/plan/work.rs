@@ -83,7 +83,8 @@ impl<'a> Asked<'a> {
                 self.decoder(rows * (2.0 * self.tokens as f64 + scored), rows * scored, self.tokens),
             ];
         }
-        let (views, samples) = (f64::from(c.teacher.views), u64::from(c.teacher.samples.max(1)));
+        let views = f64::from(c.teacher.views);
+        let samples = u64::from(c.teacher.samples.max(1));
         let sampling = self.sampling(rows * views, rows * samples as f64, length, together(c, samples));
         [&[self.tower(unseen + rows * (views - 1.0))], &sampling[..]].concat()
     }
@@ -107,7 +108,8 @@ impl<'a> Asked<'a> {
         // A frozen tower sees each image once, as long as it is not augmented.
         let is_cached = !tower_learns && c.cache.max_mb > 0;
         let unseen = |all: f64, distinct: u64| if is_cached { all.min(distinct as f64) } else { all };
-        let (taught, views) = (amounts.teacher_leases as f64, f64::from(c.view.count.max(1)));
+        let taught = amounts.teacher_leases as f64;
+        let views = f64::from(c.view.count.max(1));
         let mut labelling = self.labelling(c, [taught, unseen(taught, train)], length);
         labelling.extend(self.sampling(
             taught.min(SPELLED as f64),
@@ -116,7 +118,8 @@ impl<'a> Asked<'a> {
             SPELLED as u64,
         ));
 
-        let (sampled, group) = (amounts.training_leases as f64, amounts.group_size);
+        let sampled = amounts.training_leases as f64;
+        let group = amounts.group_size;
         let mut sampling = self.sampling(sampled * views, sampled * group as f64, length, together(c, group)).to_vec();
         sampling.push(
             self.tower(unseen(sampled, train) * f64::from(taught == 0.0 || !is_cached) + sampled * (views - 1.0)),
@@ -125,7 +128,8 @@ impl<'a> Asked<'a> {
         // A backward pass costs one forward pass for the activations, and another for the weights unless only adapters learn.
         let backward = if c.train.lora.rank > 0 { 1.0 } else { 2.0 };
         let scoring = f64::from(c.objective.beta > 0.0) + f64::from(sampled > 0.0 && c.optim.gradient_batches > 1);
-        let (passes, seen) = (1.0 + backward + scoring, if sampled > 0.0 { views } else { 1.0 });
+        let passes = 1.0 + backward + scoring;
+        let seen = if sampled > 0.0 { views } else { 1.0 };
         let predicting = passes * (amounts.steps * amounts.trained_per_step * length) as f64;
         let towers = match is_cached {
             true => prompts * f64::from(sampled == 0.0 && views > 1.0),
@@ -141,7 +145,8 @@ impl<'a> Asked<'a> {
             ),
         ];
 
-        let (asked, responses) = ((amounts.evaluations * test) as f64, 1 + 2 * u64::from(c.eval.samples));
+        let asked = (amounts.evaluations * test) as f64;
+        let responses = 1 + 2 * u64::from(c.eval.samples);
         let mut evaluation =
             self.sampling(asked, asked * responses as f64, length, together(c, responses / 3)).to_vec();
         evaluation.push(self.tower(unseen(asked, test)));

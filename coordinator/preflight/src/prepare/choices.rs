@@ -11,7 +11,8 @@ const FRAME_TOKENS: usize = 4;
 /// # Errors
 /// A question has no choices and cannot be sampled either, or a choice is longer than a response may be.
 pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
-    let (c, unfit) = (&inputs.config, |why: String| Err(PrepareError::Unfit(why)));
+    let c = &inputs.config;
+    let unfit = |why: String| Err(PrepareError::Unfit(why));
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         return Ok(());
     }

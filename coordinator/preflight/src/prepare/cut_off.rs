@@ -29,7 +29,8 @@ fn start(request: &RunRequest) -> Prepared {
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().flatten() {
-        let (path, to) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let to = to.join(entry.file_name());
         if path.is_dir() { copy(&path, &to) } else { _ = fs::copy(&path, &to).unwrap() }
     }
 }
@@ -37,10 +38,13 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 fn whenever_a_start_is_cut_off_the_same_command_goes_on() {
     let tmp = tempfile::tempdir().unwrap();
-    let (dir, data) = (tmp.path().join("run"), tmp.path().join("train.jsonl"));
+    let dir = tmp.path().join("run");
+    let data = tmp.path().join("train.jsonl");
     fs::write(&data, "{\"problem\": \"What is 1?\"}\n{\"problem\": \"What is 2?\"}\n").unwrap();
     let moments = Rc::new(Cell::new(0));
-    let (seen, from, left) = (moments.clone(), dir.clone(), tmp.path().to_path_buf());
+    let seen = moments.clone();
+    let from = dir.clone();
+    let left = tmp.path().to_path_buf();
     let watcher = move || {
         copy(&from, &left.join(seen.get().to_string()));
         seen.set(seen.get() + 1);
@@ -65,7 +69,8 @@ fn whenever_a_start_is_cut_off_the_same_command_goes_on() {
 #[test]
 fn a_configuration_file_that_is_gone_is_written_anew() {
     let tmp = tempfile::tempdir().unwrap();
-    let (dir, data) = (tmp.path().join("run"), tmp.path().join("train.jsonl"));
+    let dir = tmp.path().join("run");
+    let data = tmp.path().join("train.jsonl");
     fs::write(&data, "{\"problem\": \"What is 1?\"}\n").unwrap();
     let first = start(&request(&dir, &data));
     let text = fs::read_to_string(dir.join(CONFIG)).unwrap();

@@ -77,7 +77,8 @@ pub fn rows_file(config: &RunConfig) -> PathBuf {
 }
 
 fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
-    let (mut data, file) = (unlabelled_data(config)?, rows_file(config));
+    let mut data = unlabelled_data(config)?;
+    let file = rows_file(config);
     let rows = std::fs::read(&file).and_then(|json| Ok(serde_json::from_slice::<HashSet<u64>>(&json)?));
     let rows = rows.map_err(|e| PrepareError::Unfit(format!("cannot read {}: {e}", file.display())))?;
     data.retain(|record| rows.contains(&record.row));

@@ -6,7 +6,8 @@ use quorum_core::text::count;
 
 /// An error with a suggested command if the model or data path is missing.
 pub fn lacking(c: &RunConfig) -> Option<String> {
-    let (model, data) = (c.model.path.as_str(), c.data.train.as_str());
+    let model = c.model.path.as_str();
+    let data = c.data.train.as_str();
     let (missing, given) = match (model.is_empty(), data.is_empty()) {
         (false, false) => return None,
         (true, true) => ("model.path and data.train are not set".to_owned(), String::new()),
@@ -95,8 +96,10 @@ mod tests {
 
     fn config(prompts: u32, batches: u32, steps: u64, epochs: f64) -> RunConfig {
         let mut c = RunConfig::default();
-        (c.rollout.prompts_per_step, c.optim.gradient_batches) = (prompts, batches);
-        (c.run.steps, c.run.epochs) = (steps, epochs);
+        c.rollout.prompts_per_step = prompts;
+        c.optim.gradient_batches = batches;
+        c.run.steps = steps;
+        c.run.epochs = epochs;
         c
     }
 

@@ -87,7 +87,9 @@ impl<'a> Ruler<'a> {
 
     /// Why a record of this length cannot be used, if so.
     pub fn too_long(&self, length: &Length) -> Option<String> {
-        let (prompt, response, positions) = (length.prompt.tokens, length.response, self.processor.max_positions());
+        let prompt = length.prompt.tokens;
+        let response = length.response;
+        let positions = self.processor.max_positions();
         let limit = self.config.rollout.max_prompt_tokens as usize;
         if limit > 0 && prompt > limit {
             return Some(format!("the prompt has {prompt} tokens, more than rollout.max_prompt_tokens = {limit}"));

@@ -344,7 +344,8 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
         fitted.extend(unusual::of_choices(&config.data));
     }
     let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
-    let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
+    let parameters = checkpoint.layout.total() as u64;
+    let processor = &checkpoint.processor;
     let known = Known { parameters, processor, train: train.input_rows(), test: test.as_ref() };
     let unusual = if begun || !about_training { Vec::new() } else { unusual(&config, &known) };
     let vocabulary = Vocabulary {
@@ -402,7 +403,8 @@ fn new_run_id(path: &Path) -> String {
 /// UTC as YYYYMMDD-HHMMSS.
 fn stamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let rest = seconds % 86_400;
     // Days to a civil date: H. Hinnant, "chrono-compatible low-level date algorithms".
     let z = days + 719_468;
     let era = z / 146_097;

@@ -22,7 +22,8 @@ pub(super) fn weights(
     checkpoint: &Checkpoint,
     trains: bool,
 ) -> Result<(u64, Option<Frozen>, Hashes), PrepareError> {
-    let (layout, precision) = (&checkpoint.layout, config.train.precision);
+    let layout = &checkpoint.layout;
+    let precision = config.train.precision;
     let parts = match trains {
         true => Partition::of(&checkpoint.config, layout, &config.train)?,
         false => Partition { frozen: layout.clone(), trainable: Arc::new(Layout::new([])), lora: None, precision },

@@ -75,7 +75,8 @@ pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
 /// # Errors
 /// There are checkpoints of later steps, which resuming would delete.
 pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
-    let (dir, steps) = (&stored.path, stored.steps);
+    let dir = &stored.path;
+    let steps = stored.steps;
     let names = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
     // The open step's checkpoint is written before the step commits.
     let is_later = |name: &String| name.strip_prefix("step-").and_then(|n| n.parse().ok()) > Some(steps + 1);
@@ -128,7 +129,8 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     }
     let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
     let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
-    let (had, requested) = (then.run.steps, now.run.steps);
+    let had = then.run.steps;
+    let requested = now.run.steps;
     let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
         true if requested > had => {
             format!(
@@ -148,7 +150,8 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
 
 /// Keys whose change alone changes the digest, with both values.
 fn differing(then: &RunConfig, now: &RunConfig) -> Result<Vec<String>, PrepareError> {
-    let (old, new) = (flat(&config::to_table(then)?), flat(&config::to_table(now)?));
+    let old = flat(&config::to_table(then)?);
+    let new = flat(&config::to_table(now)?);
     let digest = config::digest(then);
     let mut keys = Vec::new();
     for (key, value) in &new {
@@ -232,7 +235,8 @@ mod tests {
         let meta = meta.map(|(key, value)| Write::Meta { key, value: value.into() });
         Ledger::create(&dir.join(LEDGER), &meta).unwrap();
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let (moments, there) = (seen.clone(), dir.clone());
+        let moments = seen.clone();
+        let there = dir.clone();
         let look = move || moments.lock().unwrap().push(std::fs::read_to_string(there.join(CONFIG)).ok());
         watch(look, || restore_configuration(&dir)).unwrap();
         // The file has a temporary name until it is durable.
@@ -243,7 +247,8 @@ mod tests {
     fn a_fast_group_keeps_its_size_and_a_fixed_one_may_change_it() {
         let of = |ranks, reduction| {
             let mut c = RunConfig::default();
-            (c.learner.ranks, c.learner.reduction) = (ranks, reduction);
+            c.learner.ranks = ranks;
+            c.learner.reduction = reduction;
             c
         };
         let check = |then: &RunConfig, now: RunConfig| {
@@ -272,7 +277,8 @@ mod tests {
         assert_eq!(same_configuration(&stored(&fitted), fitted.clone()).unwrap(), fitted);
         // An older run that repeats questions within a step keeps doing so.
         let mut older = requested.clone();
-        (older.run.steps, older.run.epochs) = (7, 0.0);
+        older.run.steps = 7;
+        older.run.epochs = 0.0;
         assert_eq!(same_configuration(&stored(&older), older.clone()).unwrap(), older);
         let steps = |n: u64| {
             let mut other = older.clone();

@@ -14,7 +14,8 @@ const LEARNER_PASSES: f64 = 5.0;
 
 /// Lengthens the deadlines that are not set, which otherwise count generated tokens alone. Returns the note, if images are split.
 pub(crate) fn fit_tiles(c: &mut RunConfig, processor: &Processor, data: &Dataset) -> Option<String> {
-    let (images, limits) = (processor.image_processor().filter(|p| p.splits().is_some())?, Limits::from(&c.data));
+    let images = processor.image_processor().filter(|p| p.splits().is_some())?;
+    let limits = Limits::from(&c.data);
     let passes = |record: &Record| {
         let sizes = record.images.iter().filter_map(|image| image.dimensions(&limits).ok());
         Vec::from_iter(sizes.filter_map(|(w, h)| images.crops(h as usize, w as usize).ok()).map(|crops| crops.count()))
@@ -42,8 +43,10 @@ mod tests {
 
     #[test]
     fn deadlines_that_are_not_set_grow_with_the_tiles() {
-        let (root, mut c) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), RunConfig::default());
-        (c.rollout.max_new_tokens, c.cluster.step_seconds) = (16, 7.0);
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut c = RunConfig::default();
+        c.rollout.max_new_tokens = 16;
+        c.cluster.step_seconds = 7.0;
         let data = Dataset::open(&root.join("assets/data/validation.parquet"), &(&c.data).into()).unwrap();
         for (model, lease) in [("assets/model", 120.0), ("tests/fixtures/smolvlm", 3320.0)] {
             fit_tiles(&mut c, &Checkpoint::open(&root.join(model)).unwrap().processor, &data);

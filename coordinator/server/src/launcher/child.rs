@@ -63,8 +63,11 @@ pub(super) struct Child {
 impl Child {
     pub(super) fn new(launch: Launch, logs: &Path, roster: Roster) -> Self {
         let log = logs.join(format!("{}.log", launch.name));
-        let (state, deaths, tail) = (State::Due(Instant::now()), VecDeque::new(), Tail::default());
-        let (started, kills) = (Instant::now(), OomKills::default());
+        let state = State::Due(Instant::now());
+        let deaths = VecDeque::new();
+        let tail = Tail::default();
+        let started = Instant::now();
+        let kills = OomKills::default();
         Self { launch, log, state, deaths, started, tail, roster, suspect: None, hung: false, kills }
     }
 
@@ -145,7 +148,8 @@ impl Child {
             std::thread::Builder::new().name("child log".into()).spawn(move || copy(pipe, log, &tail)).ok()
         });
         self.roster.held().insert(self.launch.name.clone(), process.id());
-        (self.state, self.started) = (State::Running(process, reader), Instant::now());
+        self.state = State::Running(process, reader);
+        self.started = Instant::now();
         Ok(())
     }
 

@@ -66,7 +66,8 @@ impl Devices {
 /// # Errors
 /// An executable is missing.
 pub fn plan(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
-    let (ranks, devices) = (spec.ranks.max(1), &spec.devices.learner);
+    let ranks = spec.ranks.max(1);
+    let devices = &spec.devices.learner;
     let threads = match spec.learner_threads {
         0 => (spec.cores / ranks as usize).max(1),
         n => n as usize,
@@ -97,7 +98,9 @@ fn common_flags(spec: &LaunchSpec) -> Vec<String> {
 
 /// As [`plan`], for the rollout workers alone.
 pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
-    let (all, common, mut launches) = (spec.cores.max(1), common_flags(spec), Vec::new());
+    let all = spec.cores.max(1);
+    let common = common_flags(spec);
+    let mut launches = Vec::new();
     if spec.workers > 0 {
         let worker = executable("rollout-worker")?;
         for i in 0..spec.workers as usize {

@@ -157,7 +157,8 @@ pub fn start(parts: Parts) -> Handle {
 
 /// Builds the state at startup, and reloads the stored versions that are still sampled from.
 fn recalled(recovered: Recovered, inputs: &RunInputs, dir: &RunDir, weights: &WeightStore) -> RunState {
-    let (committed, digests) = (recovered.committed, recovered.digests.clone());
+    let committed = recovered.committed;
+    let digests = recovered.digests.clone();
     let mut state = state_of(inputs, recovered);
     if inputs.samples_ahead() {
         // A teacher's own weights are not stored: the learner publishes them again, with the policy's weights of that version.
@@ -186,7 +187,9 @@ impl Actor {
         self.react().await;
         self.end_if_lost().await;
         let arrivals = self.answers.arrivals();
-        let (mut open, mut burst, mut heard) = (true, Vec::with_capacity(BURST), Vec::new());
+        let mut open = true;
+        let mut burst = Vec::with_capacity(BURST);
+        let mut heard = Vec::new();
         // Pending ledger writes are acknowledged before the actor exits.
         while open || self.answers.under_way() {
             tokio::select! {

@@ -141,7 +141,8 @@ impl Handle {
     }
 
     pub async fn join(&self, id: String, member: Member) -> Result<Joined, Status> {
-        let (name, instruction_set) = (id.clone(), member.instruction_set.clone());
+        let name = id.clone();
+        let instruction_set = member.instruction_set.clone();
         let joined = self.ask(|reply| Command::Join { id, member, reply }).await?;
         self.leased.joined(&name, &instruction_set);
         Ok(joined)

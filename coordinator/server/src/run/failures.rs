@@ -33,7 +33,8 @@ impl Actor {
         let (Failure::Quarantine(reasons), Some(task)) = (&failure, task) else {
             let outcome = if failure == Failure::Ignored { SubmitOutcome::StaleFence } else { SubmitOutcome::Accepted };
             if let Some(left_out) = self.observed.complaints.about(self.epoch.now(), &caller.caller_id) {
-                let (step, prompt_index) = (task.map(|w| w.step + 1), task.map(|w| w.slot));
+                let step = task.map(|w| w.step + 1);
+                let prompt_index = task.map(|w| w.slot);
                 tracing::info!(
                     worker = caller.caller_id,
                     step,
@@ -97,7 +98,8 @@ impl Actor {
             }
             // The prompt itself is not at fault, so it is not skipped.
             TaskKind::Blind | TaskKind::Anchor => {
-                let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
+                let step = task.step + 1;
+                let why = reasons.last().map_or("", String::as_str);
                 let blind = task.purpose == TaskKind::Blind;
                 let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
                 self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));

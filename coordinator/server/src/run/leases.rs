@@ -218,7 +218,8 @@ impl Actor {
 /// The group cannot be encoded.
 pub(crate) fn group_row(group: &Group, worker: &str, instruction_set: &str) -> Result<Write, RunError> {
     let mut body = v1::GroupMsg::try_from(group)?;
-    (body.worker, body.instruction_set) = (worker.to_owned(), instruction_set.to_owned());
+    body.worker = worker.to_owned();
+    body.instruction_set = instruction_set.to_owned();
     Ok(Write::Group {
         step: group.step,
         slot: group.slot,

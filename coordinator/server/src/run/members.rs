@@ -16,7 +16,8 @@ impl Actor {
     pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {
         self.not_failed()?;
         let now = self.epoch.now();
-        let (role, rank) = (member.role, member.rank);
+        let role = member.role;
+        let rank = member.rank;
         // For workers that the launcher starts, this was logged at startup.
         if member.pid == 0 && ["vllm", "sglang"].iter().any(|kind| member.instruction_set.contains(kind)) {
             static WARNED: std::sync::Once = std::sync::Once::new();
@@ -34,7 +35,8 @@ impl Actor {
     }
 
     pub(super) fn heartbeat(&mut self, r: v1::HeartbeatRequest) -> Result<Beat, Refusal> {
-        let (now, caller) = (self.epoch.now(), r.caller.unwrap_or_default());
+        let now = self.epoch.now();
+        let caller = r.caller.unwrap_or_default();
         self.known(&caller)?;
         let id = &caller.caller_id;
         let beat = self.state.heartbeat(now, id, r.version, r.tokens_per_second, r.generated_tokens_total)?;

@@ -71,7 +71,8 @@ impl Pace {
     pub(super) fn add(&mut self, took: Took, typical: bool) {
         let seconds = took.seconds;
         self.smoothed = if self.typical { self.smoothed + SMOOTHING * (seconds - self.smoothed) } else { seconds };
-        (self.newest, self.typical) = (Some(took), typical);
+        self.newest = Some(took);
+        self.typical = typical;
     }
 
     /// The timings of the newest step since startup.

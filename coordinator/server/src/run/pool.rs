@@ -58,7 +58,8 @@ fn notes(answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
         }
     )];
     let skipped = |why| rows(&|answer| answer.pool == Some(Pooled::Skipped(why)));
-    let (all, own) = ("prior, neighbours and selection are", "; each keeps its own answer");
+    let all = "prior, neighbours and selection are";
+    let own = "; each keeps its own answer";
     let off = [
         (skipped(Unpooled::RareQuestion), all, format!("fewer than {MIN_ROWS} rows have their question{own}")),
         (skipped(Unpooled::RareAnswers), all, format!("their answers do not recur{own}")),

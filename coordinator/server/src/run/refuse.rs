@@ -32,7 +32,8 @@ impl Actor {
         if request.groups.iter().any(|g| !g.reason.is_empty()) {
             let unusable = |group: &v1::GroupMsg| {
                 let refused = request.groups.iter().find(|g| g.slot == group.slot && !g.reason.is_empty())?;
-                let (worker, reason) = (group.worker.clone(), refused.reason.clone());
+                let worker = group.worker.clone();
+                let reason = refused.reason.clone();
                 Some((group.slot, Unusable { worker, reason }))
             };
             return self.sample_again(step, stored.iter().filter_map(unusable).collect()).await;

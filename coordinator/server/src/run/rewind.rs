@@ -13,7 +13,8 @@ use quorum_store::record::{skipped, tensorboard};
 impl Actor {
     /// Undoes the steps after `loaded` if `learner` cannot replay them. Rewinds only to the newest checkpoint: discarding one is the user's decision.
     pub(super) async fn rewind_for(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
-        let (to, committed) = (loaded.version, self.state.committed());
+        let to = loaded.version;
+        let committed = self.state.committed();
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
         if to != newest
             || to >= committed
@@ -62,13 +63,18 @@ impl Actor {
 
     /// Rebuilds all state that is derived from the ledger.
     async fn reload(&mut self) -> Result<(), RunError> {
-        let (history, inputs) = (Ledger::inspect(&self.dir.ledger())?, self.inputs.clone());
+        let history = Ledger::inspect(&self.dir.ledger())?;
+        let inputs = self.inputs.clone();
         let recovery = recover(&history, supervised_per_step(&inputs.config))?;
         self.forgive_stall();
         self.guard = Guard::begin(&recovery, &inputs);
         let tally = &mut self.observed.tally;
-        (tally.samples, tally.quarantined, tally.rewinds) = (recovery.samples, recovery.quarantined, tally.rewinds + 1);
-        (self.evaluations, self.given_up, self.sound) = (recovery.evaluations, GivenUp::new(recovery.bad_rows), None);
+        tally.samples = recovery.samples;
+        tally.quarantined = recovery.quarantined;
+        tally.rewinds = tally.rewinds + 1;
+        self.evaluations = recovery.evaluations;
+        self.given_up = GivenUp::new(recovery.bad_rows);
+        self.sound = None;
         inputs.teacher.forget_after(history.committed());
         self.weights.clear();
         self.state.rewind(self.epoch.now(), recovery.recovered).iter().for_each(|id| self.weights.fanout.lose(id));

@@ -23,7 +23,8 @@ impl Actor {
         if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
             metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);
             if self.on_trip() != OnTrip::Stop {
-                let (word, text) = (reason.level.word(), &reason.text);
+                let word = reason.level.word();
+                let text = &reason.text;
                 self.observed.note(format!("sentinel: {word} for {}: {text}", count(patience.into(), "step")));
             }
         }
@@ -35,7 +36,8 @@ impl Actor {
 
     /// The action to take if the sentinel trips now.
     fn on_trip(&self) -> OnTrip {
-        let (config, sentinel) = (&self.inputs.config, &self.guard.sentinel);
+        let config = &self.inputs.config;
+        let sentinel = &self.guard.sentinel;
         match config.sentinel.on_trip {
             OnTrip::Rollback if sentinel.rollbacks().all().len() >= rollback::MOST || sentinel.incurable(config) => {
                 OnTrip::Stop
@@ -46,7 +48,8 @@ impl Actor {
 
     /// The version that `step` (committed or open) rolls back to instead of training, if any.
     pub(super) fn rollback_to(&self, step: u64) -> Option<u64> {
-        let (config, sentinel) = (&self.inputs.config, &self.guard.sentinel);
+        let config = &self.inputs.config;
+        let sentinel = &self.guard.sentinel;
         // Groups sampled before a rollback are never trained on.
         let under_way =
             sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
@@ -75,7 +78,8 @@ impl Actor {
 
     /// Halts the run if the sentinel has tripped, its action is to stop, and steps remain.
     pub(super) async fn end_if_lost(&mut self) {
-        let (config, committed) = (&self.inputs.config, self.state.committed());
+        let config = &self.inputs.config;
+        let committed = self.state.committed();
         let Some((held, reason)) = self.guard.sentinel.bad() else { return };
         let stops = self.on_trip() == OnTrip::Stop && held >= config.sentinel.patience;
         if !stops || committed >= self.state.terms().steps || self.ended() {
@@ -131,7 +135,8 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
         true => format!(", from groups that agree to {:.0} % or more", 100.0 * rollback::gate(config, n)),
         false => String::new(),
     };
-    let (most, rate) = (rollback::MOST, rollback::rate_factor(n));
+    let most = rollback::MOST;
+    let rate = rollback::rate_factor(n);
     format!(
         "sentinel: rolled back to {to} ({n} of at most {most}); training continues at {rate} times the learning rate{gate}"
     )

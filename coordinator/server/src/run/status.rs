@@ -55,7 +55,8 @@ impl Actor {
 
     pub(super) fn status(&self) -> Value {
         let (tasks, pending, leased, open) = self.state.counts();
-        let (steps, committed) = (self.state.terms().steps, self.state.committed());
+        let steps = self.state.terms().steps;
+        let committed = self.state.committed();
         let (state, reason) = self.standing();
         let tally = &self.observed.tally;
         let pace = tally.pace.newest().map(|newest| {

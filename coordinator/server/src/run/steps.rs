@@ -51,7 +51,8 @@ impl Actor {
         let outcome = self.state.judge_publish(published.version, &published.digest);
         match &outcome {
             PublishOutcome::Keep => {
-                let (version, digest) = (published.version, published.digest.clone());
+                let version = published.version;
+                let digest = published.digest.clone();
                 if version == 0 && self.state.digest(0).is_none() {
                     let write = Write::Meta { key: "start_weights", value: digest.clone() };
                     if let Err(e) = self.ledger.commit(vec![write]).await {
@@ -114,7 +115,8 @@ impl Actor {
         let expected_digest = self.state.digest(step + 1).filter(|_| replay).unwrap_or_default().to_owned();
         let checkpoint = !replay && self.preempt.checkpoint(step, self.checkpoint_due(step));
         let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
-        let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
+        let rollback_to = self.rollback_to(step).map(named);
+        let rollbacks = self.rollbacks_before(step);
         let same_blind = unseen.indices();
         let doubted = self.doubted(step, &groups);
         Ok(Batch {
@@ -224,7 +226,8 @@ impl Actor {
         checkpoint.iter().for_each(|row| self.add_checkpoint(row));
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
         // After a rewind to the newest checkpoint, the following steps are sampled from versions before it, so those are retained.
-        let (config, newest) = (&self.inputs.config, self.checkpoints.first().map_or(0, |c| c.steps));
+        let config = &self.inputs.config;
+        let newest = self.checkpoints.first().map_or(0, |c| c.steps);
         let spared = config.sampled_by(newest + 1)..newest;
         stored::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
         self.follow(step, &record.parsed_metrics);
@@ -264,7 +267,8 @@ impl Actor {
 }
 
 fn checkpoint_of(request: &Committing) -> Option<CheckpointRow> {
-    let (name, manifest) = (request.checkpoint.clone(), request.checkpoint_manifest.clone());
+    let name = request.checkpoint.clone();
+    let manifest = request.checkpoint_manifest.clone();
     (!name.is_empty()).then_some(CheckpointRow { name, steps: request.version, manifest })
 }
 

@@ -52,7 +52,9 @@ impl Tally {
             self.step.tokens = groups.iter().flat_map(|g| &g.completions).map(|c| c.tokens.len() as u64).sum();
         }
         let took = self.step.took(epoch.now());
-        let (step, version, digest) = (request.step, request.version, &request.weights_digest);
+        let step = request.step;
+        let version = request.version;
+        let digest = &request.weights_digest;
         let blank = groups.iter().filter(|g| inputs.asks_nothing(g.prompt)).count();
         let mut own = vec![
             ("step_seconds", took.seconds),

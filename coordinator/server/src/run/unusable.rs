@@ -24,7 +24,8 @@ impl Actor {
         reason: &str,
     ) -> Result<(), Refusal> {
         self.known(caller)?;
-        let (now, id) = (self.epoch.now(), &caller.caller_id);
+        let now = self.epoch.now();
+        let id = &caller.caller_id;
         let spoilt = self.state.reject(now, id, lease, fence, reason)?;
         counts::submission(SubmitOutcome::Invalid);
         if let Some(left_out) = self.observed.complaints.about(now, id) {

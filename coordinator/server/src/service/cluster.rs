@@ -30,7 +30,8 @@ pub(super) struct ClusterService {
 impl ClusterService {
     /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what is learned.
     async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
-        let (inputs, requested) = (self.shared.material.clone(), hash.to_owned());
+        let inputs = self.shared.material.clone();
+        let requested = hash.to_owned();
         let read = if inputs.is_on_disk(hash) {
             let permit = READS.acquire().await;
             let task = tokio::task::spawn_blocking(move || (inputs.read_blob(&requested), permit).0);
@@ -133,7 +134,8 @@ impl Cluster for ClusterService {
             .run
             .heartbeat(v1::HeartbeatRequest { caller: Some(entry::caller(r.caller)), disk_full, ..r })
             .await?;
-        let (stop, reason) = (beat.stop.is_some(), beat.stop.unwrap_or_default());
+        let stop = beat.stop.is_some();
+        let reason = beat.stop.unwrap_or_default();
         Ok(Response::new(v1::HeartbeatReply { stop, reason, cancelled_leases: beat.cancelled }))
     }
 

@@ -69,7 +69,8 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
     if !is_sha256(&request.weights_digest) {
         return wrong(format!("has weights digest `{}`, which is no SHA-256 in hex", name(&request.weights_digest)));
     }
-    let (checkpoint, manifest) = (&request.checkpoint, &request.checkpoint_manifest);
+    let checkpoint = &request.checkpoint;
+    let manifest = &request.checkpoint_manifest;
     if !checkpoint.is_empty() {
         let expected = format!("step-{:06}", request.version);
         if *checkpoint != expected {

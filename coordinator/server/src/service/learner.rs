@@ -153,7 +153,8 @@ impl Learner for LearnerService {
     ) -> Result<Response<v1::PublishReply>, Status> {
         let mut stream = request.into_inner();
         let no = |reason: String| Ok(Response::new(v1::PublishReply { accepted: false, reason }));
-        let (mut caller, mut teacher) = (None, false);
+        let mut caller = None;
+        let mut teacher = false;
         let mut upload: Option<Upload> = None;
         let dir = Path::new(&self.0.material.config.run.dir);
         loop {

@@ -61,14 +61,16 @@ pub fn bind(cluster: &ClusterSection) -> Result<Sockets, ListenError> {
 pub fn addresses(cluster: &ClusterSection) -> Result<(SocketAddr, SocketAddr), Vec<ListenError>> {
     let mut wrong = Vec::new();
     let mut keep = |found: Result<SocketAddr, ListenError>| found.map_err(|e| wrong.push(e)).ok();
-    let (tls, token) = (!cluster.tls_cert.is_empty(), !cluster.token_file.is_empty());
+    let tls = !cluster.tls_cert.is_empty();
+    let token = !cluster.token_file.is_empty();
     let mut safe = |key: &'static str, text: &str| {
         keep(address(key, text).and_then(|a| match may_listen(a, tls, token, cluster.insecure) {
             true => Ok(a),
             false => Err(ListenError::Open { key, address: text.to_owned() }),
         }))
     };
-    let (grpc, http) = (safe("cluster.listen", &cluster.listen), safe("cluster.http", &cluster.http));
+    let grpc = safe("cluster.listen", &cluster.listen);
+    let http = safe("cluster.http", &cluster.http);
     match (grpc, http) {
         (Some(grpc), Some(http)) => Ok((grpc, http)),
         _ => Err(wrong),
@@ -115,7 +117,8 @@ mod tests {
         assert_eq!(message(&c), "");
         let mut c = section("127.0.0.1:0", "0.0.0.0:0");
         assert!(message(&c).contains("cluster.http"));
-        (c.tls_cert, c.tls_key) = ("cert.pem".into(), "key.pem".into());
+        c.tls_cert = "cert.pem".into();
+        c.tls_key = "key.pem".into();
         assert!(message(&c).contains("cluster.token_file"), "the page needs both, too");
         c.tls_cert.clear();
         c.insecure = true;

@@ -21,7 +21,8 @@ impl Names {
 
     /// Binds `id` to a joining caller. A worker must wait while another certificate's member has the id; a learner need not, or a worker could lock it out.
     pub fn claim(&self, holder: &Holder, id: &str, is_member: impl Fn(&str) -> bool) -> Result<(), Status> {
-        let (Some(key), mut keys) = (holder.key, self.keys()) else { return Ok(()) };
+        let Some(key) = holder.key else { return Ok(()) };
+        let mut keys = self.keys();
         if !holder.roles.learner && keys.get(id).is_some_and(|owner| *owner != key) && is_member(id) {
             return Err(counted("forbidden", Status::unavailable(taken(id))));
         }

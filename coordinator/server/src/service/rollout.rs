@@ -102,7 +102,8 @@ impl RolloutService {
         let inputs = &self.shared.material;
         let mut message =
             submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
-        let (scores, features) = (std::mem::take(&mut message.scores), std::mem::take(&mut message.features));
+        let scores = std::mem::take(&mut message.scores);
+        let features = std::mem::take(&mut message.features);
         let group = Group::try_from(message).map_err(Unfit::group)?;
         let version = group.version;
         let mut checked = match inputs.candidates(task).map_err(Unfit::group)? {
@@ -133,7 +134,8 @@ impl RolloutService {
     /// Processes one submission.
     async fn take(&self, mut r: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
         let caller = entry::caller(r.caller.take());
-        let (lease, fence) = (r.lease_id, r.fence);
+        let lease = r.lease_id;
+        let fence = r.fence;
         let Some(task) = self.shared.run.task_of(&caller, lease).await? else {
             return Ok(reply_of(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
         };
@@ -165,9 +167,11 @@ impl Rollout for RolloutService {
         self.names.check(&request, &request.get_ref().caller)?;
         let r = request.into_inner();
         let caller = entry::caller(r.caller);
-        let (capacity, top_up) = (r.capacity, r.top_up.map(|version| TopUp { version, partial: r.partial }));
+        let capacity = r.capacity;
+        let top_up = r.top_up.map(|version| TopUp { version, partial: r.partial });
         let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
-        let (run, colocated) = (&self.shared.run, self.shared.material.config.cluster.colocate);
+        let run = &self.shared.run;
+        let colocated = self.shared.material.config.cluster.colocate;
         loop {
             let sleep = colocated && run.must_sleep(caller.clone(), r.asleep).await?;
             let (grants, run_complete) = run.lease(caller.clone(), if sleep { 0 } else { capacity }, top_up).await?;
@@ -180,7 +184,8 @@ impl Rollout for RolloutService {
 
     async fn submit(&self, request: Request<v1::SubmitRequest>) -> Result<Response<v1::SubmitReply>, Status> {
         self.names.check(&request, &request.get_ref().caller)?;
-        let (service, request) = (self.clone(), request.into_inner());
+        let service = self.clone();
+        let request = request.into_inner();
         to_its_end(async move { service.take(request).await }).await
     }
 
@@ -189,7 +194,8 @@ impl Rollout for RolloutService {
         request: Request<v1::SubmitBatchRequest>,
     ) -> Result<Response<v1::SubmitBatchReply>, Status> {
         self.names.check(&request, request.get_ref().submissions.iter().flat_map(|s| &s.caller))?;
-        let (service, submissions) = (self.clone(), request.into_inner().submissions);
+        let service = self.clone();
+        let submissions = request.into_inner().submissions;
         if submissions.len() > SUBMISSIONS {
             let many = submissions.len();
             return Err(Status::invalid_argument(format!(

@@ -122,7 +122,8 @@ fn tls(cluster: &ClusterSection) -> Result<ServerTlsConfig, ServeError> {
     let read = |key: &'static str, path: &str| {
         std::fs::read(path).map_err(|e| ServeError::File { key, path: path.to_owned(), reason: e.to_string() })
     };
-    let (cert, key) = (read("cluster.tls_cert", &cluster.tls_cert)?, read("cluster.tls_key", &cluster.tls_key)?);
+    let cert = read("cluster.tls_cert", &cluster.tls_cert)?;
+    let key = read("cluster.tls_key", &cluster.tls_key)?;
     let tls = ServerTlsConfig::new().identity(Identity::from_pem(cert, key));
     Ok(match cluster.tls_client_ca.as_str() {
         "" => tls,

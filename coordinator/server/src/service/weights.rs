@@ -86,7 +86,8 @@ pub(super) fn report(shared: &Shared, mut request: v1::ReportWeightsRequest) -> 
 /// Lets a worker wait for a broadcast round, or the learner start one. Also records the caller's outcome of the last round.
 pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) -> Result<v1::BroadcastReply, Status> {
     let id = known(shared, request.caller)?;
-    let (fabric, all) = (entry::name(&request.fabric), &shared.weights.broadcasts);
+    let fabric = entry::name(&request.fabric);
+    let all = &shared.weights.broadcasts;
     if fabric.is_empty() || request.fabric.len() > LONGEST_NAME {
         return Err(Status::invalid_argument(format!("a fabric's name has 1 to {LONGEST_NAME} bytes")));
     }
@@ -139,7 +140,9 @@ pub(super) async fn version(
 /// The frozen weights from `offset` on.
 pub(super) fn frozen(shared: &Shared, request: &v1::FetchFrozenRequest) -> Result<Parts<v1::WeightChunk>, Status> {
     let frozen = shared.material.frozen().ok_or_else(nothing_frozen)?;
-    let (source, digest, mut offset) = (frozen.source.clone(), frozen.digest.clone(), request.offset);
+    let source = frozen.source.clone();
+    let digest = frozen.digest.clone();
+    let mut offset = request.offset;
     let sent = metric::WEIGHT_SYNC_BYTES.with(["grpc"]);
     let chunks = std::iter::from_fn(move || {
         let data = Bytes::from(source.read(offset, FROZEN_PART));
@@ -147,7 +150,8 @@ pub(super) fn frozen(shared: &Shared, request: &v1::FetchFrozenRequest) -> Resul
         offset += data.len() as u64;
         sent.increment(data.len() as u64);
         let chunk_digest = Bytes::copy_from_slice(blake3::hash(&data).as_bytes());
-        let (total, weights_digest) = (source.total(), digest.clone());
+        let total = source.total();
+        let weights_digest = digest.clone();
         (!data.is_empty())
             .then(|| Ok(v1::WeightChunk { version: 0, offset: at, total, data, chunk_digest, weights_digest }))
     });

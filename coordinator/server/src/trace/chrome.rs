@@ -58,7 +58,8 @@ impl Sink for File {
 
     fn close(&mut self) {
         drop(self.queue.take());
-        let (Some(writer), deadline) = (self.writer.take(), Instant::now() + CLOSE_TIMEOUT) else { return };
+        let Some(writer) = self.writer.take() else { return };
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
         while !writer.is_finished() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }

@@ -98,7 +98,8 @@ struct LoggingExporter {
 
 impl Export for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let (spans, sent) = (batch.len(), self.exporter.export(batch).await);
+        let spans = batch.len();
+        let sent = self.exporter.export(batch).await;
         let failed = self.failing.swap(sent.is_err(), Ordering::Relaxed);
         match &sent {
             Err(e) if !failed => tracing::warn!("{spans} spans did not reach the collector at {}: {e}", self.url),

@@ -168,7 +168,9 @@ impl Tracer {
     /// Adds spans for the learner's last actions before a commit: writing the checkpoint, then the upload, which ends at `published`.
     fn learned(&mut self, timings: &HashMap<String, f64>, at: SystemTime) {
         let Some(train) = &mut self.phase else { return };
-        let (trace, id, began) = (train.trace, train.id, train.start);
+        let trace = train.trace;
+        let id = train.id;
+        let began = train.start;
         for (key, value) in timings.iter().collect::<BTreeMap<_, _>>() {
             if let Some(name) = LEARNER.into_iter().find(|name| name == key) {
                 train.attributes.push((name, Value::Number(*value)));

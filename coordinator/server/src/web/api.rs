@@ -138,7 +138,9 @@ pub(super) async fn events(
     let beats = tokio_stream::wrappers::IntervalStream::new(tokio::time::interval(BEAT));
     let stream = beats
         .then(move |_| {
-            let (source, _) = (source.clone(), &seat);
+            // The closure owns the seat, so it stays taken for as long as the stream lives.
+            let _seat = &seat;
+            let source = source.clone();
             async move { source.news().await.ok() }
         })
         .filter_map({

@@ -44,7 +44,8 @@ impl Columns {
             return;
         }
         let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap_or_default();
-        let (metrics, timings) = (parse(&row.metrics), parse(&row.timings));
+        let metrics = parse(&row.metrics);
+        let timings = parse(&row.timings);
         self.points.push(Point::of(&metrics));
         let at = self.steps.len();
         self.steps.push(row.step);

@@ -96,7 +96,9 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     let needle = filter.text.as_deref().map(Needle::new);
     let limit = filter.limit.unwrap_or(LIMIT).min(MOST);
     let began = Instant::now();
-    let (mut from, mut searched, mut found) = (until, 0, Vec::new());
+    let mut from = until;
+    let mut searched = 0;
+    let mut found = Vec::new();
     while from > least && (searched == 0 || (searched < SEARCHED && began.elapsed() < SEARCH_TIMEOUT)) {
         let next = from.saturating_sub(STEPS).max(least);
         let rows = voted(source, next, from)?;

@@ -65,13 +65,15 @@ fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
     ];
     filters.extend(Outcome::ALL.map(|o| filter(Order::Newest, Some(o), OF_OUTCOME)));
     let mut seen = BTreeSet::new();
-    let (mut groups, mut details) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut details = Vec::new();
     let mut whole = json!({});
     for filter in &filters {
         let found = groups::list(source, filter)?;
         for group in found.get("groups").and_then(Value::as_array).into_iter().flatten() {
             let number = |key: &str| group.get(key).and_then(Value::as_u64).unwrap_or(0);
-            let (step, prompt_index) = (number("step"), number("slot") as u32);
+            let step = number("step");
+            let prompt_index = number("slot") as u32;
             if seen.insert((step, prompt_index)) {
                 groups.push(group.clone());
                 details.push((format!("groups/{step}/{prompt_index}"), groups::detail(source, step, prompt_index)?));

@@ -57,7 +57,8 @@ impl Snapshots {
     }
 
     async fn answer(&self, uri: Uri, make: impl Future<Output = Response>) -> Response {
-        let (requested_at, entry) = (Instant::now(), self.entry_for(uri));
+        let requested_at = Instant::now();
+        let entry = self.entry_for(uri);
         let mut latest = entry.lock().await;
         let pause = self.charge(SENDING);
         let snapshot = match latest.take().filter(|snapshot| snapshot.begun > requested_at) {
@@ -86,7 +87,8 @@ impl Snapshots {
 
     /// Charges `taken` to the budget, and returns how long the next response must wait.
     fn charge(&self, taken: Duration) -> Duration {
-        let (now, mut even) = (Instant::now(), self.even.lock().unwrap_or_else(PoisonError::into_inner));
+        let now = Instant::now();
+        let mut even = self.even.lock().unwrap_or_else(PoisonError::into_inner);
         *even = ((*even).max(now) + taken * PARTS).min(now + CREDIT + LONGEST_PAUSE);
         even.saturating_duration_since(now + CREDIT)
     }
@@ -99,7 +101,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn sixteen_who_ask_without_pause_take_a_fortieth_of_the_time_and_get_nothing_stale() {
-        let (snapshots, start, made) = (Snapshots::new(), Instant::now(), Cell::new(0));
+        let snapshots = Snapshots::new();
+        let start = Instant::now();
+        let made = Cell::new(0);
         let make = async || {
             let now = start.elapsed().as_millis();
             made.set(made.get() + 1);

@@ -205,7 +205,8 @@ impl Source {
     pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
         let own = Outcome::of_newest(evaluations);
         self.read(move |source| {
-            let (dir, digest) = (Path::new(&source.run_dir), source.columns()?.digest().to_owned());
+            let dir = Path::new(&source.run_dir);
+            let digest = source.columns()?.digest().to_owned();
             Ok(Comparisons::shown(dir).of_run(dir, &digest, own))
         })
         .await

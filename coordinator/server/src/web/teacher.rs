@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 /// The teacher's answer for a group of `step` as JSON. It determines the rewards instead of the group's own vote.
 pub(super) fn teacher_json(source: &Source, step: u64, row: u64, teacher_answer: &TeacherAnswer) -> Value {
-    let (inputs, label) = (&source.inputs, teacher_answer.pseudo_label());
+    let inputs = &source.inputs;
+    let label = teacher_answer.pseudo_label();
     let neighbour = |&(row, similarity): &(u64, f32)| {
         json!({
             "row": row,

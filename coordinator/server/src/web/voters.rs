@@ -32,7 +32,8 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
     let Some(fusion) = stored else { return Ok(Value::Null) };
     let question = |weighed: &Weighed| {
         let mut object = json!(weighed);
-        (object["heading"], object["table"]) = (weighed.heading().into(), fusion.table(weighed).into());
+        object["heading"] = weighed.heading().into();
+        object["table"] = fusion.table(weighed).into();
         object["warning"] = fusion.doubt(weighed).into();
         object["notes"] = fusion.describe_suspects(weighed).into();
         object

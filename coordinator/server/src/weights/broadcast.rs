@@ -166,7 +166,8 @@ impl Broadcasts {
             }
             reply
         };
-        let (all, fabric) = (self.clone(), what.fabric);
+        let all = self.clone();
+        let fabric = what.fabric;
         tokio::spawn(async move {
             tokio::time::sleep(Duration::from_secs_f64((seconds + GRACE).clamp(0.0, 1e6))).await;
             all.end(&fabric, ticket);
@@ -222,7 +223,8 @@ impl Inside {
                 Some(_) => {}
             }
         }
-        let (version, seconds) = (round.version, now - round.began);
+        let version = round.version;
+        let seconds = now - round.began;
         if result.late.is_empty() && result.failed.is_empty() {
             tracing::debug!(version, fabric, members, seconds, "weights broadcast");
             return result;
@@ -265,7 +267,9 @@ mod tests {
     use super::*;
 
     fn announced(version: u64, fabric: &str) -> Announced {
-        let (learner, fabric, digest) = ("learner".into(), fabric.into(), "d".into());
+        let learner = "learner".into();
+        let fabric = fabric.into();
+        let digest = "d".into();
         Announced { learner, fabric, version, digest, bytes: 200_000_000, id: vec![7; 128].into(), seconds: 10.0 }
     }
 
@@ -347,7 +351,8 @@ mod tests {
         let all = Broadcasts::default();
         assert_eq!(all.wait("a", "ib", None, Duration::from_millis(20)).await, None);
         assert!(all.inside().waiting.is_empty());
-        let (one, two) = (all.clone(), all.clone());
+        let one = all.clone();
+        let two = all.clone();
         let first = tokio::spawn(async move { one.wait("a", "ib", None, Duration::from_secs(60)).await });
         while all.inside().waiting.is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;

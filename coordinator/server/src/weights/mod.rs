@@ -241,7 +241,8 @@ impl Upload {
         if (chunk.version, chunk.total, chunk.weights_digest.as_str())
             != (self.version, self.total as u64, self.digest.as_str())
         {
-            let (found, version) = (chunk.version, self.version);
+            let found = chunk.version;
+            let version = self.version;
             return Err(format!("a chunk of version {found} came among those of version {version}").into());
         }
         if chunk.offset != offset as u64 || chunk.data.len() > self.total - offset {

@@ -52,7 +52,8 @@ pub fn load(dir: &Path, version: u64, digest: &str, bytes: u64) -> Option<Publis
 /// Removes the versions before `version`, except those in `spared`, and unfinished uploads before it.
 pub fn forget_before(dir: &Path, version: u64, spared: Range<u64>) {
     let spared = named(dir, spared.start)..named(dir, spared.end);
-    let (first, arriving) = (named(dir, version), format!("arriving-{version:06}"));
+    let first = named(dir, version);
+    let arriving = format!("arriving-{version:06}");
     for entry in fs::read_dir(dir.join(WEIGHTS)).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let old =
@@ -71,7 +72,8 @@ mod tests {
     #[test]
     fn a_whole_version_is_found_again_until_nobody_needs_it() {
         let tmp = tempfile::tempdir().unwrap();
-        let (dir, bytes) = (tmp.path(), b"weights".to_vec());
+        let dir = tmp.path();
+        let bytes = b"weights".to_vec();
         let digest = quorum_core::digest::sha256_hex(&bytes);
         for version in [9, 10, 11] {
             begin(dir, version).unwrap().write_all(&bytes).unwrap();

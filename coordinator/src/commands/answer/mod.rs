@@ -88,7 +88,8 @@ fn is_worth_resuming(ledger: &Path) -> bool {
 pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: &Path) -> anyhow::Result<Vec<Row>> {
     let dir = work.join(RUN);
     let mut config = without_steps(given, &dir);
-    (config.eval.questions, config.eval.samples) = (0, samples.max(1));
+    config.eval.questions = 0;
+    config.eval.samples = samples.max(1);
     let kind = if samples == 0 { SampleOnly::Greedy } else { SampleOnly::Vote };
     run_forwarding_signals(&mut subruns.sample(&config, kind)?)?;
     rows::load(&dir)
@@ -102,7 +103,8 @@ fn summarize(rows: &[Row], to: &Path, advice: Option<&str>) -> anyhow::Result<()
         let failed = count(number(|row| row.error.is_some()), "row");
         logging::notify(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
     }
-    let (responses, answers) = (number(|row| row.response.is_some()), number(|row| row.answer.is_some()));
+    let responses = number(|row| row.response.is_some());
+    let answers = number(|row| row.answer.is_some());
     ensure!(responses > 0, "no row could be answered");
     let cut_off = number(|row| row.finish_reason.as_deref() == Some("length"));
     if cut_off > 0 {

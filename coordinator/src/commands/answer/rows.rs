@@ -108,7 +108,8 @@ pub(crate) fn wide(p: f32) -> Option<f64> {
 
 /// Writes the rows of a complete run.
 pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> anyhow::Result<()> {
-    let (mut rows, mut coverage) = (run_inputs.test().map(inputs).unwrap_or_default(), Vec::new());
+    let mut rows = run_inputs.test().map(inputs).unwrap_or_default();
+    let mut coverage = Vec::new();
     for failed in &history.quarantine {
         rows.entry(failed.row).and_modify(|row| row.error = Some(skipped::quarantined(run_inputs, failed).reason));
     }
@@ -138,7 +139,8 @@ pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> a
             }
             let grader = run_inputs.grader(run_inputs.test().and_then(|data| data.by_row(answered.row)));
             let most = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
-            (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
+            row.vote = graded.vote;
+            row.agreement = Some(f64::from(most) / graded.answers.len() as f64);
         }
     }
     low_coverage(coverage).into_iter().for_each(|warning| notify(&format!("warning: {warning}")));

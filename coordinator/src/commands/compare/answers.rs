@@ -107,7 +107,8 @@ pub(super) fn unanswered(record: &Record, root: &Path) -> Row {
 /// Loads the user's file and checks that it answers these records. Which model answered cannot be checked.
 pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRule) -> anyhow::Result<Vec<Row>> {
     let rows: Vec<Row> = read_lines(file, FORMAT)?;
-    let (by_row, file): (HashMap<u64, &Row>, _) = (rows.iter().map(|row| (row.row, row)).collect(), file.display());
+    let by_row: HashMap<u64, &Row> = rows.iter().map(|row| (row.row, row)).collect();
+    let file = file.display();
     for ours in records.iter().map(|record| unanswered(record, root)) {
         let same = |its: &&Row| (&its.id, &its.image, &its.question) == (&ours.id, &ours.image, &ours.question);
         ensure!(

@@ -125,7 +125,8 @@ pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Res
         check.check_or_warn();
     }
     let sample = Sample::open(&comparison, source.judged(), options.judgements, options.seed)?;
-    let (run_dir, of) = (options.run_dir.clone(), comparison.clone());
+    let run_dir = options.run_dir.clone();
+    let of = comparison.clone();
     let outcome = move |sample: &Sample| Ok(serde_json::json!(result::conclude(&run_dir, &of, sample)?.outcome));
     let sample = source.judge(sample, Box::new(outcome))?;
     let result = result::conclude(&options.run_dir, &comparison, &sample)?;

@@ -24,7 +24,8 @@ fn content(pair: &Pair, answer: &str) -> anyhow::Result<Value> {
     if let Some(label) = &pair.record.answer {
         return Ok(prompt(&pair.question(), label, answer).into());
     }
-    let (text, urls) = (unlabelled(&pair.question(), answer), crate::commands::page::image_urls(&pair.record)?);
+    let text = unlabelled(&pair.question(), answer);
+    let urls = crate::commands::page::image_urls(&pair.record)?;
     if urls.is_empty() {
         return Ok(text.into());
     }
@@ -37,7 +38,8 @@ fn ask(judge: &Judge, pair: &Pair) -> anyhow::Result<Result<Judgement, Undecided
         Some(answer) => judge.ask(&content(pair, answer)?, RETRIES),
         None => Ok(Ok(false)),
     };
-    let (start, candidate) = (right(&pair.answers[0])?, right(&pair.answers[1])?);
+    let start = right(&pair.answers[0])?;
+    let candidate = right(&pair.answers[1])?;
     Ok(start.and_then(|start_right| Ok(Judgement { start_right, candidate_right: candidate? })))
 }
 

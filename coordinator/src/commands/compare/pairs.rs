@@ -76,8 +76,8 @@ impl Pair {
 
     /// A missing answer is wrong, whatever is chosen.
     pub fn judgement(&self, choice: Choice) -> Judgement {
-        let (left, right) =
-            (matches!(choice, Choice::Left | Choice::Both), matches!(choice, Choice::Right | Choice::Both));
+        let left = matches!(choice, Choice::Left | Choice::Both);
+        let right = matches!(choice, Choice::Right | Choice::Both);
         let (start, candidate) = if self.start_is_left { (left, right) } else { (right, left) };
         Judgement {
             start_right: start && self.answers[0].is_some(),
@@ -124,14 +124,16 @@ impl Comparison {
     ) -> anyhow::Result<Self> {
         let responded = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
         let by_row = responded.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
-        let (mut unanswered, mut seen) = (0, HashSet::new());
+        let mut unanswered = 0;
+        let mut seen = HashSet::new();
         for record in records {
             let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
             if !seen.insert(record.content()) {
                 self.repeated += 1;
                 continue;
             }
-            let (grader, answers) = (inputs.grader(Some(&record)), [(*start).clone(), (*candidate).clone()]);
+            let grader = inputs.grader(Some(&record));
+            let answers = [(*start).clone(), (*candidate).clone()];
             let labelled = by_label(&grader, &record, &answers);
             self.rows += 1;
             self.trained_on += usize::from(trained_on.contains(&record.row));

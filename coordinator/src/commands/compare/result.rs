@@ -73,7 +73,8 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
     let unfinished = || {
         let made = format!("{} of {} judgements are made", tally.judged, sample.pairs().len());
-        let (finding, next) = ("the sample is not finished".into(), "repeat the command to go on".into());
+        let finding = "the sample is not finished".into();
+        let next = "repeat the command to go on".into();
         Outcome {
             level: Level::NotMeasured,
             line: format!("{made}; the same command goes on"),
@@ -125,7 +126,8 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
 /// Saves a finished sample as the run's newest result. Returns its look number (for repeated testing), which an identical result keeps.
 fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
     let mut all = Comparisons::read(run_dir)?;
-    let (judge, mut seed) = (sample.judged.name(), sample.seed);
+    let judge = sample.judged.name();
+    let mut seed = sample.seed;
     // The folder ends with the name of the models, so other rows or settings are a further look at them.
     let alike = |one: &Compared| one.folder.rsplit('/').next() == of.folder.rsplit('/').next() && one.judge == judge;
     let relabelled = |one: &Compared| sample.judged == Judged::Labels && one.folder == of.folder;
@@ -133,7 +135,8 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
         if tally.judged < tally.differing {
             notify("note: this is the result of a sample; the run's own outcome counts all labels");
         }
-        (tally, seed) = (Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled)), 0);
+        tally = Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled));
+        seed = 0;
     }
     let repeated = |one: &Compared| one.tally == tally && (one.seed == seed || tally.judged == tally.differing);
     let same = |one: &Compared| alike(one) && (repeated(one) || relabelled(one));
@@ -141,8 +144,9 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
         Some(at) => all.0.remove(at).look,
         None => 1 + all.0.iter().filter(|one| alike(one)).map(|one| one.look).max().unwrap_or(0),
     };
-    let (folder, checkpoint, outcome) =
-        (of.folder.clone(), of.checkpoint.clone(), outcome(of, &sample.judged, tally, look));
+    let folder = of.folder.clone();
+    let checkpoint = of.checkpoint.clone();
+    let outcome = outcome(of, &sample.judged, tally, look);
     all.0.push(Compared { folder, checkpoint, judge, seed, tally, look, outcome });
     all.write(run_dir)?;
     if let Err(error) = refresh_report(run_dir, &all) {
@@ -172,7 +176,8 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     let gain = tally.gain_at(look);
     let mut parts = vec![match &of.checkpoint {
         Some(weights) => {
-            let (steps, rows) = (count(weights.step, "step"), count(tally.rows, "held-out question"));
+            let steps = count(weights.step, "step");
+            let rows = count(tally.rows, "held-out question");
             format!("greedy accuracy changed by {gain} points in {steps}, on {rows}")
         }
         None => {
@@ -188,7 +193,8 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
             format!("by {} (model-labelled)", model.replace(|c: char| !c.is_alphanumeric() && !"./:-".contains(c), "-"))
         }
     };
-    let (wins, losses) = (count(tally.wins, "win"), count(tally.losses, "loss"));
+    let wins = count(tally.wins, "win");
+    let losses = count(tally.losses, "loss");
     parts.push(match tally.differing {
         0 => "no answer differs".to_owned(),
         differing => format!("answers differ on {differing}, {} judged {by}: {wins}, {losses}", tally.judged),

@@ -89,8 +89,11 @@ pub(super) struct Sample {
 impl Sample {
     /// Opens a judge's sample. `size` and `seed` default to the values last used for this judge.
     pub fn open(comparison: &Comparison, judged: Judged, size: Option<u32>, seed: Option<u64>) -> anyhow::Result<Self> {
-        let (dir, name, all) = (&comparison.dir, judged.name(), comparison.pairs.len());
-        let (plan_name, file_name) = (format!("sample-{name}.json"), format!("judgements-{name}.jsonl"));
+        let dir = &comparison.dir;
+        let name = judged.name();
+        let all = comparison.pairs.len();
+        let plan_name = format!("sample-{name}.json");
+        let file_name = format!("judgements-{name}.jsonl");
         let by_labels = judged == Judged::Labels;
         let root = dir.ancestors().nth(2).unwrap_or(dir);
         let others = Vec::from_iter(entries(root).iter().flat_map(|data| entries(data)).filter(|other| other != dir));
@@ -105,11 +108,17 @@ impl Sample {
         if !by_labels && (plan.places.is_none() && found != Some(dir) || seed.is_some_and(|seed| seed != plan.seed)) {
             plan.places = Some(BTreeMap::new());
         }
-        (plan.judgements, plan.seed) = (size.map_or(plan.judgements, |n| n as usize), seed.unwrap_or(plan.seed));
-        let (pairs, seed) = (plan.drawn(&comparison.pairs), plan.seed);
+        plan.judgements = size.map_or(plan.judgements, |n| n as usize);
+        plan.seed = seed.unwrap_or(plan.seed);
+        let pairs = plan.drawn(&comparison.pairs);
+        let seed = plan.seed;
         let other_files = others.iter().map(|other| other.join(&file_name)).filter(|file| !by_labels && file.is_file());
-        let (file, folder, (lines, by_item)) = (dir.join(&file_name), comparison.folder.clone(), Default::default());
-        let (other_files, size) = (other_files.collect(), plan.judgements.min(all));
+        let file = dir.join(&file_name);
+        let folder = comparison.folder.clone();
+        let lines = Default::default();
+        let by_item = Default::default();
+        let other_files = other_files.collect();
+        let size = plan.judgements.min(all);
         let mut sample = Self { judged, seed, file, folder, other_files, pairs, size, lines, by_item };
         if by_labels {
             sample.record(comparison.pairs.iter().filter_map(|pair| Some((pair, pair.labelled?))))?;
@@ -236,7 +245,8 @@ mod tests {
     #[test]
     fn a_stored_sample_keeps_its_rows_and_judgements_when_rows_are_added() {
         let root = tempfile::tempdir().unwrap();
-        let (old, more) = (comparison(root.path(), "a", 300), comparison(root.path(), "b", 303));
+        let old = comparison(root.path(), "a", 300);
+        let more = comparison(root.path(), "b", 303);
         let line = |at: usize| {
             let item = old.pairs[at].by_position(&old.folder).item;
             json!({"item": item, "row": at, "start": null, "candidate": "new", "start_right": false, "candidate_right": true})
@@ -252,7 +262,8 @@ mod tests {
     #[test]
     fn a_judgement_that_is_undone_does_not_come_back_from_another_comparison() {
         let root = tempfile::tempdir().unwrap();
-        let (few, more) = (comparison(root.path(), "a", 2), comparison(root.path(), "b", 3));
+        let few = comparison(root.path(), "a", 2);
+        let more = comparison(root.path(), "b", 3);
         let open = |of: &Comparison| Sample::open(of, Judged::Person, None, None).unwrap();
         open(&few).record(few.pairs.iter().map(|pair| (pair, pair.judgement(Choice::Both)))).unwrap();
         assert_eq!(open(&more).judgements().count(), 2);

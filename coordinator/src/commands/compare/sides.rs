@@ -103,7 +103,8 @@ impl Sides {
         let read =
             |file: &PathBuf| answers::given(file, &records, data.path(), &config.vote).map(|rows| (file.clone(), rows));
         let given = options.start_answers.as_ref().map(read).transpose().context("--start-answers")?;
-        let (run_dir, subruns) = (run_dir.clone(), Subruns::new(&run, options.workers));
+        let run_dir = run_dir.clone();
+        let subruns = Subruns::new(&run, options.workers);
         Ok(Self {
             run_dir,
             history,
@@ -154,7 +155,8 @@ impl Sides {
     pub fn answered(mut self) -> anyhow::Result<Comparison> {
         let eval_config = without_steps(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
-        let (start_model, settings) = (self.history.meta.get("model_files"), quorum_core::config::digest(&eval_config));
+        let start_model = self.history.meta.get("model_files");
+        let settings = quorum_core::config::digest(&eval_config);
         let questions = key(&json!([start_model, settings, self.data.shown_digest(), rows]));
         let asked = Asked::new(key(&json!([start_model, settings])), &self.records);
         let (name, file) = match &self.candidate {
@@ -163,7 +165,8 @@ impl Sides {
                 (format!("pseudo-labels-{}", key(&json!(labels))), "pseudo-labels.jsonl")
             }
         };
-        let (root, folder) = (std::path::absolute(self.run_dir.join(COMPARE))?, format!("{questions}/{name}"));
+        let root = std::path::absolute(self.run_dir.join(COMPARE))?;
+        let folder = format!("{questions}/{name}");
         let dir = root.join(&folder);
         let start_file =
             if self.given.is_some() { dir.join("start-given.jsonl") } else { dir.with_file_name("start.jsonl") };
@@ -218,7 +221,8 @@ impl Sides {
             return rows_of(&self.subruns, &model()?, 0, work);
         }
         if !open.is_empty() {
-            let (file, mut config) = (work.join("questions.parquet"), model()?);
+            let file = work.join("questions.parquet");
+            let mut config = model()?;
             quorum_data::writer::write_parquet(&file, &open)?;
             config.data = written(&config.data, &file, open.iter().any(|record| !record.images.is_empty()));
             let renumbered = |answered: Row| Some((open.get(usize::try_from(answered.row).ok()?)?.row, answered));
@@ -250,7 +254,8 @@ impl Sides {
 }
 
 fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow::Result<Candidate> {
-    let (checkpoints, run) = (history.checkpoints(), options.run_dir.display());
+    let checkpoints = history.checkpoints();
+    let run = options.run_dir.display();
     if options.step.is_some() || !(options.pseudo_labels || checkpoints.is_empty()) {
         let (row, _) = export::choose(&options.run_dir, &checkpoints, options.step)?;
         return Ok(Candidate::Checkpoint(Weights::new(&row, export::promised(history, &row))));

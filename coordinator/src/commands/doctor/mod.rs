@@ -77,7 +77,8 @@ fn allowed(seconds: u32, on_gpu: bool) -> Duration {
 
 /// Also returns the usable backends. A missing backend is a failure only if it was requested or there is no other.
 fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
-    let (native, torch) = (deadline.computes("native", device), deadline.computes("torch", "cpu"));
+    let native = deadline.computes("native", device);
+    let torch = deadline.computes("torch", "cpu");
     let absent = |found: &Finding| {
         found.as_ref().is_err_and(|e| {
             ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| e.contains(phrase))

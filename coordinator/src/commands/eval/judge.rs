@@ -120,10 +120,12 @@ impl Judge {
     pub(super) fn grade(self, questions: &[Record], answers: &mut [Answered]) -> anyhow::Result<()> {
         let by_row: HashMap<u64, &Record> = questions.iter().map(|record| (record.row, record)).collect();
         let of = |answered: &Answered| {
-            let (record, tail) = (by_row.get(&answered.row)?, answered.greedy_tail.as_ref()?);
+            let record = by_row.get(&answered.row)?;
+            let tail = answered.greedy_tail.as_ref()?;
             Some((record.row, prompt(record.question.replace("<image>", "").trim(), record.answer.as_ref()?, tail)))
         };
-        let (prompts, model) = (answers.iter().map(of).collect::<Vec<_>>(), self.model.clone());
+        let prompts = answers.iter().map(of).collect::<Vec<_>>();
+        let model = self.model.clone();
         quorum_cluster::logging::notify(&format!("{model} judges {} responses", prompts.len()));
         let judgements = unless_stopped(move || {
             let failed = AtomicBool::new(false);
@@ -147,7 +149,8 @@ impl Judge {
             quorum_cluster::logging::notify(&format!("{outcome}; the rules grade these"));
         }
         for (answered, judgement) in answers.iter_mut().zip(judgements) {
-            (answered.judged, answered.judge) = (judgement.ok(), Some(model.clone()));
+            answered.judged = judgement.ok();
+            answered.judge = Some(model.clone());
         }
         Ok(())
     }

@@ -59,7 +59,8 @@ pub struct EvalOptions {
 
 pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
     let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
-    let (scratch, mut config) = (Scratch::new("eval"), subject.configuration(&[])?);
+    let scratch = Scratch::new("eval");
+    let mut config = subject.configuration(&[])?;
     let train = std::mem::take(&mut config.data.train);
     ensure!(!config.model.path.is_empty(), "give a model: quorum eval --model DIR --test PATH, or quorum eval RUN_DIR");
     ensure!(!config.data.test.is_empty(), "give labelled questions: --test PATH");

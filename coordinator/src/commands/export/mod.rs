@@ -255,7 +255,8 @@ fn weights(
     parts: &Partition,
 ) -> anyhow::Result<Vec<f32>> {
     let another = "use another checkpoint with --step";
-    let (layout, sharded) = (&parts.trainable, config.learner.uses_torch());
+    let layout = &parts.trainable;
+    let sharded = config.learner.uses_torch();
     let path = if sharded { dir.to_owned() } else { dir.join(if parts.lora.is_some() { ADAPTER } else { MODEL }) };
     let weights = match sharded {
         true => StoredWeights::of_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout)),

@@ -44,7 +44,8 @@ impl Pieces {
         };
         let shared: usize =
             plain.chars().zip(seeing.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum();
-        let (before_text, image) = (&plain[shared..], &seeing[shared..]);
+        let before_text = &plain[shared..];
+        let image = &seeing[shared..];
         let opening = |text: &str| text.strip_suffix(before_text).unwrap_or(text).to_owned();
         let [before_system, rest] = split(&processor.render_prompt(Some(SYSTEM), USER, 0)?, SYSTEM)?;
         let turns = |content: fn(&str) -> Value| {

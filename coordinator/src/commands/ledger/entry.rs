@@ -61,7 +61,8 @@ impl Entry {
             && let Some(completion) = responses.get_mut(stored.sample as usize)
         {
             completion.finish = if stored.cut { Finish::Length } else { Finish::Stop };
-            (completion.text, completion.tokens) = (stored.text, stored.tokens);
+            completion.text = stored.text;
+            completion.tokens = stored.tokens;
         }
         let &EvalRow { version, slot: prompt_index, row, .. } = row;
         Ok(Self {

@@ -33,7 +33,9 @@ struct Row<'a> {
 pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
     let imitates = books.inputs.config.imitates();
     let mut table = Table::create(to, &columns(&[]))?;
-    let (mut responses, mut pruned, mut questions) = (0, 0, HashSet::new());
+    let mut responses = 0;
+    let mut pruned = 0;
+    let mut questions = HashSet::new();
     let mut write = |entries: &[Entry], in_step: bool| {
         let rows: Vec<Row<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
         responses += rows.len() as u64;
@@ -41,7 +43,8 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
         questions.extend(rows.iter().map(|r| r.entry.row));
         if rows.is_empty() { Ok(()) } else { table.write(&columns(&rows)) }
     };
-    let (mut waiting, mut imitated) = (Vec::new(), HashSet::new());
+    let mut waiting = Vec::new();
+    let mut imitated = HashSet::new();
     // With rollout.max_lag, several steps are under way.
     let end = books.history.open_groups.iter().map(|(step, _)| step + 1).fold(books.steps.end, u64::max);
     for step in 0..end {

@@ -69,7 +69,8 @@ pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Resul
         Ask::Export { parquet } => {
             let moved = run.data.clone().unwrap_or_default();
             let inputs = Inputs::default().run(&options.run_dir).data(&moved.to_string_lossy());
-            let (output, books) = (Output::new(parquet, &inputs).context("--parquet")?, open(None)?);
+            let output = Output::new(parquet, &inputs).context("--parquet")?;
+            let books = open(None)?;
             let written = output.write_with(|draft| export::responses(&books, draft))?;
             output.announce(&format!("{}: {written}", parquet.display()))
         }

@@ -62,7 +62,9 @@ impl Count {
 impl Relabelled {
     /// Recomputes the pseudo-labels under `rule`. If it is the `same` as the run's, they must match the recorded ones.
     pub fn of(books: &Books, rule: &RunConfig, same: bool) -> anyhow::Result<Self> {
-        let (votes, was, would) = Default::default();
+        let votes = Default::default();
+        let was = Default::default();
+        let would = Default::default();
         let mut this = Self { votes, was, would, changed: 0 };
         let answers: Vec<&EvalRow> =
             books.history.evals.iter().filter(|e| e.purpose == TaskKind::Teach.name()).collect();

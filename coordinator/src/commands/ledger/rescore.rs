@@ -246,7 +246,8 @@ fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>)
     let vote = entry.vote.recounted(&rule.vote);
     let responses = blanks(rule, TaskKind::Teach, vote.pool());
     // Rewards were computed at the version at which the teacher answered.
-    let (step, row) = (entry.version, entry.row);
+    let step = entry.version;
+    let row = entry.row;
     let due = Due { step, row, responses: &responses, vote: &vote, taught: None, label };
     let same = rule.rollout.reward == books.inputs.config.rollout.reward;
     if same && entry.rewards.is_empty() && entry.vote.outcome.has_winner() {
@@ -274,7 +275,8 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
     let why = "the ledger is of another version of Quorum, or labels changed since";
     match rewards.iter().zip(&entry.rewards).position(|(a, b)| a != b) {
         Some(i) => {
-            let (now, then) = (rewards.get(i).copied().unwrap_or(0.0), entry.reward(i));
+            let now = rewards.get(i).copied().unwrap_or(0.0);
+            let then = entry.reward(i);
             bail!("{location}: response {i} has reward {then}, and the run's own rule gives {now}: {why}")
         }
         None => bail!(
@@ -287,13 +289,15 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
 
 /// Whether the rewarded answer matches the label; `None` if either is missing.
 fn right(grader: &Grader, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
-    let (truth, key) = (grader.label(label?)?, rewarded_answer(vote, rewards)?);
+    let truth = grader.label(label?)?;
+    let key = rewarded_answer(vote, rewards)?;
     Some(vote.clusters.iter().any(|cluster| cluster.key == key && truth.accepts_cluster(cluster)))
 }
 
 /// The totals as a table: the recorded values, and the recomputed ones if the rule differs.
 fn text(sums: &Sums, steps: &Range<u64>, same: bool, requested: &RunConfig) -> String {
-    let (was, would) = (&sums.was, &sums.would);
+    let was = &sums.was;
+    let would = &sums.would;
     let percent = |share: f64| format!("{:.1} %", 100.0 * share);
     let mut out = format!(
         "{} of steps {} to {}, {}\n",

@@ -134,7 +134,8 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
             let message = teacher
                 .winner()
                 .map_or("no response is rewarded".to_owned(), |c| format!("{} is rewarded", excerpt(&c.example)));
-            let (outcome, agreement) = (teacher.outcome.label(), 100.0 * teacher.agreement);
+            let outcome = teacher.outcome.label();
+            let agreement = 100.0 * teacher.agreement;
             line!(out, "the teacher's vote: {outcome}, agreement {agreement:.0} % of {}: {message}", teacher.pool());
         }
         (None, None) => line!(out, "the teacher has no vote on this question: no response is rewarded"),

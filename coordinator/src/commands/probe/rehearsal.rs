@@ -90,11 +90,14 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     // The second step samples the blank-image questions.
     c.run = section(config, dir, 1 + u64::from(images));
     c.checkpoint = CheckpointSection::default();
-    (c.rollout.max_lag, c.rollout.partial) = (0, false);
+    c.rollout.max_lag = 0;
+    c.rollout.partial = false;
     c.data = written(&config.data, data, images);
     c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     c.rollout.repeats = false;
-    (c.rollout.refill, c.rollout.blind_share, c.objective.blind_weight) = (0, 0.0, 1.0);
+    c.rollout.refill = 0;
+    c.rollout.blind_share = 0.0;
+    c.objective.blind_weight = 1.0;
     c.rollout.anchor_share = 0.0;
     // Skip the augmentation ramp, since most of the real run uses full strength.
     c.view.ramp_steps = 0;
@@ -105,7 +108,8 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
         as_the_teacher(&mut c);
     }
     // No teacher: each group is rewarded by its own vote, and every step samples from the same weights.
-    (c.teacher, c.pool) = (TeacherSection::default(), Default::default());
+    c.teacher = TeacherSection::default();
+    c.pool = Default::default();
     // Use GRPO whatever the real objective is, so that groups vote on their own responses.
     c.objective.kind = ObjectiveKind::Grpo;
     c.eval.enabled = false;
@@ -119,7 +123,9 @@ fn as_the_teacher(c: &mut RunConfig) {
     let augmentation = TaskKind::Teach.augmentation(c, 0);
     c.rollout.group_size = teacher.samples;
     c.rollout.temperature = teacher.temperature;
-    (c.rollout.top_p, c.rollout.top_k, c.rollout.train_size) = (1.0, 0, 0);
+    c.rollout.top_p = 1.0;
+    c.rollout.top_k = 0;
+    c.rollout.train_size = 0;
     c.view = AugmentationSection { count: teacher.views, ..augmentation };
 }
 

@@ -38,7 +38,9 @@ pub(super) struct Seen {
 
 pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen> {
     let browser = Browser::new(&run_dir.join(LEDGER));
-    let (mut seen, mut blind, mut groups) = (BTreeMap::new(), BTreeMap::new(), 0u32);
+    let mut seen = BTreeMap::new();
+    let mut blind = BTreeMap::new();
+    let mut groups = 0u32;
     for step in 0..rehearsal.config.run.steps {
         for row in browser.whole_groups(step)? {
             groups += 1;
@@ -55,8 +57,10 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
     let measured: f64 = meta.get(SAMPLING_SECONDS).context("the probe's sampling time was not recorded")?.parse()?;
     let per_group = measured / f64::from(groups.max(1));
     let (sampled, trained) = workload(rehearsal, !blind.is_empty());
-    let (sampling_seconds, seconds) = (per_group * sampled, per_group * (sampled + TRAINING_COST * trained));
-    let (steps, prompts_per_step) = (rehearsal.real.run.steps, rehearsal.real.rollout.prompts_per_step);
+    let sampling_seconds = per_group * sampled;
+    let seconds = per_group * (sampled + TRAINING_COST * trained);
+    let steps = rehearsal.real.run.steps;
+    let prompts_per_step = rehearsal.real.rollout.prompts_per_step;
     let blind = blind.into_iter().map(|(question, (group, _))| (question, group)).collect();
     let (forecast, right) = judged(&seen, &blind, rehearsal)?;
     Ok(Seen {
@@ -73,11 +77,13 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
 /// Returns how many groups the real run would sample and how many it would train on.
 fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
     let real = &rehearsal.real;
-    let (steps, per_step) = (real.run.steps, u64::from(real.rollout.prompts_per_step));
+    let steps = real.run.steps;
+    let per_step = u64::from(real.rollout.prompts_per_step);
     let anchors = Anchors::of(real, rehearsal.questions as usize).of_run(steps);
     let asks_blind = real.objective.kind.samples() && images;
     let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
-    let (trained, beside) = (steps as f64 * per_step as f64, (anchors + blinded) as f64);
+    let trained = steps as f64 * per_step as f64;
+    let beside = (anchors + blinded) as f64;
     if !real.imitates() {
         return (trained + beside, trained);
     }
@@ -94,7 +100,8 @@ fn judged(
     rehearsal: &Rehearsal,
 ) -> anyhow::Result<(Forecast, Option<f64>)> {
     let config = &rehearsal.config;
-    let (mut sampled, mut dropped) = (Vec::new(), 0.0);
+    let mut sampled = Vec::new();
+    let mut dropped = 0.0;
     for (question, (group, label)) in seen.iter().filter(|(_, (group, _))| !group.completions.is_empty()) {
         let used = use_of(config, &group.vote, &group.rewards);
         dropped += f64::from(u8::from(used == Use::Dropped));

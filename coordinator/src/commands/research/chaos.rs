@@ -73,7 +73,8 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
     let dir = std::path::absolute(dir)?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
     // Another run may be using the default ports.
-    (config.cluster, config.run.mirror) = (cluster(&config.cluster), String::new());
+    config.cluster = cluster(&config.cluster);
+    config.run.mirror = String::new();
     let test = Test {
         subruns: Subruns::new(run, None),
         dir: dir.clone(),
@@ -106,7 +107,8 @@ struct Test {
 impl Test {
     /// Executes both runs, prints their results and returns whether they are identical.
     fn run(mut self) -> anyhow::Result<bool> {
-        let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
+        let alone = self.dir.join("undisturbed");
+        let hit = self.dir.join("disturbed");
         print(&format!("the undisturbed run; to watch it: quorum status {} --watch", shell::path(&alone)));
         let began = Instant::now();
         run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
@@ -137,7 +139,8 @@ impl Test {
 
     /// Trains in `dir` while injecting faults, and returns the count of each. `seconds` is the undisturbed run's duration.
     fn disturbed(&mut self, dir: &Path, seconds: f64) -> anyhow::Result<BTreeMap<String, u32>> {
-        let (mut done, mut deaths) = (BTreeMap::new(), BTreeMap::<String, u32>::new());
+        let mut done = BTreeMap::new();
+        let mut deaths = BTreeMap::<String, u32>::new();
         let mut coordinator = self.start(dir)?;
         for _ in 0..self.kills {
             let pause = 2.0 * seconds / f64::from(self.kills) * self.uniform();
@@ -199,7 +202,8 @@ fn stop(pid: u32, time: Duration) {
 
 /// Slows a process to a twentieth of its speed for `time`.
 fn slow(pid: u32, time: Duration) {
-    let (began, slice) = (Instant::now(), Duration::from_millis(5));
+    let began = Instant::now();
+    let slice = Duration::from_millis(5);
     while began.elapsed() < time {
         stop(pid, 19 * slice);
         std::thread::sleep(slice);

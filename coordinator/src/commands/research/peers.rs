@@ -38,19 +38,22 @@ pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     check(&config)?;
     let mut second = config.clone();
     second.model.path.clone_from(&options.with);
-    let (config, second) = (run.fetched(config, true)?, run.fetched(second, true)?);
+    let config = run.fetched(config, true)?;
+    let second = run.fetched(second, true)?;
     let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
     let questions = common_questions(&config, &second)?;
     let (config, _) = fit(config, questions);
     let generations = config.teacher_rounds();
     ensure!(!generations.is_empty(), "there is no step to learn in: set run.steps or run.epochs");
-    let (subruns, to) = (Subruns::new(run, None), std::path::absolute(&options.to)?);
+    let subruns = Subruns::new(run, None);
+    let to = std::path::absolute(&options.to)?;
     for (before, steps) in (0..).zip(&generations) {
         let dir = to.join(format!("generation-{}", before + 1));
         let mut config = config.clone();
         // A new seed gives each generation a different data order, augmentations and samples.
         config.run.seed = config.run.seed.wrapping_add(before);
-        (config.run.steps, config.teacher.every) = (steps.end - steps.start, 0);
+        config.run.steps = steps.end - steps.start;
+        config.teacher.every = 0;
         let title = format!("generation {} of {}", before + 1, generations.len());
         models = Generation { subruns: &subruns, config, dir, title, models }.learn()?;
     }
@@ -77,7 +80,8 @@ fn check(config: &RunConfig) -> anyhow::Result<()> {
 
 /// Checks that both models can use the same questions, and returns their number.
 fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64> {
-    let (first, second) = (usable_training_data(first)?, usable_training_data(second).context("the model of --with")?);
+    let first = usable_training_data(first)?;
+    let second = usable_training_data(second).context("the model of --with")?;
     ensure!(
         first.shown_digest() == second.shown_digest(),
         "the two models do not take the same questions ({} and {}), as their tokens or positions differ: raise \
@@ -102,7 +106,9 @@ impl Generation<'_> {
     /// Runs the unfinished stages and returns the paths of the two trained models.
     fn learn(&self) -> anyhow::Result<[PathBuf; 2]> {
         let of = |kind: &str| NAMES.map(|name| self.dir.join(format!("{name}{kind}")));
-        let (answers, runs, models) = (of("-answers"), of(""), of("-model"));
+        let answers = of("-answers");
+        let runs = of("");
+        let models = of("-model");
         for (own, other) in [(0, 1), (1, 0)] {
             // A run copies its teacher's answers when it begins.
             if !runs[other].join(LEDGER).exists() {

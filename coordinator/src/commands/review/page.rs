@@ -145,7 +145,8 @@ impl Desk {
     }
 
     fn row(&self, record: &Record) -> Value {
-        let (listed, mut options) = (self.inputs.choices(record).synonyms(), self.review.likeliest(record.row));
+        let listed = self.inputs.choices(record).synonyms();
+        let mut options = self.review.likeliest(record.row);
         let is_short = !listed.is_empty() && listed.len() <= KEYS;
         for names in listed.iter().filter(|_| is_short) {
             let grader = self.inputs.grader(Some(record));
@@ -153,7 +154,8 @@ impl Desk {
                 .extend(options.iter().all(|(answer, _)| !grader.same(answer, &names[0])).then_some((&*names[0], 0.0)));
         }
         let option = |&(answer, confidence): &(&str, f32)| json!({"answer": answer, "text": self.spelled_out(record, answer), "confidence": confidence});
-        let (images, guess) = (image_urls(record), self.review.guess(record.row));
+        let images = image_urls(record);
+        let guess = self.review.guess(record.row);
         json!({
             "item": record.content(),
             "name": record.id.clone().unwrap_or_else(|| format!("row {}", record.row)),
@@ -203,7 +205,8 @@ impl Desk {
 
     /// For the type-ahead: the row's choices with their synonyms, then the other answers that its pool has.
     fn answers(&self, record: &Record) -> Value {
-        let (mut all, grader) = (self.inputs.choices(record).synonyms(), self.inputs.grader(Some(record)));
+        let mut all = self.inputs.choices(record).synonyms();
+        let grader = self.inputs.grader(Some(record));
         if all.is_empty() || self.inputs.uses_list(record) {
             let pool = self.review.guess(record.row).map(|guess| guess.pool);
             let given = self
@@ -230,7 +233,8 @@ impl Desk {
         let mut rows =
             Vec::from_iter(self.review.guesses().filter(|guess| Some((guess.pool, guess.answer_id)) == group));
         rows.sort_by(|a, b| a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence)));
-        let (pages, several) = (rows.len().div_ceil(TILES), groups.iter().any(|((pool, _), _)| *pool > 0));
+        let pages = rows.len().div_ceil(TILES);
+        let several = groups.iter().any(|((pool, _), _)| *pool > 0);
         let page = page.min(pages.saturating_sub(1));
         let named = |(group, (rows, guess)): &(Group, (usize, Guess))| {
             let question =

@@ -266,19 +266,24 @@ impl Local {
         c.cluster.colocate = false;
         c.model.path = self.files.dir.display().to_string();
         c.data.test.clear();
-        (c.eval.questions, c.eval.samples, c.eval.temperature) = (0, teacher.samples.max(1), teacher.temperature);
-        (c.eval.scores, c.eval.max_new_tokens) = (teacher.scores || self.is_contrastive(), 0);
+        c.eval.questions = 0;
+        c.eval.samples = teacher.samples.max(1);
+        c.eval.temperature = teacher.temperature;
+        c.eval.scores = teacher.scores || self.is_contrastive();
+        c.eval.max_new_tokens = 0;
         // So that runs of several seeds can share the ballots.
         c.run.seed = RunConfig::default().run.seed;
         if teacher.max_new_tokens > 0 {
             c.rollout.max_new_tokens = teacher.max_new_tokens;
         }
         if self.fixed_size {
-            (c.data.min_pixels, c.data.max_pixels) = (0, 0);
+            c.data.min_pixels = 0;
+            c.data.max_pixels = 0;
         }
         if self.is_contrastive() {
             c.teacher.caption.clone_from(&teacher.caption);
-            (c.rollout.max_new_tokens, c.vote.open_thought) = (1, false);
+            c.rollout.max_new_tokens = 1;
+            c.vote.open_thought = false;
             // Each prompt carries all captions, and a lease must fit into one message.
             let fitting = u32::try_from(c.cluster.max_message_bytes / self.caption_bytes.max(1)).unwrap_or(u32::MAX);
             c.cluster.prompts_per_lease = c.cluster.prompts_per_lease.max(IMAGES_A_LEASE).min(fitting).max(1);
@@ -290,8 +295,11 @@ impl Local {
         let mut own = turn.setup.options.clone();
         if !self.voter.is_start {
             // The servers hold the start model.
-            (own.engine_url, own.engine_launch) = (Vec::new(), None);
-            (own.engine, own.engine_nccl, own.engine_dir) = (None, None, None);
+            own.engine_url = Vec::new();
+            own.engine_launch = None;
+            own.engine = None;
+            own.engine_nccl = None;
+            own.engine_dir = None;
             own.device.retain(|_| self.on_gpus);
         }
         own.learner_device.clear();

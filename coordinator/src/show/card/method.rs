@@ -61,7 +61,9 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
 
 /// Describes training on scored or pooled pseudo-labels.
 fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
-    let (pool, samples, choices) = (&config.pool, config.teacher.samples, config.data.choices.len());
+    let pool = &config.pool;
+    let samples = config.teacher.samples;
+    let choices = config.data.choices.len();
     let source = match config.teacher.scores {
         _ if config.teacher.has_voters() => "the weighted vote of the start model and the voters below".to_owned(),
         true if choices > 0 => format!("its probabilities of {choices} given answers"),

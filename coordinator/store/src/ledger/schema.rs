@@ -47,7 +47,8 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
     let number = |pragma: &str| {
         connection.pragma_query_value(None, pragma, |r| r.get::<_, i64>(0)).map_err(|e| explain(path, &e))
     };
-    let (id, version) = (number("application_id")?, number("user_version")?);
+    let id = number("application_id")?;
+    let version = number("user_version")?;
     if id != APPLICATION_ID {
         return Err(LedgerError::Foreign {
             path: path.into(),
@@ -81,7 +82,8 @@ fn probe_disk_full(path: &Path) -> bool {
 
 /// The error of a SQLite call in the user's terms.
 pub(super) fn explain(path: &Path, error: &rusqlite::Error) -> LedgerError {
-    let (path, reason) = (path.to_path_buf(), error.to_string());
+    let path = path.to_path_buf();
+    let reason = error.to_string();
     match (error, error.sqlite_error_code()) {
         (_, Some(ErrorCode::NotADatabase)) => LedgerError::Foreign { path, reason },
         (_, Some(ErrorCode::DiskFull)) => LedgerError::Full { path },

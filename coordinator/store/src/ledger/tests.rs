@@ -330,10 +330,12 @@ async fn what_a_start_left_that_was_cut_off_is_told_from_a_run() {
 #[tokio::test]
 async fn no_flipped_bit_is_taken_for_what_was_written() {
     let tmp = tempfile::tempdir().unwrap();
-    let (path, file) = (tmp.path().join("ledger.db"), tmp.path().join("flipped.db"));
+    let path = tmp.path().join("ledger.db");
+    let file = tmp.path().join("flipped.db");
     filled(&path).await;
     Ledger::copy(&path, &file).unwrap();
-    let (whole, good) = (Ledger::inspect(&file).unwrap(), fs::read(&file).unwrap());
+    let whole = Ledger::inspect(&file).unwrap();
+    let good = fs::read(&file).unwrap();
     let rows = |file: &Path| [0, 1].map(|index| Browser::new(file).group(0, index).ok());
     let groups = rows(&file);
     let mut seen = 0;

@@ -88,13 +88,17 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
         Write::Forget { step, slots: indices } => drop(forget(tx, *step, indices)?),
         Write::Eval { version, purpose: kind, slot: index, row, outcome } => {
             let sql = "INSERT INTO evals (version, purpose, slot, row, outcome, hash) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-            let (version, index, row) = (Integer(int(*version)), Integer(i64::from(*index)), Integer(int(*row)));
+            let version = Integer(int(*version));
+            let index = Integer(i64::from(*index));
+            let row = Integer(int(*row));
             insert(tx, sql, &[version, Text(kind.as_bytes()), index, row, Text(outcome.as_bytes())], &[])?;
         }
         Write::Quarantine { purpose: kind, step, slot: index, row, reasons } => {
             let sql =
                 "INSERT INTO quarantine (purpose, step, slot, row, reasons, hash) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-            let (step, index, row) = (Integer(int(*step)), Integer(i64::from(*index)), Integer(int(*row)));
+            let step = Integer(int(*step));
+            let index = Integer(i64::from(*index));
+            let row = Integer(int(*row));
             insert(tx, sql, &[Text(kind.as_bytes()), step, index, row, Text(reasons.as_bytes())], &[])?;
         }
         Write::Commit { step, version, digest, metrics, timings, checkpoint, manifest } => {
@@ -109,7 +113,8 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
             let sql = format!("DELETE FROM steps WHERE version = ?1 RETURNING {STEP}");
             let StepRow { step, version, digest, metrics, timings, .. } =
                 tx.query_row(&sql, [int(*steps)], step_row)?;
-            let (checkpoint, manifest) = (name.clone(), manifest.clone());
+            let checkpoint = name.clone();
+            let manifest = manifest.clone();
             apply(tx, &Write::Commit { step, version, digest, metrics, timings, checkpoint, manifest })?;
         }
         Write::Prune { below, keep } => prune(tx, *below, *keep)?,
@@ -153,7 +158,8 @@ fn prune(tx: &Transaction<'_>, below: u64, keep: u64) -> rusqlite::Result<()> {
     let mut rows = statement.query(params![since, int(below)])?;
     let mut total = 0;
     while let Some(row) = rows.next()? {
-        let (step, bytes): (i64, Option<i64>) = (row.get(0)?, row.get(1)?);
+        let step: i64 = row.get(0)?;
+        let bytes: Option<i64> = row.get(1)?;
         total += bytes.unwrap_or(0).unsigned_abs();
         if total > keep {
             // Rewrite the rows, because rows that shrink in place keep their pages.

@@ -20,7 +20,8 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
         let holder: Value = serde_json::from_slice(&holder).unwrap_or_default();
         let other = holder.get("run_id").and_then(Value::as_str).unwrap_or_default();
         if other != run_id {
-            let (own, theirs) = (run_id.to_owned(), other.to_owned());
+            let own = run_id.to_owned();
+            let theirs = other.to_owned();
             return Err(MirrorError::Foreign { place: store.location.clone(), own, theirs });
         }
     }

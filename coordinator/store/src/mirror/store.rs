@@ -95,7 +95,8 @@ impl Store {
         let local = |e: std::io::Error| MirrorError::Local { path: path.display().to_string(), reason: e.to_string() };
         let wrong = |e: Error| self.error(format!("writing {name}"), &e);
         let mut file = tokio::fs::File::open(path).await.map_err(local)?;
-        let (size, mut hash) = (file.metadata().await.map_err(local)?.len(), Sha256::new());
+        let size = file.metadata().await.map_err(local)?.len();
+        let mut hash = Sha256::new();
         if size <= PART {
             let whole = read_part(&mut file, size, &mut hash).await.map_err(local)?;
             self.inner.put(&self.key(name), whole.into()).await.map_err(wrong)?;
@@ -103,7 +104,9 @@ impl Store {
         }
         let mut unfinished = self.unfinished.lock().await;
         let upload = unfinished.insert(self.inner.put_multipart(&self.key(name)).await.map_err(wrong)?);
-        let (each, mut left, mut sending) = (PART.max(size.div_ceil(MOST_PARTS)), size, JoinSet::new());
+        let each = PART.max(size.div_ceil(MOST_PARTS));
+        let mut left = size;
+        let mut sending = JoinSet::new();
         loop {
             while left > 0 && sending.len() < PARTS {
                 let part = read_part(&mut file, each.min(left), &mut hash).await.map_err(local)?;
@@ -141,11 +144,13 @@ impl Store {
         let size = self.inner.head(&key).await.map_err(wrong)?.size;
         // Each piece is a separate request with its own deadline and retries.
         let pieces = (0..size).step_by(PIECE as usize).map(|from| {
-            let (inner, key) = (self.inner.clone(), key.clone());
+            let inner = self.inner.clone();
+            let key = key.clone();
             async move { inner.get_range(&key, from..size.min(from + PIECE)).await }
         });
         let mut stream = futures::stream::iter(pieces).buffered(PIECES);
-        let (mut hash, mut total) = (Sha256::new(), 0u64);
+        let mut hash = Sha256::new();
+        let mut total = 0u64;
         while let Some(part) = stream.try_next().await.map_err(wrong)? {
             hash.update(&part);
             total += part.len() as u64;

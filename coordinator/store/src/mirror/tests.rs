@@ -36,7 +36,8 @@ async fn run() -> Run {
 
 impl Run {
     fn uploader(&self, epoch: u64) -> Uploader {
-        let (store, dir) = (self.store.clone(), self.dir.path().to_path_buf());
+        let store = self.store.clone();
+        let dir = self.dir.path().to_path_buf();
         Uploader { store, dir, run_id: "r".into(), epoch, keep: 2 }
     }
 
@@ -162,7 +163,8 @@ async fn a_huge_file_fits_into_ten_thousand_parts_and_an_unfinished_upload_is_ab
         let row = run.step(0).await;
         let sparse = run.dir.path().join("checkpoints").join(&row.name).join("optimizer.safetensors");
         std::fs::File::create(sparse).unwrap().set_len(SIZE).unwrap();
-        let (mirror, minute) = (super::Mirror::with(run.uploader(1)), std::time::Duration::from_secs(60));
+        let mirror = super::Mirror::with(run.uploader(1));
+        let minute = std::time::Duration::from_secs(60);
         mirror.offer(&row);
         let large_part = seen.wait_for(|seen| seen.iter().any(|(_, bytes)| bytes * 10_000 >= SIZE));
         assert!(tokio::time::timeout(minute, large_part).await.is_ok());

@@ -156,7 +156,8 @@ impl Uploader {
 
     pub(super) async fn copy(&self, row: &CheckpointRow) -> Result<(), MirrorError> {
         claim::check(&self.store, self.epoch).await?;
-        let (dir, row_owned) = (self.dir.clone(), row.clone());
+        let dir = self.dir.clone();
+        let row_owned = row.clone();
         let staged = tokio::task::spawn_blocking(move || stage(&dir, &row_owned)).await;
         let staged = staged.map_err(|e| self.local(&e.to_string()))?.map_err(|e| self.local(&e))?;
         let folder = name(row.steps, self.epoch);

@@ -142,7 +142,8 @@ mod tests {
     /// Reads records back and checks both sums of each.
     fn read(path: &Path) -> Vec<Event> {
         let bytes = fs::read(path).unwrap();
-        let (mut at, mut events) = (0, Vec::new());
+        let mut at = 0;
+        let mut events = Vec::new();
         let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap());
         while at < bytes.len() {
             let length = u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap()) as usize;

@@ -115,7 +115,10 @@ mod tests {
 
     fn compared(step: Option<u64>, level: Level) -> Compared {
         let of = |step| Weights { step, weights_sha256: format!("w{step}"), manifest: sha256_hex(&[step as u8]) };
-        let (folder, judge, seed, tally) = Default::default();
+        let folder = Default::default();
+        let judge = Default::default();
+        let seed = Default::default();
+        let tally = Default::default();
         let outcome = Outcome { level, line: "so".into(), ..Outcome::default() };
         Compared { folder, checkpoint: step.map(of), judge, seed, tally, look: 1, outcome }
     }

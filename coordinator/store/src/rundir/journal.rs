@@ -8,7 +8,8 @@ use std::path::Path;
 
 /// Atomically and durably replaces a file with JSON lines.
 pub fn write_lines(path: &Path, lines: impl IntoIterator<Item = impl Serialize>) -> Result<(), RunDirError> {
-    let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
+    let dir = path.parent().unwrap_or(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     fs::create_dir_all(dir).map_err(io_error(dir, "make the folder"))?;
     let text: Result<String, _> = lines.into_iter().map(|line| Ok(serde_json::to_string(&line)? + "\n")).collect();
     super::replace(dir, &name, &text.map_err(io_error(path, "write"))?)

@@ -37,7 +37,8 @@ pub struct RunDir {
 
 /// Replaces a file of a run directory atomically and durably.
 pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
-    let (path, temporary) = (dir.join(name), dir.join(format!(".{name}.tmp")));
+    let path = dir.join(name);
+    let temporary = dir.join(format!(".{name}.tmp"));
     let written = quorum_core::durable::write_via(&temporary, &path, |file| {
         file.write_all(content.as_bytes()).map(|()| reached())
     });

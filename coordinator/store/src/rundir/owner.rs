@@ -90,7 +90,8 @@ impl Ownership {
         }
         let lost = Arc::new(Mutex::new(None));
         let (stop, stopped) = mpsc::channel();
-        let (thread_lost, thread_dir) = (lost.clone(), dir.to_path_buf());
+        let thread_lost = lost.clone();
+        let thread_dir = dir.to_path_buf();
         let spawned = std::thread::Builder::new()
             .name("owner".into())
             .spawn(move || renew(&thread_dir, own, pace, &stopped, &thread_lost));
@@ -148,7 +149,8 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
         }
         match read(path) {
             Ok(Some(now)) if now.nonce != own.nonce => {
-                let (host, pid) = (now.host, now.pid);
+                let host = now.host;
+                let pid = now.pid;
                 return lose(format!("the run directory was taken over by a coordinator on {host} (process {pid})"));
             }
             Ok(_) => {

@@ -25,7 +25,8 @@ impl Keep {
     /// Splits the rows into (retained, removed).
     pub fn part<'a>(&self, newest_first: &'a [CheckpointRow]) -> (Vec<&'a CheckpointRow>, Vec<&'a CheckpointRow>) {
         let lasting = |steps: u64| (self.every > 0 && steps.is_multiple_of(self.every)) || self.chosen.contains(&steps);
-        let (mut stay, mut go) = (Vec::new(), Vec::new());
+        let mut stay = Vec::new();
+        let mut go = Vec::new();
         for (index, row) in newest_first.iter().enumerate() {
             if index < self.newest || lasting(row.steps) { stay.push(row) } else { go.push(row) }
         }

@@ -115,7 +115,8 @@ impl Coordinator {
         run_dir.rewrite_metrics(&history.steps).unwrap();
         run_dir.remove_unnamed_checkpoints(&recovery.checkpoints);
         let weights = WeightStore::new(inputs.config.rollout.max_lag);
-        let (run_id, epoch) = ("fake".to_owned(), history.epoch);
+        let run_id = "fake".to_owned();
+        let epoch = history.epoch;
         let sockets = bind(&inputs.config.cluster).unwrap();
         let url = format!("http://{}", sockets.grpc.local_addr().unwrap());
         let http = sockets.http.local_addr().unwrap().to_string();
@@ -130,8 +131,10 @@ impl Coordinator {
             epoch,
             children: Roster::default(),
         });
-        let (config, logs) = (&inputs.config, path.join("logs"));
-        let (reader, payer) = (Reader::of(config, &logs), RewardProgram::of(config, &logs));
+        let config = &inputs.config;
+        let logs = path.join("logs");
+        let reader = Reader::of(config, &logs);
+        let payer = RewardProgram::of(config, &logs);
         let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer, weights, run_id, epoch };
         let page = PrometheusBuilder::new().build_recorder().handle();
         let server = serve(sockets, &inputs.config.cluster, &shared, page).unwrap();

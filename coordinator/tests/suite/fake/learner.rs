@@ -103,7 +103,8 @@ impl Learner {
     ) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), Status> {
         let request = v1::NextBatchRequest { caller: Some(self.caller()), step, wait_seconds };
         let mut stream = self.client.next_batch(request).await?.into_inner();
-        let (mut head, mut items) = (None, Vec::new());
+        let mut head = None;
+        let mut items = Vec::new();
         while let Some(part) = stream.message().await? {
             match part.part.unwrap() {
                 Part::Head(h) => head = Some(h),

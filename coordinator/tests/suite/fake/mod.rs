@@ -24,7 +24,8 @@ pub fn train(weights: &[u8], items: &[v1::BatchItem]) -> Vec<u8> {
     let mut h = blake3::Hasher::new();
     h.update(weights);
     for item in items {
-        let (prompt, group) = (item.prompt.as_ref().unwrap(), item.group.as_ref().unwrap());
+        let prompt = item.prompt.as_ref().unwrap();
+        let group = item.group.as_ref().unwrap();
         h.update(&prompt.row.to_le_bytes()).update(prompt.text.as_bytes()).update(&group.slot.to_le_bytes());
         for c in &group.completions {
             c.tokens.iter().for_each(|t| _ = h.update(&t.to_le_bytes()));

@@ -105,7 +105,8 @@ impl Worker {
             completions,
         };
         // A false identity, which the coordinator must ignore.
-        let (worker, instruction_set) = ("somebody else".into(), "none".into());
+        let worker = "somebody else".into();
+        let instruction_set = "none".into();
         Ok(v1::GroupMsg { worker, instruction_set, ..v1::GroupMsg::try_from(&group).unwrap() })
     }
 

@@ -83,9 +83,12 @@ impl Member {
         let url = &served.coordinator.url;
         let (channel, caller, submissions) = served.runtime.block_on(async {
             Learner::join(url, "learner", served.dir.path()).await.unwrap().publish().await.unwrap();
-            let (mut worker, mut submissions) = (Worker::join(url, "worker").await.unwrap(), Vec::new());
+            let mut worker = Worker::join(url, "worker").await.unwrap();
+            let mut submissions = Vec::new();
             for lease in worker.lease(4, 5.0).await.unwrap().leases {
-                let (lease_id, fence, group) = (lease.lease_id, lease.fence, worker.group(&lease).await.ok());
+                let lease_id = lease.lease_id;
+                let fence = lease.fence;
+                let group = worker.group(&lease).await.ok();
                 if id == "learner" {
                     worker.submit(&lease, group.clone(), "").await.unwrap();
                 }
@@ -208,7 +211,8 @@ fn calls_of_a_learner() {
         timings: [("learner_seconds".to_owned(), 0.5)].into(),
         ..Default::default()
     };
-    let (commit, learner) = (input("Commit", &commit), Member::join("learner"));
+    let commit = input("Commit", &commit);
+    let learner = Member::join("learner");
     learner.served.runtime.block_on(learner.call(&commit)).unwrap();
     assert_eq!(crate::fake::coordinator::history(learner.served.dir.path()).committed(), 1, "undamaged, it counts");
     drop(learner);

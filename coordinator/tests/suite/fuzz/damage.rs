@@ -27,7 +27,8 @@ enum Edit {
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
-    let (at, length) = (any::<u32>(), 1usize..40);
+    let at = any::<u32>();
+    let length = 1usize..40;
     prop_oneof![
         4 => (at, 0u8..8).prop_map(|(at, bit)| Edit::Bit(at, bit)),
         4 => (at, any::<u8>()).prop_map(|(at, byte)| Edit::Byte(at, byte)),

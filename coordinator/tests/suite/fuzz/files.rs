@@ -69,8 +69,8 @@ fn configurations_tokenizers_and_templates_of_models() {
 fn heads_of_weights() {
     let dir = tempfile::tempdir().unwrap();
     files().iter().for_each(|(name, bytes)| fs::write(dir.path().join(name), bytes).unwrap());
-    let (file, whole) =
-        (dir.path().join("model.safetensors"), fs::read(Path::new(MODEL).join("model.safetensors")).unwrap());
+    let file = dir.path().join("model.safetensors");
+    let whole = fs::read(Path::new(MODEL).join("model.safetensors")).unwrap();
     let head = 8 + u64::from_le_bytes(whole[..8].try_into().unwrap()) as usize;
     let read = |length: &[u8], bytes: &[u8]| {
         fs::write(&file, [length, bytes, &whole[head..]].concat()).unwrap();
@@ -114,7 +114,8 @@ fn small_gguf() -> Builder {
 #[test]
 fn heads_of_gguf_files() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, to) = (dir.path().join("m.gguf"), dir.path().join("m"));
+    let file = dir.path().join("m.gguf");
+    let to = dir.path().join("m");
     let (whole, [.., head]) = small_gguf().bytes();
     let import = |bytes: &[u8]| {
         let _ = fs::remove_dir_all(&to);
@@ -180,7 +181,8 @@ fn settings() {
 
 #[test]
 fn ledgers() {
-    let (run, dir) = (Served::finished(), tempfile::tempdir().unwrap());
+    let run = Served::finished();
+    let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ledger.db");
     // Use small pages, so that most mutations hit a row.
     let ledger = Connection::open(run.dir.path().join("run/ledger.db")).unwrap();

@@ -86,7 +86,8 @@ fn get(path: &[u8]) -> Vec<u8> {
 #[test]
 fn what_comes_to_the_ports() {
     let served = Served::finished();
-    let (http, grpc) = (&served.coordinator.http, &served.coordinator.url);
+    let http = &served.coordinator.http;
+    let grpc = &served.coordinator.url;
     let paths = bytes(&[
         "/api/v1/steps?from=1&keys=loss,step",
         "/api/v1/groups?limit=3&outcome=tie&step=1&missing=true",

@@ -31,7 +31,8 @@ fn commands() -> Vec<(String, Command)> {
             below(&format!("{name} "), command, found);
         }
     }
-    let (mut root, mut found) = (Cli::command(), Vec::new());
+    let mut root = Cli::command();
+    let mut found = Vec::new();
     root.build();
     below("", &root, &mut found);
     found

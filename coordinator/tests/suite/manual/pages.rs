@@ -11,7 +11,8 @@ const NOT_OURS: [&str; 4] = ["target", "runs", "node_modules", "dist"];
 fn pages(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
         // A user's models and Python environments contain their own Markdown files.
         let foreign =
             !dir.ends_with("assets") && ["config.json", "pyvenv.cfg"].iter().any(|file| path.join(file).exists());
@@ -40,7 +41,9 @@ struct Page {
 impl Page {
     fn read(path: &Path) -> Self {
         let source = std::fs::read_to_string(path).unwrap();
-        let (mut page, mut text, mut output) = (Self::default(), String::new(), false);
+        let mut page = Self::default();
+        let mut text = String::new();
+        let mut output = false;
         for event in Parser::new_ext(&source, Options::ENABLE_TABLES) {
             match event {
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {

@@ -49,7 +49,8 @@ fn page() -> String {
 
 #[test]
 fn the_reference_matches_the_parser() {
-    let (path, page) = (repository().join("docs/cli.md"), page());
+    let path = repository().join("docs/cli.md");
+    let page = page();
     if std::env::var_os("FREEZE").is_some() {
         std::fs::write(&path, &page).unwrap();
     }

@@ -44,7 +44,8 @@ async fn each_role_makes_its_own_calls_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_passes_for_another() {
     let fixture = TlsFixture::with(&["cluster.heartbeat_seconds=30"]);
-    let (mut worker, mut learner) = (link(&fixture, "worker").cluster(), link(&fixture, "learner").cluster());
+    let mut worker = link(&fixture, "worker").cluster();
+    let mut learner = link(&fixture, "learner").cluster();
     let joined = learner.join(fake::join(Role::Learner, "l")).await.unwrap().into_inner();
     worker.join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
     let named = |id| Some(fake::caller(&joined, id));
@@ -74,8 +75,9 @@ async fn nobody_passes_for_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
     let fixture = TlsFixture::with(&[]);
-    let (a, b, list) =
-        (link(&fixture, "worker-a"), link(&fixture, "worker-b"), fixture.certs.join("coordinator/revoked.pem"));
+    let a = link(&fixture, "worker-a");
+    let b = link(&fixture, "worker-b");
+    let list = fixture.certs.join("coordinator/revoked.pem");
     look(&a).await.unwrap();
     let (certificate, key) = fixture.pair("worker-a");
     let both = text(list.clone()) + &fixture.pair("viewer").0 + "# lost in May\n" + &certificate;
@@ -98,8 +100,9 @@ async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_token_changes_while_the_run_goes_on() {
     let fixture = TlsFixture::with(&[]);
-    let (updated, left_out, new) =
-        (link(&fixture, "worker-a"), link(&fixture, "worker-b"), "a-new-token-of-some-length");
+    let updated = link(&fixture, "worker-a");
+    let left_out = link(&fixture, "worker-b");
+    let new = "a-new-token-of-some-length";
     let write = |side: &str, text: &str| std::fs::write(fixture.certs.join(side).join("token"), text).unwrap();
     write("coordinator", &format!("{}\n{new}\n", fixture.token));
     write("worker-a", new);

@@ -64,7 +64,8 @@ impl Lexer {
         if self.bracketed || !(1..=2).contains(&n.len()) {
             return false;
         }
-        let (mut at, mut digits) = (self.at, String::new());
+        let mut at = self.at;
+        let mut digits = String::new();
         loop {
             let Some(',') = self.chars.get(at) else { return false };
             let group: String = self.chars[at + 1..].iter().take_while(|c| c.is_ascii_digit()).take(4).collect();
@@ -87,7 +88,9 @@ impl Lexer {
         if n.is_empty() || n.len() > 3 {
             return;
         }
-        let (mut at, mut groups, mut sure) = (self.at, String::new(), !self.bracketed);
+        let mut at = self.at;
+        let mut groups = String::new();
+        let mut sure = !self.bracketed;
         loop {
             let rest: String = self.chars[at..].iter().take(8).collect();
             let Some(mark) = ["{,}", ",\\!\\!", ",\\!", "\\!,\\!", ","].into_iter().find(|m| rest.starts_with(m))

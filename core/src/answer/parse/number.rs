@@ -97,7 +97,8 @@ impl Parser {
         } else {
             return None;
         };
-        let (small, large) = (n.parse::<u64>().ok()?, d.parse::<u64>().ok()?);
+        let small = n.parse::<u64>().ok()?;
+        let large = d.parse::<u64>().ok()?;
         (small < large).then_some(())?;
         Some(Expr::quotient(number(&n)?, number(&d)?))
     }

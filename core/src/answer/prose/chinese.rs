@@ -22,7 +22,8 @@ pub(super) fn number(text: &str) -> Option<Form> {
         r"^(?:(?:图片?|画面|照片)[中里上],?)?(?:一共|总共|共)?有? ?(?<before>[第负]?)(?<n>\d+(?:\.\d+)?|{NUMERAL}+?) ?(?<rest>千[克米].*|[一-龥--{NUMERAL}].*)?$"
     ))
     .captures(text)?;
-    let (number, rest) = (value(&found["n"])?, group(&found, "rest"));
+    let number = value(&found["n"])?;
+    let rest = group(&found, "rest");
     let sign = match &found["before"] {
         "第" => return Some(count::ranked(number, rest.trim_start_matches('个'))),
         "负" => "-",
@@ -63,7 +64,9 @@ fn digit(c: char) -> Option<u32> {
 
 /// Parses a number below 10,000. A final digit without a multiplier takes the `next` lower one: 一百五 is 150.
 fn section(text: &str, mut next: u32) -> Option<u32> {
-    let (mut total, mut pending, mut above) = (0, None, 10_000);
+    let mut total = 0;
+    let mut pending = None;
+    let mut above = 10_000;
     for c in text.chars() {
         match (digit(c), pending) {
             (Some(_), Some(_)) => return None,
@@ -74,7 +77,8 @@ fn section(text: &str, mut next: u32) -> Option<u32> {
                     .into_iter()
                     .find(|(sign, multiplier)| *sign == c && *multiplier < above)?;
                 total += multiplier * pending.take().or((multiplier == 10).then_some(1))?;
-                (above, next) = (multiplier, multiplier / 10);
+                above = multiplier;
+                next = multiplier / 10;
             }
         }
     }

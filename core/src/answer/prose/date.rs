@@ -40,7 +40,8 @@ fn year_last(text: &str) -> Option<Form> {
     let layout = pattern!(r"^(\d{1,2})([-/.])(\d{1,2})([-/.])(\d{4}|\d\d)$");
     let text = pattern!(r"^(\d+) ([-/]) (\d+) ([-/]) ([12]\d{3})$").replace(text, "$1$2$3$4$5");
     let (_, [a, mark, b, again, year]) = layout.captures(&text)?.extract();
-    let (first, second): (u8, u8) = (a.parse().ok()?, b.parse().ok()?);
+    let first: u8 = a.parse().ok()?;
+    let second: u8 = b.parse().ok()?;
     match year.len() {
         _ if mark != again => None,
         4 if first > 12 || first == second => key(year, b, a),

@@ -43,7 +43,8 @@ pub(super) fn angle(text: &str, notation: Notation) -> Option<Form> {
     ))
     .captures(&text)?;
     let [d, m, s] = ["d", "m", "s"].map(|name| group(&found, name).parse::<f64>().unwrap_or(0.0));
-    let (sign, side) = (group(&found, "sign"), group(&found, "side").to_uppercase());
+    let sign = group(&found, "sign");
+    let side = group(&found, "side").to_uppercase();
     Some(match notation {
         Notation::Text => Form::literal(&format!("{sign}{d}°{m}'{s}{side}")),
         _ => Form::Spelling(format!("{sign}({d}+{m}/60+{s}/3600)^\\circ {side}"), "°".into()),

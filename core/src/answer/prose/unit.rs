@@ -28,7 +28,8 @@ fn name(word: &str) -> Option<&'static str> {
 pub(super) fn measure(text: &str) -> Option<String> {
     let text = text.replace("平方", " square ").replace("立方", " cubic ").replace('每', "/");
     let mut factors: Vec<(&str, i32)> = Vec::new();
-    let (mut sign, mut power) = (1, 1);
+    let mut sign = 1;
+    let mut power = 1;
     for word in pattern!(r"[a-z]+|[一-龥]+|-?\d|[^\s^{}.\\·]").find_iter(&text) {
         match word.as_str() {
             "/" | "per" => sign = -1,

@@ -86,7 +86,8 @@ pub(super) fn words(text: &str) -> Option<Form> {
 /// Whether a short word may be a product of variables or a list of points, so that the order of its letters does not matter.
 fn is_product(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
-    let (first, last) = (lower.bytes().min().unwrap_or(0), lower.bytes().max().unwrap_or(0));
+    let first = lower.bytes().min().unwrap_or(0);
+    let last = lower.bytes().max().unwrap_or(0);
     let neighbours = last <= b'h' || last - first <= 3 || (lower.contains('x') && lower.contains('y'));
     !listed(ACRONYMS, word) && (word.len() == 2 || (word.len() == 3 && neighbours) || listed(PRODUCTS, word))
 }

@@ -9,7 +9,8 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
         [name, rest @ ..] if r.wide && name.is_letter() && !is_number(name) && is_tuple(rest) => rest,
         _ => tokens,
     };
-    let (first, last) = (tokens.first()?, tokens.last()?);
+    let first = tokens.first()?;
+    let last = tokens.last()?;
     if nesting(first) <= 0 || first.is('{') || closing(tokens)? != tokens.len() - 1 {
         return None;
     }

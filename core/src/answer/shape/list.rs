@@ -155,7 +155,8 @@ fn solutions(entries: &[Entry], ors: usize) -> Option<String> {
 fn coordinates(entries: &[Entry]) -> Option<String> {
     let mut named: Vec<(char, &String)> = Vec::with_capacity(entries.len());
     for e in entries {
-        let (name, [key]) = (e.name.as_ref()?, e.keys.as_slice()) else { return None };
+        let name = e.name.as_ref()?;
+        let [key] = e.keys.as_slice() else { return None };
         let mut letters = name.chars();
         let (Some(letter), None) = (letters.next(), letters.next()) else { return None };
         named.push((letter, key));

@@ -129,7 +129,9 @@ pub(super) fn closing(tokens: &[Token]) -> Option<usize> {
 
 /// Splits outside brackets; `None` if brackets do not match.
 pub(super) fn split(tokens: &[Token], at: impl Fn(&[Token], usize) -> bool) -> Option<Vec<&[Token]>> {
-    let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut depth = 0;
     for i in 0..tokens.len() {
         depth += nesting(&tokens[i]);
         if depth < 0 {

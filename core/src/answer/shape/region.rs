@@ -88,7 +88,8 @@ impl Region {
             let one = |p: &Piece| match p.low == p.high {
                 true => p.low.key().to_owned(),
                 false => {
-                    let (open, close) = (if p.low_in { '[' } else { '(' }, if p.high_in { ']' } else { ')' });
+                    let open = if p.low_in { '[' } else { '(' };
+                    let close = if p.high_in { ']' } else { ')' };
                     format!("{open}{};{}{close}", p.low.key(), p.high.key())
                 }
             };
@@ -196,7 +197,10 @@ fn joined(mut pieces: Vec<Piece>) -> Option<Vec<Piece>> {
             continue;
         }
         match p.high.compare(&last.high)? {
-            Ordering::Greater => (last.high, last.high_in) = (p.high, p.high_in),
+            Ordering::Greater => {
+                last.high = p.high;
+                last.high_in = p.high_in;
+            }
             Ordering::Equal => last.high_in |= p.high_in,
             Ordering::Less => {}
         }

@@ -37,7 +37,8 @@ fn without_punctuation(token: &str) -> String {
     for (at, c) in token.char_indices() {
         let rest = &token[at + c.len_utf8()..];
         let digits = |text: &str| text.bytes().take(4).take_while(u8::is_ascii_digit).count();
-        let (after_digit, after_word) = (previous.is_ascii_digit(), previous.is_alphabetic());
+        let after_digit = previous.is_ascii_digit();
+        let after_word = previous.is_alphabetic();
         match c {
             // A thousands separator.
             ',' if after_digit && digits(rest) == 3 => {}

@@ -89,7 +89,8 @@ impl E {
     }
 
     pub fn pow(self, mut n: u64, p: u64) -> E {
-        let (mut a, mut r) = (self, E::ONE);
+        let mut a = self;
+        let mut r = E::ONE;
         while n > 0 {
             if n & 1 == 1 {
                 r = r.mul(a, p);
@@ -136,8 +137,10 @@ impl E {
 
 /// 1/n modulo m by the extended Euclidean algorithm.
 fn inverse(n: u64, m: u64) -> Option<u64> {
-    let (mut r0, mut r1) = (i128::from(m), i128::from(n));
-    let (mut t0, mut t1) = (0i128, 1i128);
+    let mut r0 = i128::from(m);
+    let mut r1 = i128::from(n);
+    let mut t0 = 0i128;
+    let mut t1 = 1i128;
     while r1 != 0 {
         let q = r0 / r1;
         (r0, r1) = (r1, r0 - q * r1);
@@ -151,8 +154,10 @@ const SMALL: u64 = 1 << 30;
 
 /// The rational n/d with |n|, d < 2³⁰ that is `v` modulo `p`, if there is one (it is unique).
 pub(in crate::answer) fn rational(v: u64, p: u64) -> Option<(i64, i64)> {
-    let (mut r0, mut r1) = (p as i128, v as i128);
-    let (mut t0, mut t1) = (0i128, 1i128);
+    let mut r0 = p as i128;
+    let mut r1 = v as i128;
+    let mut t0 = 0i128;
+    let mut t1 = 1i128;
     while r1 >= SMALL as i128 {
         let q = r0 / r1;
         (r0, r1) = (r1, r0 - q * r1);

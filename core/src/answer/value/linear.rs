@@ -40,7 +40,8 @@ pub(super) fn linear(e: &Expr, env: &Env<'_>) -> Option<Linear> {
         }
         Expr::Product(factors) => product(factors, env),
         Expr::Log(base, of) => {
-            let (b, a) = (eval(base, env)?, eval(of, env)?);
+            let b = eval(base, env)?;
+            let a = eval(of, env)?;
             let value = monomial::log(of, env)?.mul(&monomial::log(base, env)?.inv()?);
             Some(Linear { value, terms: vec![Term { factor: Ratio::int(1)?, unit: value, log: Some((b, a)) }] })
         }

@@ -169,7 +169,8 @@ impl Value {
         if self.constant {
             return if at(0) { self.neg() } else { *self };
         }
-        let (mut out, opposite) = (Value { above: false, ..*self }, self.neg());
+        let mut out = Value { above: false, ..*self };
+        let opposite = self.neg();
         for j in (0..POINTS).filter(|j| at(*j)) {
             (0..PRIMES.len()).for_each(|k| out.at[k][j] = opposite.at[k][j]);
             out.real[j] = opposite.real[j];
@@ -181,7 +182,9 @@ impl Value {
     pub fn inv(&self) -> Option<Value> {
         let v = Value::build(self.constant, |k, j, p| self.at[k][j].inv(p))?;
         let mut v = v.with_real(|j| self.real[j].inv());
-        (v.doubtful, v.bars, v.above) = (self.doubtful, self.bars, self.above);
+        v.doubtful = self.doubtful;
+        v.bars = self.bars;
+        v.above = self.above;
         v.exact = self.exact.and_then(Quad::inv);
         Some(v.settled())
     }
@@ -195,7 +198,9 @@ impl Value {
         let v = Value::build(self.constant, |k, j, p| Some(base.at[k][j].pow(n.unsigned_abs(), p)))?;
         let mut v = v.with_real(|j| self.real[j].powi(n));
         let square = n % 2 == 0 && self.real.iter().any(|r| r.is_known());
-        (v.doubtful, v.bars, v.above) = (self.doubtful, self.bars, self.above || square);
+        v.doubtful = self.doubtful;
+        v.bars = self.bars;
+        v.above = self.above || square;
         if n.unsigned_abs() <= 64 {
             let one = Ratio::int(1).map(Quad::rational);
             v.exact = (0..n.unsigned_abs()).fold(one, |product, _| product?.mul(base.exact?));
@@ -228,7 +233,9 @@ impl Value {
 
     /// Returns the coefficient if this value is a rational multiple of `letter`.
     fn over_letter(&self, letter: &Value) -> Option<Value> {
-        let (p, a, b) = (PRIMES[0], &self.at[0], &letter.at[0]);
+        let p = PRIMES[0];
+        let a = &self.at[0];
+        let b = &letter.at[0];
         // Cross-multiplying rejects most values without a division.
         if self.bars != 1 || a[0].mul(b[1], p) != a[1].mul(b[0], p) {
             return None;

@@ -172,7 +172,8 @@ impl Monomial {
         let mut values = powers.iter().filter(|p| matches!(p.base, Base::Value(_))).peekable();
         let below = values.peek().is_some() && values.all(|p| p.exponent.n < 0);
         for power in powers {
-            let (base, q) = (&power.base, power.exponent);
+            let base = &power.base;
+            let q = power.exponent;
             let new = q.mul(by)?;
             let plain = by.d % 2 == 1 || q.d % 2 == 0 || q.n % 2 != 0;
             let odd = by.d % 2 == 1 && by.n % 2 != 0 && power.odd;

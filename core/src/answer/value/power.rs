@@ -114,7 +114,8 @@ pub(super) fn hyperbolic(name: &str, a: &Expr, env: &Env<'_>) -> Option<Value> {
     let up = power(&Expr::Euler, a, env)?;
     let down = up.inv()?;
     let half = Value::ratio(1, 2)?;
-    let (sine, cosine) = (up.sub(&down).mul(&half), up.add(&down).mul(&half));
+    let sine = up.sub(&down).mul(&half);
+    let cosine = up.add(&down).mul(&half);
     Some(match name {
         "sinh" => sine,
         "cosh" => cosine,

@@ -23,17 +23,22 @@ impl Ratio {
         if d == 0 || n.unsigned_abs() >= 1 << 100 || d.unsigned_abs() >= 1 << 100 {
             return None;
         }
-        let (mut a, mut b) = (n.unsigned_abs(), d.unsigned_abs());
+        let mut a = n.unsigned_abs();
+        let mut b = d.unsigned_abs();
         while b != 0 {
             (a, b) = if (a | b) >> 64 == 0 { (u128::from(gcd(a as u64, b as u64)), 0) } else { (b, a % b) };
         }
         let g = (a.max(1) as i128) * d.signum();
-        let (n, d) = (n / g, d / g);
+        let n = n / g;
+        let d = d / g;
         (n.abs() < LIMIT && d < LIMIT).then_some(Ratio { n: n as i64, d: d as i64 })
     }
 
     pub fn add(self, o: Ratio) -> Option<Ratio> {
-        let (n, d, m, e) = (i128::from(self.n), i128::from(self.d), i128::from(o.n), i128::from(o.d));
+        let n = i128::from(self.n);
+        let d = i128::from(self.d);
+        let m = i128::from(o.n);
+        let e = i128::from(o.d);
         Ratio::new(n * e + m * d, d * e)
     }
 

@@ -37,12 +37,14 @@ fn unknown(v: &Value, n: u32) -> Option<Value> {
 fn denested(v: Quad) -> Option<Value> {
     let q = v.norm()?.sqrt()?;
     let half = Ratio::new(1, 2)?;
-    let (first, second) = (v.a.add(q)?.mul(half)?, v.a.add(q.neg())?.mul(half)?);
+    let first = v.a.add(q)?.mul(half)?;
+    let second = v.a.add(q.neg())?.mul(half)?;
     if first.n < 0 || second.n < 0 {
         return None;
     }
     let root = |r: Ratio| if r.is_zero() { Some(Value::int(0)) } else { rational_root(r.n, r.d, 2) };
-    let (first, second) = (root(first)?, root(second)?);
+    let first = root(first)?;
+    let second = root(second)?;
     Some(if v.b.n < 0 { first.sub(&second) } else { first.add(&second) })
 }
 
@@ -62,7 +64,8 @@ pub(super) fn rational_root(n: i64, d: i64, order: u32) -> Option<Value> {
     for (q, k) in &factors {
         // q^(k/order) in lowest terms.
         let g = gcd(u64::from(k.unsigned_abs()), u64::from(order)).max(1) as i64;
-        let (k, r) = (i64::from(*k) / g, i64::from(order) / g);
+        let k = i64::from(*k) / g;
+        let r = i64::from(order) / g;
         out = out.mul(&whole_root(*q, r as u32)?.powi(k)?);
     }
     if out.exact.is_none() && order == 2 && n > 0 {
@@ -73,7 +76,8 @@ pub(super) fn rational_root(n: i64, d: i64, order: u32) -> Option<Value> {
 
 /// √(Π q^k) as b√c.
 fn square_root(factors: &[(u64, i32)]) -> Option<Quad> {
-    let (mut b, mut c) = (Ratio::int(1)?, 1i64);
+    let mut b = Ratio::int(1)?;
+    let mut c = 1i64;
     for (q, k) in factors {
         let q = i64::try_from(*q).ok()?;
         // An odd power leaves one q below the root.

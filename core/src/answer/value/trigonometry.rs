@@ -29,7 +29,8 @@ impl Turn {
 
     fn times(self, n: i64) -> Turn {
         let mut base = if n < 0 { Turn { sine: self.sine.neg(), ..self } } else { self };
-        let (mut out, mut n) = (Turn::none(), n.unsigned_abs());
+        let mut out = Turn::none();
+        let mut n = n.unsigned_abs();
         while n > 0 {
             if n & 1 == 1 {
                 out = out.then(&base);
@@ -64,7 +65,8 @@ pub(super) fn call(name: &str, angle: &Expr, env: &Env<'_>) -> Option<Value> {
             turn.sine = turn.sine.with_real(estimate(f64::sin));
         }
     }
-    let (sine, cosine) = (turn.sine, turn.cosine);
+    let sine = turn.sine;
+    let cosine = turn.cosine;
     Some(match name {
         "sin" => sine,
         "cos" => cosine,
@@ -95,7 +97,8 @@ fn unknown(unit: &Value, factor: Ratio) -> Option<Turn> {
 
 /// The rotation by r·π.
 fn fraction_of_pi(r: Ratio) -> Option<Turn> {
-    let (n, d) = (r.n.rem_euclid(2 * r.d), r.d);
+    let n = r.n.rem_euclid(2 * r.d);
+    let d = r.d;
     // Reduce to the first quadrant by reflecting over the x-axis, then the y-axis.
     let (n, under) = if n > d { (2 * d - n, true) } else { (n, false) };
     let (n, back) = if 2 * n > d { (d - n, true) } else { (n, false) };

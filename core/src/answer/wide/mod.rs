@@ -57,7 +57,8 @@ fn peeled(mut text: &str) -> &str {
 
 /// Whether the braces are balanced and the text has no delimiter that ends a formula.
 fn is_whole(text: &str) -> bool {
-    let (mut depth, mut escaped) = (0, false);
+    let mut depth = 0;
+    let mut escaped = false;
     for c in text.chars() {
         match c {
             '\\' if !escaped => {

@@ -47,7 +47,9 @@ pub(in crate::answer) fn spelt(text: &str) -> Option<String> {
 
 /// The number that the words start with, and how many words it takes.
 fn number(words: &[&str]) -> Option<(u64, usize)> {
-    let (mut total, mut current, mut used): (u64, Option<u64>, usize) = (0, None, 0);
+    let mut total: u64 = 0;
+    let mut current: Option<u64> = None;
+    let mut used: usize = 0;
     for (i, word) in words.iter().enumerate() {
         let next = match (*word, current) {
             ("hundred", Some(n @ 1..=99)) => Some(n * 100),

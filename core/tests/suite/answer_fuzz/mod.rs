@@ -70,7 +70,8 @@ fn work_is_bounded_by_length_and_verdicts_are_an_equivalence() {
 #[test]
 fn keys_of_random_answers_stay() {
     let mut rng = ChaCha8Rng::seed_from_u64(4);
-    let (mut last, mut found) = (String::from("\\frac{1}{2}"), String::new());
+    let mut last = String::from("\\frac{1}{2}");
+    let mut found = String::new();
     for block in 0..80 {
         let mut hash = blake3::Hasher::new();
         for _ in 0..500 {
@@ -134,7 +135,8 @@ fn tree(rng: &mut ChaCha8Rng, size: usize) -> Tree {
     }
     let left = 1 + below(rng, size - 1);
     let mut part = |n: usize| Box::new(tree(rng, n.max(1)));
-    let (a, b) = (part(left), part(size - left));
+    let a = part(left);
+    let b = part(size - left);
     match below(rng, 16) {
         0..=2 => Tree::Add(a, b),
         3 | 4 => Tree::Subtract(a, b),

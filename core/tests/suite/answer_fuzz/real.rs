@@ -127,7 +127,8 @@ fn exponential(x: &Fixed) -> Option<Fixed> {
     // e^x = (e^(x/2^k))^(2^k).
     let halvings = 24u32;
     let small = x >> halvings;
-    let (mut term, mut sum) = (whole(1), whole(1));
+    let mut term = whole(1);
+    let mut sum = whole(1);
     for n in 1..200i64 {
         term = times(&term, &small) / n;
         if term.bits() == 0 {
@@ -166,7 +167,8 @@ fn log_near_one(x: &Fixed) -> Fixed {
 
 fn artanh(x: &Fixed) -> Fixed {
     let square = times(x, x);
-    let (mut power, mut sum) = (x.clone(), x.clone());
+    let mut power = x.clone();
+    let mut sum = x.clone();
     for n in 1..600i64 {
         power = times(&power, &square);
         if power.bits() == 0 {
@@ -181,7 +183,8 @@ fn artanh(x: &Fixed) -> Fixed {
 fn pi() -> Fixed {
     static PI: LazyLock<Fixed> = LazyLock::new(|| {
         let arctan = |n: i64| {
-            let (mut power, mut sum) = (whole(1) / n, whole(1) / n);
+            let mut power = whole(1) / n;
+            let mut sum = whole(1) / n;
             for k in 1..400i64 {
                 power = -power / (n * n);
                 sum += &power / (2 * k + 1);
@@ -200,7 +203,8 @@ fn sine(x: &Fixed) -> Option<Fixed> {
     let turn = pi() << 1u32;
     let x = x % &turn;
     let square = times(&x, &x);
-    let (mut term, mut sum) = (x.clone(), x);
+    let mut term = x.clone();
+    let mut sum = x;
     for n in 1..200i64 {
         term = -times(&term, &square) / ((2 * n) * (2 * n + 1));
         if term.bits() == 0 {

@@ -14,7 +14,9 @@ fn is_text(key: &str) -> bool {
 #[test]
 fn rare_forms_are_what_a_reader_makes_of_them_and_their_work_stays() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/answers/edges.txt");
-    let (table, mut wrong, mut work) = (std::fs::read_to_string(path).unwrap(), String::new(), String::new());
+    let table = std::fs::read_to_string(path).unwrap();
+    let mut wrong = String::new();
+    let mut work = String::new();
     for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (claim, notation) = line.strip_prefix("common: ").map_or((line, Notation::Wide), |c| (c, Notation::Common));
         let mut key = |answer: &str| {

@@ -24,7 +24,8 @@ fn sequence(logp: &[f32; 4], advantage: f32) -> Sequence<'_> {
 fn clipped_tokens_ratios_and_distances_are_counted_over_all_sequences() {
     // Even with a clip range of zero, a ratio of 1 is not clipped.
     let rule = GrpoRule { epsilon_low: 0.0, epsilon_high: 0.0, dual_clip: Some(3.0), ..GrpoRule::default() };
-    let (logp, mut all) = (with_ratios([0.5, 1.0, 2.0, 4.0]), Stats::default());
+    let logp = with_ratios([0.5, 1.0, 2.0, 4.0]);
+    let mut all = Stats::default();
     assert_eq!(all.mean_ratio(), 0.0);
     [1.0, 0.0, -1.0].iter().for_each(|a| all.merge(&grpo(&sequence(&logp, *a), &rule, 1.0).unwrap().stats));
     assert_eq!([all.sequences, all.tokens, all.clipped_low, all.clipped_high, all.clipped_dual], [3, 12, 1, 2, 1]);

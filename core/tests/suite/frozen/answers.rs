@@ -21,9 +21,11 @@ fn in_a_line(text: &str) -> String {
 
 /// Snapshots the results under version 1 of the rules, on which stored runs depend, and in a second file those that the newest version changes.
 fn frozen_by_rules(name: &str, inputs: &[String], result: impl Fn(&str, u32) -> String) {
-    let (mut first, mut changed) = (String::new(), String::new());
+    let mut first = String::new();
+    let mut changed = String::new();
     for input in inputs {
-        let (old, new) = (result(input, 1), result(input, RULES));
+        let old = result(input, 1);
+        let new = result(input, RULES);
         writeln!(first, "{} → {old}", in_a_line(input)).unwrap();
         if old != new {
             writeln!(changed, "{} → {new}", in_a_line(input)).unwrap();
@@ -42,7 +44,8 @@ fn keys_of_answers_stay() {
     assert!(all.len() > 8000, "{}", all.len());
     frozen_by_rules("answers", &Vec::from_iter(all), |answer, rules| {
         let key = |notation| Grader::new(notation, rules).read(answer).map_or_else(|| "–".to_owned(), |read| read.key);
-        let (wide, common) = (key(Notation::Wide), key(Notation::Common));
+        let wide = key(Notation::Wide);
+        let common = key(Notation::Common);
         let common = if common == wide { String::new() } else { format!(" | {common}") };
         in_a_line(&format!("{wide}{common}"))
     });

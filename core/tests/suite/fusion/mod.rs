@@ -56,8 +56,8 @@ fn alone(voter: &Vec<Ballot>) -> f64 {
 
 #[test]
 fn the_more_consistent_voter_decides_and_useless_ones_change_nothing() {
-    let (weak, strong) =
-        (seeing(voter("weak", 0.6, truth), "a", truth), seeing(voter("strong", 0.93, truth), "b", truth));
+    let weak = seeing(voter("weak", 0.6, truth), "a", truth);
+    let strong = seeing(voter("strong", 0.93, truth), "b", truth);
     let (weighing, right) = fused(&[&weak, &strong], &[]);
     assert!(weighing.weights[1] > 0.9 && right == alone(&strong), "{weighing:?}");
     assert_eq!((weighing.evidence, weighing.doubt), (Evidence::Consistency, None));
@@ -95,7 +95,8 @@ fn it_says_where_the_evidence_cannot_tell() {
 fn without_features_three_voters_are_weighed_by_their_agreement() {
     let [good, fair, poor] =
         [("good", 0.85), ("fair", 0.7), ("poor", 0.55)].map(|(name, share)| voter(name, share, truth));
-    let (random, constant) = (voter("random", 0.0, truth), voter("constant", 1.0, |_| 0));
+    let random = voter("random", 0.0, truth);
+    let constant = voter("constant", 1.0, |_| 0);
     let (weighing, right) = fused(&[&poor, &random, &good, &constant, &fair], &[]);
     let w = &weighing.weights;
     assert!(w[2] > w[4] && w[4] > w[0] && w[1] == 0.0 && w[3] == 0.0, "{weighing:?}");

@@ -32,7 +32,9 @@ pub(super) fn filled(mut cells: Vec<String>) -> Vec<String> {
 
 /// `None` if a quote is left open. A cell in double quotes may hold separators, and two quote marks there stand for one.
 fn split(line: &str) -> Option<Vec<String>> {
-    let (mut cells, mut cell, mut quoted) = (Vec::new(), String::new(), false);
+    let mut cells = Vec::new();
+    let mut cell = String::new();
+    let mut quoted = false;
     let mut chars = line.chars().chain([',']).peekable();
     while let Some(c) = chars.next() {
         match c {

@@ -158,7 +158,8 @@ fn text(path: &Path) -> Result<String, String> {
     if kind_of(path) == Some(Kind::Sheet) {
         return workbook_as_csv(path).map_err(why);
     }
-    let (file, mut text) = (TextFile::open(path, Rules::of(2)).map_err(why)?, String::new());
+    let file = TextFile::open(path, Rules::of(2)).map_err(why)?;
+    let mut text = String::new();
     let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
     let text = text.trim_start_matches('\u{feff}');
     if read.is_err() || text.contains(|c: char| c.is_control() && !c.is_whitespace()) {

@@ -105,10 +105,13 @@ fn outline(of: &DataType) -> Cell {
 impl Table for Arrow {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         guarded(&self.path, FORMAT, || {
-            let (mut messages, mut dictionaries, mut number) = (Messages::open(&self.path)?, HashMap::new(), 0);
+            let mut messages = Messages::open(&self.path)?;
+            let mut dictionaries = HashMap::new();
+            let mut number = 0;
             while let Some(metadata) = messages.metadata()? {
                 let message = arrow_ipc::root_as_message(&metadata).map_err(|e| e.to_string())?;
-                let (offset, version) = (messages.at, message.version());
+                let offset = messages.at;
+                let version = message.version();
                 let body = Bytes::from(messages.take(message.bodyLength().try_into()?)?);
                 self.largest.update(|largest| largest.max(body.len() as u64));
                 let dictionary = message.header_as_dictionary_batch();

@@ -70,7 +70,9 @@ fn convert(path: &Path, encoding: &'static Encoding) -> io::Result<File> {
 
 /// Judges by the runs of non-ASCII bytes. In Western text they are short; in other legacy encodings they are whole words.
 fn detect(mut reader: impl BufRead) -> io::Result<Option<&'static Encoding>> {
-    let (mut valid, mut short, mut long) = (0, 0, 0);
+    let mut valid = 0;
+    let mut short = 0;
+    let mut long = 0;
     let mut line = Vec::new();
     while reader.by_ref().take(1 << 20).read_until(b'\n', &mut line)? > 0 {
         if !line.is_ascii() {

@@ -18,7 +18,8 @@ pub(super) fn filled(row: &[Cell]) -> usize {
 
 /// The index of the first row that names most of the expected columns, and how many it names. A lone cell loses a tie, as a title.
 pub(super) fn header<'a>(rows: impl Iterator<Item = &'a Vec<Cell>>, options: &OpenOptions) -> Option<(usize, usize)> {
-    let (c, shown) = (&options.columns, Template::parse(&options.template, |_| false).columns());
+    let c = &options.columns;
+    let shown = Template::parse(&options.template, |_| false).columns();
     let specs = [&c.image, &c.question, &c.answer, &c.response, &c.id].into_iter().chain(&shown);
     let names = specs.flat_map(|spec| spec.split(['|', '+'])).chain(["filename", "file", "path", "label"]);
     let expected: Vec<String> = names.filter(|name| *name != "none").map(folded).collect();

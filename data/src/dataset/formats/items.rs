@@ -51,8 +51,12 @@ impl<R: BufRead> Items<R> {
 
     /// The text up to the comma or bracket that ends the item.
     fn read(&mut self) -> std::io::Result<Option<Item>> {
-        let (mut item, mut length, mut start) = (Vec::new(), 0u64, None);
-        let (mut depth, mut quoted, mut escaped) = (0u64, false, false);
+        let mut item = Vec::new();
+        let mut length = 0u64;
+        let mut start = None;
+        let mut depth = 0u64;
+        let mut quoted = false;
+        let mut escaped = false;
         while let Some(byte) = self.byte()? {
             if quoted {
                 quoted = escaped || byte != b'"';
@@ -80,7 +84,8 @@ impl<R: BufRead> Items<R> {
                 continue;
             }
             if start.is_none() {
-                (start, self.start) = (Some(self.line), self.offset - 1);
+                start = Some(self.line);
+                self.start = self.offset - 1;
             }
             length += 1;
             if length <= self.max {

@@ -44,7 +44,8 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let is_list = is_list(start) || whole::wraps_a_list(&text, start).map_err(io)?;
     let json = Json { text, is_list, numbers_blanks: !options.rules().rows, max: options.max_row_bytes() };
     let mut header = Header { notes: Vec::from_iter(json.text.note.clone()), ..Header::default() };
-    let (mut seen, mut cut) = (0, false);
+    let mut seen = 0;
+    let mut cut = false;
     let progress = crate::progress::Progress::new("looking for columns in", path);
     for object in json.objects().map_err(io)? {
         progress.tick();
@@ -104,7 +105,8 @@ impl Table for Json {
                     Fault::new(Fault::BAD_SYNTAX, format!("not a JSON object ({e}{hint})"))
                 })
             });
-            let (file, names) = (self.text.clone(), names.clone());
+            let file = self.text.clone();
+            let names = names.clone();
             let reread: Reread = Arc::new(move || Ok(parse(Keys::Only(&names), &read_range(&*file.file()?, &range)?)?));
             if sink(Row { number, line: Some(line), cells, reread: Some(reread) }).is_break() {
                 break;

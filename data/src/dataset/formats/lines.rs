@@ -21,7 +21,8 @@ impl<R: BufRead> Lines<R> {
     }
 
     fn read(&mut self) -> std::io::Result<Option<Line>> {
-        let (mut line, mut length) = (Vec::new(), 0u64);
+        let mut line = Vec::new();
+        let mut length = 0u64;
         self.start = self.offset;
         loop {
             let buffer = self.reader.fill_buf()?;
@@ -34,7 +35,8 @@ impl<R: BufRead> Lines<R> {
             if length <= self.max {
                 line.extend_from_slice(piece);
             }
-            let (taken, mark) = (piece.len(), end.and_then(|end| buffer.get(end).copied()));
+            let taken = piece.len();
+            let mark = end.and_then(|end| buffer.get(end).copied());
             self.reader.consume(taken + usize::from(mark.is_some()));
             self.offset += taken as u64 + u64::from(mark.is_some());
             if mark == Some(b'\r') && self.reader.fill_buf()?.first() == Some(&b'\n') {

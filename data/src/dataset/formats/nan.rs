@@ -19,7 +19,9 @@ pub(super) fn read(keys: Keys, text: &[u8]) -> Result<Object, serde_json::Error>
 /// The text with stand-ins, if it has any such word outside of strings.
 fn replaced(text: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len() + STAND_IN.len());
-    let (mut at, mut found, mut quoted) = (0, false, false);
+    let mut at = 0;
+    let mut found = false;
+    let mut quoted = false;
     while let Some(rest) = text.get(at..).filter(|r| !r.is_empty()) {
         let word = ["NaN", "Infinity", "-Infinity"].iter().find(|w| !quoted && rest.starts_with(w.as_bytes()));
         if let Some(word) = word {

@@ -112,13 +112,18 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
     let mut book: Xlsx<_> = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
-    let (mut name, mut best, mut left) = ("", Rows::new(), MAX_BYTES);
+    let mut name = "";
+    let mut best = Rows::new();
+    let mut left = MAX_BYTES;
     for sheet in &sheets {
-        let (mut cells, mut rows) = (book.worksheet_cells_reader(&sheet.name)?, Rows::new());
+        let mut cells = book.worksheet_cells_reader(&sheet.name)?;
+        let mut rows = Rows::new();
         while let Some(found) = cells.next_cell()? {
-            let ((row, column), value) = (found.get_position(), cell(found.get_value()));
+            let (row, column) = found.get_position();
+            let value = cell(found.get_value());
             if value != Cell::Null {
-                let (row, column) = (rows.entry(row).or_default(), column as usize);
+                let row = rows.entry(row).or_default();
+                let column = column as usize;
                 let more = (column + 1).saturating_sub(row.len());
                 spend(&mut left, (more * size_of::<Cell>() + value.size()) as u64)?;
                 row.resize(row.len() + more, Cell::Null);
@@ -127,7 +132,8 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
         }
         let has_columns = grid::header(rows.values(), options).is_some_and(|(_, known)| known > 0);
         if has_columns || best.is_empty() {
-            (name, best) = (&sheet.name, rows);
+            name = &sheet.name;
+            best = rows;
         }
         if has_columns {
             break;

@@ -58,7 +58,8 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 
 /// Checks the raw headers, because the library reads a long name whole whatever its size.
 fn check(file: &File) -> Result<(), Box<dyn Error>> {
-    let (length, mut members) = (file.metadata()?.len(), 0);
+    let length = file.metadata()?.len();
+    let mut members = 0;
     for entry in tar::Archive::new(file).entries_with_seek()?.raw(true) {
         let entry = entry?;
         let is_file = entry.header().entry_type().is_file();
@@ -77,7 +78,9 @@ fn check(file: &File) -> Result<(), Box<dyn Error>> {
 
 /// The samples of an archive, and notes on the files that are left out or joined.
 fn index(path: &Path, rules: Rules) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
-    let (mut files, mut ranges, mut left_out) = (Vec::new(), HashMap::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut ranges = HashMap::new();
+    let mut left_out = Vec::new();
     for entry in tar::Archive::new(File::open(path)?).entries_with_seek()? {
         let entry = entry?;
         if entry.header().entry_type().is_dir() {
@@ -119,7 +122,8 @@ fn index(path: &Path, rules: Rules) -> Result<(Vec<Sample>, Vec<String>), Box<dy
 
 /// One sample for each key, in the order of their first files.
 fn grouped(files: impl IntoIterator<Item = (String, Member)>) -> Vec<Sample> {
-    let (mut samples, mut by_key) = (Vec::new(), HashMap::new());
+    let mut samples = Vec::new();
+    let mut by_key = HashMap::new();
     for (key, member) in files {
         let at = *by_key.entry(key.clone()).or_insert_with(|| {
             samples.push(Sample { key, members: Vec::new() });
@@ -164,10 +168,13 @@ impl Sample {
 impl Shard {
     /// The fields of `KEY.json`, a column `NAME` for `KEY.NAME.txt`, and `txt`, `cls`, `images`, `video` and `id`.
     fn row(&self, sample: &Sample, with_images: bool) -> Result<Cell, Fault> {
-        let (mut fields, mut images) = (Vec::new(), Vec::new());
-        let (most, mut total) = (self.options.limits.max_bytes, 0u64);
+        let mut fields = Vec::new();
+        let mut images = Vec::new();
+        let most = self.options.limits.max_bytes;
+        let mut total = 0u64;
         for Member { suffix, range } in &sample.members {
-            let (name, size) = (format!("{}.{suffix}", sample.key), range.end - range.start);
+            let name = format!("{}.{suffix}", sample.key);
+            let size = range.end - range.start;
             let fault = |kind, reason: String| Fault::new(kind, format!("{}: {reason}", quoted(&name)));
             let mut read = |max: u64, key: &str, kind| {
                 total = total.saturating_add(size);

@@ -243,7 +243,8 @@ fn lists_and_lines_of_json() {
 #[test]
 fn a_linked_directory_is_read_with_its_images() {
     use std::os::unix::fs::symlink;
-    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     symlink(case("linked/data"), dir.path().join("data")).unwrap();
     assert_eq!(first(&open(dir.path()).unwrap()), ("<image>Find x.", 1, Some("3")));
     fs::write(elsewhere.path().join("a.png"), image("rgb.png")).unwrap();

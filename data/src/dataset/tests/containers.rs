@@ -148,7 +148,8 @@ fn splits_go_by_their_exact_names() {
 #[test]
 fn a_card_names_subsets_for_downloads_and_directories_alike() {
     let card = "---\nconfigs:\n- config_name: easy\n  data_files:\n  - split: test\n    path: a*\n- config_name: hard\n  data_files: b.csv\n---\n";
-    let (dir, files) = (tempfile::tempdir().unwrap(), ["README.md", "a.csv", "b.csv"].map(String::from));
+    let dir = tempfile::tempdir().unwrap();
+    let files = ["README.md", "a.csv", "b.csv"].map(String::from);
     for (name, text) in files.iter().zip([card, "question\nA", "question\nB"]) {
         fs::write(dir.path().join(name), text).unwrap();
     }
@@ -161,7 +162,8 @@ fn a_card_names_subsets_for_downloads_and_directories_alike() {
 #[test]
 fn links_into_the_hubs_shared_blobs_are_followed() {
     let dir = tempfile::tempdir().unwrap();
-    let (snapshot, blobs) = (dir.path().join("datasets--x--y/snapshots/abc"), dir.path().join("blobs/01"));
+    let snapshot = dir.path().join("datasets--x--y/snapshots/abc");
+    let blobs = dir.path().join("blobs/01");
     fs::create_dir_all(&snapshot).and_then(|()| fs::create_dir_all(&blobs)).unwrap();
     fs::write(blobs.join("0123"), image("grey.png")).unwrap();
     std::os::unix::fs::symlink(blobs.join("0123"), snapshot.join("a.png")).unwrap();

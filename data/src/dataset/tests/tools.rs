@@ -137,7 +137,8 @@ fn labels_in_lists_and_markup() {
 #[test]
 fn system_and_options_survive_being_written_and_count_in_digests() {
     let row = |system| json!({"system": system, "hint": "H", "query": "Q", "options": ["x", "y"], "other": 1});
-    let (data, (dir, _)) = (rows(&[row("S")]), jsonl(&[]));
+    let data = rows(&[row("S")]);
+    let (dir, _) = jsonl(&[]);
     assert_eq!(first(&data).0, "H\nQ\n(A) x\n(B) y");
     let roles = Vec::from_iter(data.columns().iter().map(|column| column.role.unwrap_or("-")));
     assert_eq!(roles, ["system", "context", "question", "choices", "-"]);

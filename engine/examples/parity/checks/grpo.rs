@@ -149,7 +149,9 @@ fn variant_check(
     let norm = |g: &[f32]| g.iter().map(|&x| f64::from(x).powi(2)).sum::<f64>().sqrt();
     let want = v["grad_total_norm"].as_f64().unwrap_or(f64::NAN);
     report.check(&format!("grpo.{name}.grad_norm"), (norm(gradient) / want - 1.0).abs(), 1e-3);
-    let (mut worst_norm, mut worst_dot, mut count) = (0f64, 0f64, 0);
+    let mut worst_norm = 0f64;
+    let mut worst_dot = 0f64;
+    let mut count = 0;
     for (parameter, want) in v["grads"].as_object().into_iter().flatten() {
         let entry = f.checkpoint.layout.get(parameter).ok_or_else(|| format!("the layout has no {parameter}"))?;
         let g = &gradient[entry.range.clone()];

@@ -40,8 +40,8 @@ pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     for (name, info) in expected[&patch]["images"].as_object().into_iter().flatten() {
         let stem = name.trim_end_matches(".png");
         let original = open(&shared.join("images").join(name))?;
-        let (w, h) =
-            (info["resized_hw"][1].as_u64().unwrap_or(0) as u32, info["resized_hw"][0].as_u64().unwrap_or(0) as u32);
+        let w = info["resized_hw"][1].as_u64().unwrap_or(0) as u32;
+        let h = info["resized_hw"][0].as_u64().unwrap_or(0) as u32;
         let target = processor.target_size(original.height() as usize, original.width() as usize)?;
         report.equal(&format!("images.{stem}.size"), &target, &(h as usize, w as usize));
         let by_pil = shared.join("images/resized").join(format!("{stem}.{patch}.pil.png"));

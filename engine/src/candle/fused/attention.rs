@@ -48,7 +48,8 @@ struct Shape {
 
 impl Shape {
     fn of(q: &Tensor, k: &Tensor) -> Result<Self> {
-        let ((n, heads, size), kv_heads) = (q.dims3()?, k.dim(1)?);
+        let (n, heads, size) = q.dims3()?;
+        let kv_heads = k.dim(1)?;
         if size > LONGEST || kv_heads == 0 || heads % kv_heads != 0 {
             candle_core::bail!("no attention kernel for {heads} heads on {kv_heads} of {size} elements");
         }
@@ -64,7 +65,10 @@ impl Shape {
     }
 
     fn numbers(&self, scale: f64) -> Result<[Number; 5]> {
-        let [n, heads, kv_heads, size] = [count(self.n)?, count(self.heads)?, count(self.kv_heads)?, count(self.size)?];
+        let n = count(self.n)?;
+        let heads = count(self.heads)?;
+        let kv_heads = count(self.kv_heads)?;
+        let size = count(self.size)?;
         Ok([n, heads, kv_heads, size, Number::F32(scale as f32)])
     }
 
@@ -77,7 +81,9 @@ impl Shape {
 
 /// See `attention::attend`; `spans` as above.
 pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, spans: &Tensor, scale: f64) -> Result<Tensor> {
-    let (q, k, v) = (&q.contiguous()?, &k.contiguous()?, &v.contiguous()?);
+    let q = &q.contiguous()?;
+    let k = &k.contiguous()?;
+    let v = &v.contiguous()?;
     Ok(forward(&Shape::of(q, k)?, [q, k, v], spans, scale)?.0)
 }
 
@@ -106,9 +112,15 @@ pub fn attend_backward(
     spans: &Tensor,
     scale: f64,
 ) -> Result<(Tensor, Tensor, Tensor)> {
-    let (q, k, v, d_out) = (&q.contiguous()?, &k.contiguous()?, &v.contiguous()?, &d_out.contiguous()?);
+    let q = &q.contiguous()?;
+    let k = &k.contiguous()?;
+    let v = &v.contiguous()?;
+    let d_out = &d_out.contiguous()?;
     let shape = Shape::of(q, k)?;
-    let (t, f32, n, heads) = (shape.dtype, DType::F32, shape.n, shape.heads);
+    let t = shape.dtype;
+    let f32 = DType::F32;
+    let n = shape.n;
+    let heads = shape.heads;
     let (out, logsum) = forward(&shape, [q, k, v], spans, scale)?;
     let inputs = [input(&out, t, shape.queries()), input(d_out, t, shape.queries())];
     let kernel = Kernel::by_element(File::Attention, "attend_delta", t, n * heads);

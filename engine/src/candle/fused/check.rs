@@ -74,7 +74,8 @@ impl Bench {
         let (ours, kernel) = self.time(&call)?;
         let (theirs, plain) = without(|| self.time(&call))?;
         for (i, (a, b)) in ours.iter().zip(&theirs).enumerate() {
-            let (a, b) = (ops::wide(a)?, ops::wide(b)?);
+            let a = ops::wide(a)?;
+            let b = ops::wide(b)?;
             let off = largest(&(&a - &b)?)?;
             let scale = largest(&b)?;
             let allowed = allowed[usize::from(self.dtype == DType::BF16)];
@@ -97,8 +98,9 @@ impl Bench {
     }
 
     fn rows(&mut self, s: &Shape) -> Result<(), EngineError> {
-        let (x, w, dy) =
-            (self.random(&[s.rows, s.hidden])?, self.random(&[s.hidden])?, self.random(&[s.rows, s.hidden])?);
+        let x = self.random(&[s.rows, s.hidden])?;
+        let w = self.random(&[s.hidden])?;
+        let dy = self.random(&[s.rows, s.hidden])?;
         self.run("rms_norm", [1e-5, 1e-2], || Ok(vec![ops::rms_norm(&x, &w, 1e-6)?]))?;
         self.run("rms_norm_backward", [1e-5, 1e-2], || {
             let (dx, dw) = ops::rms_norm_backward(&x, &w, 1e-6, &dy)?;
@@ -106,9 +108,11 @@ impl Bench {
         })?;
         let x = self.random(&[s.rows, s.heads, s.head])?;
         let angle = Tensor::randn(0f32, 3f32, (s.rows, s.head / 2), &self.device)?;
-        let (cos, sin) = (angle.cos()?, angle.sin()?);
+        let cos = angle.cos()?;
+        let sin = angle.sin()?;
         self.run("rotate", [1e-5, 1e-2], || Ok(vec![ops::rotate(&x, &cos, &sin, -1.0)?]))?;
-        let (gate_up, d) = (self.random(&[s.rows, 8 * s.hidden])?, self.random(&[s.rows, 4 * s.hidden])?);
+        let gate_up = self.random(&[s.rows, 8 * s.hidden])?;
+        let d = self.random(&[s.rows, 4 * s.hidden])?;
         self.run("swiglu", [1e-5, 1e-2], || Ok(vec![ops::swiglu(&gate_up)?]))?;
         self.run("swiglu_backward", [1e-5, 1e-2], || {
             let (y, d) = ops::swiglu_backward(&gate_up, &d)?;
@@ -137,15 +141,18 @@ impl Bench {
     /// Causal packs with branches, then windows without causality.
     fn attention(&mut self, s: &Shape) -> Result<(), EngineError> {
         let run = |start, len| Run { start, len };
-        let (quarter, eighth) = (s.rows / 4, s.rows / 8);
+        let quarter = s.rows / 4;
+        let eighth = s.rows / 8;
         let branches = (0..4).map(|i| run(quarter + i * eighth, eighth)).collect();
         let causal = vec![
             PackRows { prefix: Some(run(0, quarter)), branches, ..PackRows::default() },
             PackRows { prefix: Some(run(s.rows - quarter, quarter)), ..PackRows::default() },
         ];
         let windows = (0..s.rows / 64).map(|i| PackRows { prefix: Some(run(i * 64, 64)), ..PackRows::default() });
-        let [q, d] = [self.random(&[s.rows, s.heads, s.head])?, self.random(&[s.rows, s.heads, s.head])?];
-        let [k, v] = [self.random(&[s.rows, s.kv_heads, s.head])?, self.random(&[s.rows, s.kv_heads, s.head])?];
+        let q = self.random(&[s.rows, s.heads, s.head])?;
+        let d = self.random(&[s.rows, s.heads, s.head])?;
+        let k = self.random(&[s.rows, s.kv_heads, s.head])?;
+        let v = self.random(&[s.rows, s.kv_heads, s.head])?;
         let scale = 1.0 / (s.head as f64).sqrt();
         for (what, packs, causal) in [("packs", causal, true), ("windows", windows.collect(), false)] {
             let index = self.index(&packs, s, causal)?;

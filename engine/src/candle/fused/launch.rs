@@ -115,7 +115,8 @@ pub fn launch<const N: usize>(
 fn view<'a>(kernel: &Kernel, input: &Input<'_>, storage: &'a StorageRef<'_>, layout: &Layout) -> Result<View<'a>> {
     let name = kernel.name;
     let Some((start, end)) = layout.contiguous_offsets() else { bail!("{name}: a tensor is not contiguous") };
-    let (found, dtype) = (end - start, input.tensor.dtype());
+    let found = end - start;
+    let dtype = input.tensor.dtype();
     if found != input.elements || dtype != input.dtype {
         bail!("{name}: expected {} elements of {:?}, found {found} of {dtype:?}", input.elements, input.dtype);
     }

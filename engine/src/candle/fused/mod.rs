@@ -48,7 +48,8 @@ fn input<'a>(tensor: &'a Tensor, dtype: DType, elements: usize) -> Input<'a> {
 /// See `ops::rms_norm`.
 pub fn rms_norm(x: &Tensor, w: &Tensor, eps: f32) -> Result<Tensor> {
     let x = &x.contiguous()?;
-    let ((n, h), t) = (x.dims2()?, x.dtype());
+    let (n, h) = x.dims2()?;
+    let t = x.dtype();
     let kernel = Kernel::by_row(File::RmsNorm, "rms_norm", t, n);
     let inputs = [input(x, t, n * h), input(w, t, h)];
     let [y] = launch(&kernel, &inputs, [(t, &[n, h])], &[count(h)?, Number::F32(eps)])?;
@@ -57,8 +58,10 @@ pub fn rms_norm(x: &Tensor, w: &Tensor, eps: f32) -> Result<Tensor> {
 
 /// See `ops::rms_norm_backward`.
 pub fn rms_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Result<(Tensor, Tensor)> {
-    let (x, dy) = (&x.contiguous()?, &dy.contiguous()?);
-    let ((n, h), t) = (x.dims2()?, x.dtype());
+    let x = &x.contiguous()?;
+    let dy = &dy.contiguous()?;
+    let (n, h) = x.dims2()?;
+    let t = x.dtype();
     let kernel = Kernel::by_row(File::RmsNorm, "rms_norm_dx", t, n);
     let inputs = [input(x, t, n * h), input(w, t, h), input(dy, t, n * h)];
     let outputs: [(DType, &[usize]); 2] = [(t, &[n, h]), (DType::F32, &[n])];
@@ -76,8 +79,10 @@ pub fn rms_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Resul
 /// See `ops::rotate`.
 pub fn rotate(x: &Tensor, cos: &Tensor, sin: &Tensor, sign: f64) -> Result<Tensor> {
     let x = &x.contiguous()?;
-    let ((n, heads, size), t) = (x.dims3()?, x.dtype());
-    let (pairs, all) = (size / 2, n * heads * size);
+    let (n, heads, size) = x.dims3()?;
+    let t = x.dtype();
+    let pairs = size / 2;
+    let all = n * heads * size;
     let kernel = Kernel::by_element(File::Elementwise, "rotate", t, n * heads * pairs);
     let inputs = [input(x, t, all), input(cos, DType::F32, n * pairs), input(sin, DType::F32, n * pairs)];
     let numbers = [count(n)?, count(heads)?, count(pairs)?, Number::F32(sign as f32)];
@@ -88,7 +93,8 @@ pub fn rotate(x: &Tensor, cos: &Tensor, sin: &Tensor, sign: f64) -> Result<Tenso
 /// See `ops::swiglu`.
 pub fn swiglu(gate_up: &Tensor) -> Result<Tensor> {
     let gate_up = &gate_up.contiguous()?;
-    let ((n, width), t) = (gate_up.dims2()?, gate_up.dtype());
+    let (n, width) = gate_up.dims2()?;
+    let t = gate_up.dtype();
     let m = width / 2;
     let kernel = Kernel::by_element(File::Elementwise, "swiglu", t, n * m);
     let [y] = launch(&kernel, &[input(gate_up, t, n * 2 * m)], [(t, &[n, m])], &[count(n)?, count(m)?])?;
@@ -97,8 +103,10 @@ pub fn swiglu(gate_up: &Tensor) -> Result<Tensor> {
 
 /// See `ops::swiglu_backward`.
 pub fn swiglu_backward(gate_up: &Tensor, d: &Tensor) -> Result<(Tensor, Tensor)> {
-    let (gate_up, d) = (&gate_up.contiguous()?, &d.contiguous()?);
-    let ((n, width), t) = (gate_up.dims2()?, gate_up.dtype());
+    let gate_up = &gate_up.contiguous()?;
+    let d = &d.contiguous()?;
+    let (n, width) = gate_up.dims2()?;
+    let t = gate_up.dtype();
     let m = width / 2;
     let kernel = Kernel::by_element(File::Elementwise, "swiglu_backward", t, n * m);
     let inputs = [input(gate_up, t, n * 2 * m), input(d, t, n * m)];
@@ -109,7 +117,9 @@ pub fn swiglu_backward(gate_up: &Tensor, d: &Tensor) -> Result<(Tensor, Tensor)>
 /// See `ops::policy_rows`.
 pub fn policy_rows(logits: &Tensor, bias: Option<&Tensor>, inverse_temperature: f32) -> Result<PolicyRows> {
     let logits = &logits.contiguous()?;
-    let ((n, vocab), t, f32) = (logits.dims2()?, logits.dtype(), DType::F32);
+    let (n, vocab) = logits.dims2()?;
+    let t = logits.dtype();
+    let f32 = DType::F32;
     let none;
     let (values, biased) = match bias {
         Some(bias) => (bias, 1),
@@ -135,7 +145,9 @@ pub fn policy_backward(
     factor: &Tensor,
     inverse_temperature: f32,
 ) -> Result<Tensor> {
-    let ((n, vocab), targets, f32) = (rows.p.dims2()?, index.dim(1)?, DType::F32);
+    let (n, vocab) = rows.p.dims2()?;
+    let targets = index.dim(1)?;
+    let f32 = DType::F32;
     let kernel =
         Kernel { file: File::Policy, name: "policy_backward", dtype: None, grid: [n, 1], threads: BLOCK, shared: 0 };
     let inputs = [

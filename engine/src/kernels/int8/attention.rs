@@ -31,7 +31,8 @@ thread_local! {
 
 /// As [`crate::kernels::packs::attend_packs`], for packs without branches in which every row sees all others.
 pub fn attend_packs(Heads { heads, kv_heads, hd }: Heads, packs: &[PackRows], qkv: &[f32], out: &mut [f32]) {
-    let (ld, ldo) = ((heads + 2 * kv_heads) * hd, heads * hd);
+    let ld = (heads + 2 * kv_heads) * hd;
+    let ldo = heads * hd;
     SCRATCH.with_borrow_mut(|s| {
         for run in packs.iter().filter_map(|pack| pack.prefix) {
             let of = |head: usize| run.rows().map(move |row| &qkv[row * ld + head * hd..][..hd]);
@@ -50,7 +51,8 @@ pub fn attend_packs(Heads { heads, kv_heads, hd }: Heads, packs: &[PackRows], qk
 }
 
 fn mean<'a>(rows: impl ExactSizeIterator<Item = &'a [f32]>, hd: usize) -> Vec<f32> {
-    let (n, mut sum) = (rows.len(), vec![0.0; hd]);
+    let n = rows.len();
+    let mut sum = vec![0.0; hd];
     rows.for_each(|row| add_assign(&mut sum, row));
     scale(&mut sum, 1.0 / n as f32);
     sum
@@ -58,7 +60,8 @@ fn mean<'a>(rows: impl ExactSizeIterator<Item = &'a [f32]>, hd: usize) -> Vec<f3
 
 impl Scratch {
     fn set_keys<'a>(&mut self, keys: impl ExactSizeIterator<Item = &'a [f32]> + Clone, hd: usize) {
-        let (mean, centred) = (mean(keys.clone(), hd), self.floats.reserve_slice(hd));
+        let mean = mean(keys.clone(), hd);
+        let centred = self.floats.reserve_slice(hd);
         self.keys.reset(keys.len(), hd);
         for (j, key) in keys.enumerate() {
             centred.iter_mut().zip(key.iter().zip(&mean)).for_each(|(to, (x, mean))| *to = x - mean);
@@ -68,7 +71,8 @@ impl Scratch {
 
     /// Returns their mean.
     fn set_values<'a>(&mut self, values: impl ExactSizeIterator<Item = &'a [f32]> + Clone, hd: usize) -> Vec<f32> {
-        let (n, mean) = (values.len(), mean(values.clone(), hd));
+        let n = values.len();
+        let mean = mean(values.clone(), hd);
         // An odd number of cache lines, so that the channels do not compete for one set of the cache.
         let ld = padded(n) | padded(1);
         let channels = self.floats.reserve_slice(hd * ld);
@@ -88,7 +92,8 @@ impl Scratch {
         out: &mut [f32],
         ldo: usize,
     ) {
-        let (m, n) = (queries.len(), self.keys.n);
+        let m = queries.len();
+        let n = self.keys.n;
         self.rows.reset(m, hd);
         queries.enumerate().for_each(|(i, query)| self.rows.set(i, query, LOG2_E, Basis::Hadamard));
         let scores = self.floats.reserve_slice(m * n);

@@ -31,7 +31,8 @@ pub fn int8_kernel() -> &'static str {
 
 /// y\[m, n\] = init + x\[m, k\] · W, the columns of W being in [`Basis::Hadamard`].
 pub fn linear(m: usize, k: usize, x: &[f32], weights: &Columns, y: &mut [f32], init: Init) {
-    let (n, at_once) = (weights.n, (CACHED / (weights.blocks * BLOCK)).max(1).next_multiple_of(HEIGHT));
+    let n = weights.n;
+    let at_once = (CACHED / (weights.blocks * BLOCK)).max(1).next_multiple_of(HEIGHT);
     share_rows(&mut y[..m * n], n, HEIGHT, m * n * k / 4, |first, y| {
         ROWS.with_borrow_mut(|rows| {
             for (x, y) in x[first * k..].chunks(at_once * k).zip(y.chunks_mut(at_once * n)) {
@@ -49,17 +50,21 @@ fn product(a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
 }
 
 fn product_by(kernel: Kernel, a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
-    let (m, n, blocks) = (a.m, b.n, a.blocks);
+    let m = a.m;
+    let n = b.n;
+    let blocks = a.blocks;
     assert!(blocks == b.blocks && n <= ldc && (m == 0 || (m - 1) * ldc + n <= c.len()), "int8: the shapes differ");
     for j in (0..n).step_by(WIDTH) {
-        let (columns, mut bias) = (WIDTH.min(n - j), [0.0; WIDTH]);
+        let columns = WIDTH.min(n - j);
+        let mut bias = [0.0; WIDTH];
         if let Init::Bias(all) = init {
             bias[..columns].copy_from_slice(&all[j..j + columns]);
         }
         let run = |first: usize, count: usize, c: &mut [f32], ldc: usize| {
             let c = c.as_mut_ptr();
             let (start, start_ld) = if let Init::Keep = init { (c.cast_const(), ldc) } else { (bias.as_ptr(), 0) };
-            let (scales, b) = (b.scales[j..].as_ptr(), b.data[j / NR * blocks..].as_ptr());
+            let scales = b.scales[j..].as_ptr();
+            let b = b.data[j / NR * blocks..].as_ptr();
             let a = a.data[first * blocks..].as_ptr();
             // SAFETY: both operands are padded to whole tiles. C is the buffer, or its whole tiles, which the assertion bounds.
             unsafe { kernel(&Tiles { count, blocks, a, b, scales, c, ldc, start, start_ld }) }

@@ -56,7 +56,8 @@ simd! {
 
 /// The blocks of `x` in `basis`, the last filled up with zeros.
 fn blocks<'a>(x: &'a [f32], basis: Basis, scratch: &'a mut Vec<Block>) -> &'a [Block] {
-    let (whole, n) = (x.as_chunks().0.as_chunks().0, x.len().div_ceil(BLOCK));
+    let whole = x.as_chunks().0.as_chunks().0;
+    let n = x.len().div_ceil(BLOCK);
     if basis == Basis::Plain && whole.len() == n {
         return whole;
     }
@@ -74,26 +75,32 @@ fn blocks<'a>(x: &'a [f32], basis: Basis, scratch: &'a mut Vec<Block>) -> &'a [B
 /// The scale of a block. Not finite if a value is not, so neither is any product with it.
 #[inline(always)]
 fn scale_of<const COLUMN: bool>(block: &Block) -> f32 {
-    let (mut squares, mut peak) = (Lanes::splat(FLOOR), Lanes::splat(0.0));
+    let mut squares = Lanes::splat(FLOOR);
+    let mut peak = Lanes::splat(0.0);
     for x in block {
         let x = Lanes::new(*x);
-        (squares, peak) = (x.mul_add(x, squares), peak.max(x.abs()));
+        squares = x.mul_add(x, squares);
+        peak = peak.max(x.abs());
         if COLUMN {
             peak = peak.max(x.plus(x.swap(1)).abs());
         }
     }
     for step in [4, 1] {
-        (squares, peak) = (squares.plus(squares.swap(step)), peak.max(peak.swap(step)));
+        squares = squares.plus(squares.swap(step));
+        peak = peak.max(peak.swap(step));
     }
-    let (longest, largest) = (squares.max(squares.swap(2)).values()[0], peak.max(peak.swap(2)).values()[0]);
-    let (by_length, by_value) = (longest.sqrt() * (1.0 / LONGEST), largest * (1.0 / LARGEST));
+    let longest = squares.max(squares.swap(2)).values()[0];
+    let largest = peak.max(peak.swap(2)).values()[0];
+    let by_length = longest.sqrt() * (1.0 / LONGEST);
+    let by_value = largest * (1.0 / LARGEST);
     squares.plus(squares.swap(2)).values()[0].mul_add(0.0, if by_length > by_value { by_length } else { by_value })
 }
 
 /// The nearest multiples of `scale`, plus `offset`.
 #[inline(always)]
 fn round(block: &Block, scale: f32, offset: u8, out: &mut [u8; BLOCK]) {
-    let (inverse, rounder) = (Lanes::splat(1.0 / scale), Lanes::splat(ROUNDER + f32::from(offset)));
+    let inverse = Lanes::splat(1.0 / scale);
+    let rounder = Lanes::splat(ROUNDER + f32::from(offset));
     for (out, x) in out.as_chunks_mut().0.iter_mut().zip(block.as_chunks::<4>().0) {
         let mut rounded = [rounder; 4];
         for i in 0..4 {
@@ -115,7 +122,8 @@ pub struct Rows {
 impl Rows {
     /// Makes room for `m` rows of `k` elements, each of which must then be set.
     pub fn reset(&mut self, m: usize, k: usize) {
-        (self.m, self.blocks) = (m, k.div_ceil(BLOCK));
+        self.m = m;
+        self.blocks = k.div_ceil(BLOCK);
         let empty = RowBlock { values: [[OFFSET; BLOCK]; HEIGHT], scales: [0.0; HEIGHT] };
         self.data.resize(self.data.len().max(m.div_ceil(HEIGHT) * self.blocks), empty);
     }
@@ -160,7 +168,8 @@ impl Columns {
 
     /// Makes room for `n` columns of `k` elements, each of which must then be set.
     pub fn reset(&mut self, n: usize, k: usize) {
-        (self.n, self.blocks) = (n, k.div_ceil(BLOCK));
+        self.n = n;
+        self.blocks = k.div_ceil(BLOCK);
         self.scales.resize(n.next_multiple_of(WIDTH), 0.0);
         self.data.resize(self.scales.len() / NR * self.blocks, ColumnBlock::default());
     }
@@ -181,7 +190,8 @@ simd! {
             scale = if own > scale || own.is_nan() { own } else { scale };
         }
         for (to, block) in panel.iter_mut().zip(x) {
-            let (mut bytes, mut sums) = ([0; BLOCK], [0i16; 16]);
+            let mut bytes = [0; BLOCK];
+            let mut sums = [0i16; 16];
             round(block, scale, 0, &mut bytes);
             for (line, word) in to.words.iter_mut().zip(bytes.as_chunks::<4>().0) {
                 line[j] = word.map(u8::cast_signed);

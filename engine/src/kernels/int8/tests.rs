@@ -40,8 +40,10 @@ fn extreme_vectors(k: usize) -> Vec<f32> {
 pub fn assert_exact(name: &str, kernel: Kernel) {
     let (_, portable) = kernels().last().unwrap();
     for (k, basis) in [7, 64, 200].into_iter().flat_map(|k| [(k, Basis::Plain), (k, Basis::Hadamard)]) {
-        let (x, mut a) = (extreme_vectors(k), Rows::default());
-        let (n, b) = (x.len() / k, columns(&x, k, basis));
+        let x = extreme_vectors(k);
+        let mut a = Rows::default();
+        let n = x.len() / k;
+        let b = columns(&x, k, basis);
         a.reset(n, k);
         x.chunks(k).enumerate().for_each(|(i, row)| a.set(i, row, 1.0, basis));
         for init in [Init::Zero, Init::Keep, Init::Bias(&noise(n, 2))] {
@@ -63,8 +65,12 @@ fn every_kernel_sums_exactly() {
 
 #[test]
 fn a_linear_layer_is_close_despite_outliers_and_its_rows_do_not_depend_on_each_other() {
-    let (m, k, n) = (250, 700, 130);
-    let (mut x, mut w, bias) = (noise(m * k, 4), noise(n * k, 5), noise(n, 6));
+    let m = 250;
+    let k = 700;
+    let n = 130;
+    let mut x = noise(m * k, 4);
+    let mut w = noise(n * k, 5);
+    let bias = noise(n, 6);
     // An input channel that is large, with weights that are small in return.
     x.iter_mut().step_by(k).for_each(|x| *x *= 40.0);
     w.iter_mut().step_by(k).for_each(|w| *w /= 40.0);
@@ -85,7 +91,9 @@ fn a_linear_layer_is_close_despite_outliers_and_its_rows_do_not_depend_on_each_o
 #[test]
 fn a_value_that_is_not_finite_shows_in_the_result() {
     for (bad, at) in [f32::NAN, f32::INFINITY].into_iter().flat_map(|bad| [0, 2, 69].map(|at| (bad, at))) {
-        let (sound, mut broken, mut a) = (noise(70, 7), noise(70, 7), Rows::default());
+        let sound = noise(70, 7);
+        let mut broken = noise(70, 7);
+        let mut a = Rows::default();
         broken[at] = bad;
         for (x, w) in [(&sound, &broken), (&broken, &sound)] {
             let mut y = [0.0];
@@ -99,8 +107,11 @@ fn a_value_that_is_not_finite_shows_in_the_result() {
 
 #[test]
 fn attention_is_close_when_keys_and_values_have_a_large_mean() {
-    let (heads, packs, n) = (Heads { heads: 4, kv_heads: 2, hd: 72 }, [run(0, 1), run(1, 150), run(150, 170)], 170);
-    let (geometry, mean) = (Geometry { heads, causal: false }, noise(8 * 72, 8));
+    let heads = Heads { heads: 4, kv_heads: 2, hd: 72 };
+    let packs = [run(0, 1), run(1, 150), run(150, 170)];
+    let n = 170;
+    let geometry = Geometry { heads, causal: false };
+    let mean = noise(8 * 72, 8);
     let mut qkv = noise(n * geometry.ld(), 9);
     for row in qkv.chunks_mut(geometry.ld()) {
         row.iter_mut().zip(&mean).skip(4 * 72).for_each(|(x, mean)| *x += 30.0 * mean);

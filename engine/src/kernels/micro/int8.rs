@@ -68,7 +68,8 @@ pub(super) unsafe fn all<I: Integers, const W: usize>(t: &Tiles) {
         for at in 0..t.count {
             // SAFETY: see `tiles`.
             unsafe {
-                let (c, start) = (t.c.add(at * HEIGHT * t.ldc + j), t.start.add(at * HEIGHT * t.start_ld + j));
+                let c = t.c.add(at * HEIGHT * t.ldc + j);
+                let start = t.start.add(at * HEIGHT * t.start_ld + j);
                 for i in 0..HEIGHT {
                     prefetch(c.add(i * t.ldc));
                     prefetch(c.add(i * t.ldc + W * I::LANES - 1));
@@ -113,7 +114,8 @@ unsafe fn block_sums<I: Integers, const W: usize>(
         for w in 0..W {
             first[w] = I::start(I::load(line(w, 0)));
         }
-        let (mut sums, a) = ([first; HEIGHT], a.values.as_ptr().cast::<i32>());
+        let mut sums = [first; HEIGHT];
+        let a = a.values.as_ptr().cast::<i32>();
         for word in 0..WORDS {
             let mut columns = first;
             for w in 0..W {
@@ -137,7 +139,8 @@ pub(super) unsafe fn portable(t: &Tiles) {
         unsafe {
             let mut sum = 0f32;
             for block in 0..t.blocks {
-                let (a, b) = (&*t.a.add(row / HEIGHT * t.blocks + block), &*t.b.add(j / NR * t.blocks + block));
+                let a = &*t.a.add(row / HEIGHT * t.blocks + block);
+                let b = &*t.b.add(j / NR * t.blocks + block);
                 let pairs = a.values[row % HEIGHT].iter().zip(b.words.iter().flat_map(|line| line[j % NR]));
                 let exact: i32 = pairs.map(|(a, b)| i32::from(a.wrapping_sub(OFFSET) as i8) * i32::from(b)).sum();
                 sum = (exact as f32).mul_add(a.scales[row % HEIGHT], sum);

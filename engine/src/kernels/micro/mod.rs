@@ -154,9 +154,12 @@ unsafe fn sum<V: Vector, const M: usize, const W: usize, const L: usize, const A
     // SAFETY: see `tiles`.
     unsafe {
         let mut acc = [[V::zero(); W]; M];
-        let (mut a, mut b, mut copy) = (t.a.data.add(at * t.a.tile), t.b, t.copy.wrapping_add(at * M * t.k));
-        let (mut next, Fetch { share, panel, .. }, stride) =
-            (t.next.data.wrapping_add(at * t.next.tile), t.next, t.stride);
+        let mut a = t.a.data.add(at * t.a.tile);
+        let mut b = t.b;
+        let mut copy = t.copy.wrapping_add(at * M * t.k);
+        let mut next = t.next.data.wrapping_add(at * t.next.tile);
+        let Fetch { share, panel, .. } = t.next;
+        let stride = t.stride;
         macro_rules! one_k {
             () => {
                 let column = |w: usize| V::load(b.add(w * L / NR * stride + w * L % NR));
@@ -181,7 +184,9 @@ unsafe fn sum<V: Vector, const M: usize, const W: usize, const L: usize, const A
                         }
                     }
                 }
-                (a, b, copy) = (a.wrapping_add(cs), b.wrapping_add(NR), copy.wrapping_add(M));
+                a = a.wrapping_add(cs);
+                b = b.wrapping_add(NR);
+                copy = copy.wrapping_add(M);
             };
         }
         for _ in 0..t.k / UNROLL {

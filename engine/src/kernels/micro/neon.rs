@@ -125,8 +125,10 @@ pub unsafe fn transpose<T: Load>(src: *const T, ld: usize, out: &mut Square) {
             // SAFETY: four by four elements of the square, on both sides.
             unsafe {
                 let row = |x: usize| T::four(src.add((i + x) * ld + j));
-                let (even, odd) = (vzipq_f32(row(0), row(2)), vzipq_f32(row(1), row(3)));
-                let (left, right) = (vzipq_f32(even.0, odd.0), vzipq_f32(even.1, odd.1));
+                let even = vzipq_f32(row(0), row(2));
+                let odd = vzipq_f32(row(1), row(3));
+                let left = vzipq_f32(even.0, odd.0);
+                let right = vzipq_f32(even.1, odd.1);
                 for (x, column) in [left.0, left.1, right.0, right.1].into_iter().enumerate() {
                     column.store(out[j + x][i..].as_mut_ptr());
                 }

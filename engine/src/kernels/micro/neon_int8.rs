@@ -42,7 +42,8 @@ impl<const DOT: bool> Integers for Words<DOT> {
     unsafe fn dot(self, a: Self, b: Self) -> Self {
         // SAFETY: as above.
         unsafe {
-            let (a, b) = (vreinterpretq_s8_s32(a.0), vreinterpretq_s8_s32(b.0));
+            let a = vreinterpretq_s8_s32(a.0);
+            let b = vreinterpretq_s8_s32(b.0);
             if DOT {
                 return Self(sdot(self.0, a, b));
             }

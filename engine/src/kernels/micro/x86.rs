@@ -182,7 +182,10 @@ pub unsafe fn transpose<T: Load>(src: *const T, ld: usize, out: &mut Square) {
         unsafe {
             let four = |r: usize| {
                 let row = |x: usize| T::eight(src.add((i + r + x) * ld + j));
-                let (a, b, c, d) = (row(0), row(1), row(2), row(3));
+                let a = row(0);
+                let b = row(1);
+                let c = row(2);
+                let d = row(3);
                 let low = (_mm256_unpacklo_ps(a, b), _mm256_unpacklo_ps(c, d));
                 let high = (_mm256_unpackhi_ps(a, b), _mm256_unpackhi_ps(c, d));
                 [
@@ -192,7 +195,8 @@ pub unsafe fn transpose<T: Load>(src: *const T, ld: usize, out: &mut Square) {
                     _mm256_shuffle_ps::<0xee>(high.0, high.1),
                 ]
             };
-            let (upper, lower) = (four(0), four(4));
+            let upper = four(0);
+            let lower = four(4);
             for x in 0..4 {
                 _mm256_storeu_ps(out[j + x][i..].as_mut_ptr(), _mm256_permute2f128_ps::<0x20>(upper[x], lower[x]));
                 _mm256_storeu_ps(out[j + x + 4][i..].as_mut_ptr(), _mm256_permute2f128_ps::<0x31>(upper[x], lower[x]));

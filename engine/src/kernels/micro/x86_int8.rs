@@ -81,8 +81,10 @@ macro_rules! kernel {
 
 /// Each kernel's name and whether this CPU can run it, fastest first.
 pub fn integer_kernels() -> [(&'static str, bool, Kernel); 4] {
-    let (wide, narrow) = (isa() == Isa::Avx512, isa() != Isa::Baseline);
-    let (wide_vnni, narrow_vnni) = (is_x86_feature_detected!("avx512vnni"), is_x86_feature_detected!("avxvnni"));
+    let wide = isa() == Isa::Avx512;
+    let narrow = isa() != Isa::Baseline;
+    let wide_vnni = is_x86_feature_detected!("avx512vnni");
+    let narrow_vnni = is_x86_feature_detected!("avxvnni");
     [
         ("avx512-vnni", wide && wide_vnni, kernel!(Wide<true>, "avx512f,avx512bw,avx512vnni")),
         ("avx512", wide, kernel!(Wide<false>, "avx512f,avx512bw")),
@@ -101,7 +103,8 @@ mod tests {
     unsafe fn quads(sums: __m256i, a: __m256i, b: __m256i) -> __m256i {
         unsafe {
             let mut sums = transmute::<__m256i, [i32; 8]>(sums);
-            let (a, b) = (transmute::<__m256i, [u8; 32]>(a), transmute::<__m256i, [i8; 32]>(b));
+            let a = transmute::<__m256i, [u8; 32]>(a);
+            let b = transmute::<__m256i, [i8; 32]>(b);
             (0..32).for_each(|i| sums[i / 4] += i32::from(a[i]) * i32::from(b[i]));
             transmute::<[i32; 8], __m256i>(sums)
         }

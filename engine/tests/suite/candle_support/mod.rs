@@ -150,7 +150,8 @@ pub fn worst_tensor(layout: &Layout, a: &[f32], b: &[f32]) -> (f64, String) {
     // Without rope, the bias of the keys shifts all scores of a row alike: its gradient is rounding noise.
     let noise = |name: &str| name.contains("vision_") && name.ends_with("k_proj.bias");
     for entry in layout.entries().iter().filter(|entry| !noise(&entry.name)) {
-        let (a, b) = (&a[entry.range.clone()], &b[entry.range.clone()]);
+        let a = &a[entry.range.clone()];
+        let b = &b[entry.range.clone()];
         let difference: Vec<f32> = a.iter().zip(b).map(|(a, b)| a - b).collect();
         let distance = match (norm(&difference), norm(b)) {
             (0.0, _) => 0.0,

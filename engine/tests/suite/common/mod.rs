@@ -71,7 +71,10 @@ pub fn model_of(name: &str) -> Model {
 pub fn model_sized(hidden: usize, vocab: usize) -> Model {
     let mut m = model_of("qwen2_text");
     let text = &mut m.checkpoint.config.text;
-    (text.hidden_size, text.intermediate_size, text.vocab_size, text.num_layers) = (hidden, 2 * hidden, vocab, 1);
+    text.hidden_size = hidden;
+    text.intermediate_size = 2 * hidden;
+    text.vocab_size = vocab;
+    text.num_layers = 1;
     m.checkpoint.layout = quorum_model::Layout::of(&m.checkpoint.config).into();
     m.weights = quorum_model::random_weights(&m.checkpoint.config, 1);
     m
@@ -139,7 +142,8 @@ pub fn lora(rank: u32, targets: &[&str]) -> TrainSection {
 
 /// The same with an adapter on the projector.
 pub fn with_projector(mut train: TrainSection) -> TrainSection {
-    (train.lora.projector_rank, train.lora.projector_alpha) = (3, 12.0);
+    train.lora.projector_rank = 3;
+    train.lora.projector_alpha = 12.0;
     train
 }
 

@@ -95,8 +95,8 @@ fn block(
     let get = |name: &str| weights.get(&format!("model.layers.{layer}.{name}"));
     let normed = ops::rms_norm(x, get("input_layernorm.weight")?, config.rms_norm_eps)?;
     let project = |name: &str, heads: usize| {
-        let (weight, bias) =
-            (get(&format!("self_attn.{name}_proj.weight"))?, get(&format!("self_attn.{name}_proj.bias"))?);
+        let weight = get(&format!("self_attn.{name}_proj.weight"))?;
+        let bias = get(&format!("self_attn.{name}_proj.bias"))?;
         Ok::<_, CandleError>(ops::split_heads(&ops::linear(&normed, weight, Some(bias))?, heads)?)
     };
     let repeats = config.num_heads / config.num_kv_heads;
@@ -107,6 +107,8 @@ fn block(
     let x = (x + ops::linear(&mixed, get("self_attn.o_proj.weight")?, None)?)?;
 
     let normed = ops::rms_norm(&x, get("post_attention_layernorm.weight")?, config.rms_norm_eps)?;
-    let (gate, up, down) = (get("mlp.gate_proj.weight")?, get("mlp.up_proj.weight")?, get("mlp.down_proj.weight")?);
+    let gate = get("mlp.gate_proj.weight")?;
+    let up = get("mlp.up_proj.weight")?;
+    let down = get("mlp.down_proj.weight")?;
     Ok((&x + ops::swiglu(&normed, (gate, None), (up, None), (down, None))?)?)
 }

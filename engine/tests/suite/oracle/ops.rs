@@ -65,7 +65,8 @@ impl Rope {
     /// Rotates pair (i, i + head_dim / 2) of each row: x `[heads, n, head_dim]`.
     pub fn apply(&self, x: &Tensor) -> Result<Tensor> {
         let pairs = x.dim(D::Minus1)? / 2;
-        let (a, b) = (x.narrow(D::Minus1, 0, pairs)?, x.narrow(D::Minus1, pairs, pairs)?);
+        let a = x.narrow(D::Minus1, 0, pairs)?;
+        let b = x.narrow(D::Minus1, pairs, pairs)?;
         let left = (a.broadcast_mul(&self.cos)? - b.broadcast_mul(&self.sin)?)?;
         let right = (b.broadcast_mul(&self.cos)? + a.broadcast_mul(&self.sin)?)?;
         Tensor::cat(&[left, right], D::Minus1)

@@ -24,11 +24,15 @@ fn patch_positions(grid: [usize; 3], config: &VisionConfig) -> Vec<PatchPosition
     let merge = config.spatial_merge_size;
     let unit_columns = width / merge;
     let window_units = config.window_size / merge / config.patch_size;
-    let (windows_down, windows_across) = ((height / merge).div_ceil(window_units), unit_columns.div_ceil(window_units));
+    let windows_down = (height / merge).div_ceil(window_units);
+    let windows_across = unit_columns.div_ceil(window_units);
     let position_of = |i: usize| {
-        let (frame, inside) = (i / (height * width), i % (height * width));
-        let (unit, patch) = (inside / (merge * merge), inside % (merge * merge));
-        let (unit_row, unit_column) = (unit / unit_columns, unit % unit_columns);
+        let frame = i / (height * width);
+        let inside = i % (height * width);
+        let unit = inside / (merge * merge);
+        let patch = inside % (merge * merge);
+        let unit_row = unit / unit_columns;
+        let unit_column = unit % unit_columns;
         PatchPosition {
             row: unit_row * merge + patch / merge,
             column: unit_column * merge + patch % merge,
@@ -50,7 +54,8 @@ pub(super) fn encode(
     check(config, image)?;
     let coordinates = patch_positions(image.grid, config);
     let n = coordinates.len();
-    let (hidden, head_dim) = (config.hidden_size, config.hidden_size / config.num_heads);
+    let hidden = config.hidden_size;
+    let head_dim = config.hidden_size / config.num_heads;
     let rope = rope(config, &coordinates, head_dim, device, dtype)?;
     let full = ops::mask(n, device, dtype, |i, j| coordinates[i].frame == coordinates[j].frame)?;
     let windowed = ops::mask(n, device, dtype, |i, j| coordinates[i].window == coordinates[j].window)?;

@@ -74,7 +74,8 @@ impl Channel {
 
     /// Calls `transfer` with the number of bytes done so far, until all `bytes` are transferred.
     fn all(&self, bytes: usize, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> Result<(), Failure> {
-        let (start, mut done) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut done = 0;
         while done < bytes {
             match transfer(done) {
                 Ok(0) => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),

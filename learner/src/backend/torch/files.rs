@@ -79,7 +79,8 @@ impl Torch {
 
     /// The trainable weights of version 0, if they are those that the run began with. They are hashed unless `checked`.
     pub(super) fn read_start(&self, cx: &Context<'_>, checked: bool) -> Result<(), LearnerError> {
-        let (layout, precision) = (&cx.parts.trainable, cx.parts.precision);
+        let layout = &cx.parts.trainable;
+        let precision = cx.parts.precision;
         let check = |digest: &dyn Fn() -> String| if checked { Ok(()) } else { cx.same_start(digest) };
         if cx.parts.lora.is_none() {
             let stored = cx.model.stored()?;
@@ -96,7 +97,8 @@ impl Torch {
     /// Writes the trainable weights as version `cx.step`, together with all ranks. Returns their digest.
     pub(super) fn write_version(&self, cx: &mut Context<'_>) -> Result<String, LearnerError> {
         const WHAT: &str = "writing the weights";
-        let (parent, leads) = (cx.run_dir.join(WEIGHTS), cx.group.leads());
+        let parent = cx.run_dir.join(WEIGHTS);
+        let leads = cx.group.leads();
         // A name of its own each time, because other machines may remember a directory that was renamed.
         let name = unique(".tmp-");
         let begun = if leads { begin(&parent.join(&name), cx) } else { Ok(()) };
@@ -127,7 +129,8 @@ impl Torch {
 /// An otherwise empty directory with the index of the shards.
 fn begin(draft: &Path, cx: &Context<'_>) -> Result<(), LearnerError> {
     sweep(&cx.run_dir.join(WEIGHTS), |name| name.starts_with(".tmp"));
-    let (layout, size) = (&cx.parts.trainable, weight_size(cx.parts.precision));
+    let layout = &cx.parts.trainable;
+    let size = weight_size(cx.parts.precision);
     let files: Value =
         shards(POLICY, layout).iter().flat_map(|s| s.tensors.iter().map(|e| (&*e.name, &*s.file))).collect();
     let index = json!({"metadata": {"total_size": layout.total() * size}, "weight_map": files});

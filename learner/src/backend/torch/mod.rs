@@ -97,7 +97,8 @@ impl Torch {
     ) -> Result<T, LearnerError> {
         let swap = || self.python.call::<()>("swap", json!({"copy": teacher}));
         swap()?;
-        let (result, back) = (work(), swap());
+        let result = work();
+        let back = swap();
         result.and_then(|value| back.map(|()| value))
     }
 }
@@ -125,7 +126,8 @@ impl Backend for Torch {
     fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
         let (dir, state) = distributed::newest(cx.run_dir, named, origin, cx.group)?.unzip();
-        let (config, layout) = (cx.config, &cx.parts.trainable);
+        let config = cx.config;
+        let layout = &cx.parts.trainable;
         let mut checked = false;
         let mut read = |stem: Option<&str>| match dir.as_ref().zip(stem) {
             Some((dir, stem)) => self.read(&StoredWeights::of_shards(dir, stem, layout)?, layout),
@@ -207,7 +209,8 @@ impl Backend for Torch {
             let state_bytes: u64 = cx.group.all_did("freeing the GPUs", self.python.call("offload", json!({})))?;
             tracing::info!(version = cx.step, state_bytes, "model and optimiser moved to the host");
         }
-        let (c, teacher) = (cx.connection, self.sealed.1.as_deref().map(|digest| (Whose::Teacher, digest)));
+        let c = cx.connection;
+        let teacher = self.sealed.1.as_deref().map(|digest| (Whose::Teacher, digest));
         let mut versions = teacher.into_iter().chain([(Whose::Policy, digest)]).filter(|_| cx.group.leads());
         versions.try_for_each(|(whose, digest)| c.wait(announce(&c.session, whose, cx.step, digest)))
     }
@@ -218,7 +221,8 @@ impl Backend for Torch {
         stage(POLICY)?;
         moving(cx.config).map(|teacher| self.as_teacher(teacher, || stage(TEACHER))).transpose()?;
         self.python.call::<()>("save", json!({"directory": dir.to_string_lossy()}))?;
-        let (reply, done) = (&cx.connection.session.reply, self.python.checkpoints.clone());
+        let reply = &cx.connection.session.reply;
+        let done = self.python.checkpoints.clone();
         let state = checkpoint::state(cx.step, self.adam_steps, &self.sealed.0, &reply.run_id, &reply.config_digest);
         Ok(Saved::Begun(Box::new(move || {
             let (ranks, _): (Vec<Result<Files, WriteFailure>>, _) =

@@ -42,7 +42,8 @@ impl Ranks {
         if options.member.fabric.is_some() {
             return Err(LearnerError::torch("it publishes weights as files, not by broadcast; remove --fabric"));
         }
-        let (config, name) = (&connection.session.config, String::from_utf8_lossy(id));
+        let config = &connection.session.config;
+        let name = String::from_utf8_lossy(id);
         let run_dir = Path::new(connection.session.reply.learner.as_ref().map_or("", |start| &start.run_dir));
         if !run_dir.is_dir() {
             return Err(LearnerError::torch(format!(
@@ -53,7 +54,9 @@ impl Ranks {
         if world_rank.rank == 0 {
             super::files::sweep(run_dir, |left| left.starts_with(MEETING) && left != name);
         }
-        let (threads, step_seconds, meeting) = (options.threads(config), config.step_seconds(), run_dir.join(&*name));
+        let threads = options.threads(config);
+        let step_seconds = config.step_seconds();
+        let meeting = run_dir.join(&*name);
         let timeout = Timeout { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
         let notice = if world_rank.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
         let python = Python::start(&options.device, threads, timeout, seconds(notice + 1.0))?;

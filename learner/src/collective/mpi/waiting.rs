@@ -50,7 +50,8 @@ impl Mpi {
         late: impl Fn() -> Vec<usize>,
     ) -> Result<(), CollectiveError> {
         let Begun { mut request, mut code } = begun;
-        let (mut polls, mut looked) = (0u32, Instant::now());
+        let mut polls = 0u32;
+        let mut looked = Instant::now();
         loop {
             let mut done: c_int = 0;
             if code == ffi::MPI_SUCCESS as c_int {
@@ -89,7 +90,8 @@ impl Mpi {
         // Leaked if the call is given up, see the top of the file.
         let mut sent = ManuallyDrop::new(Box::new(word));
         let mut heard = ManuallyDrop::new(vec![[0u64; 2]; self.world].into_boxed_slice());
-        let (comm, word_count) = (self.comm, 2 as c_int);
+        let comm = self.comm;
+        let word_count = 2 as c_int;
         // SAFETY: constant of the library.
         let kind_of_word: MPI_Datatype = unsafe { ffi::RSMPI_UINT64_T };
         let others = (0..self.world).filter(|r| *r != self.rank);
@@ -144,7 +146,8 @@ impl Mpi {
         tables: Vec<Vec<c_int>>,
         call: impl FnOnce(*const c_void, *mut c_void, &[*const c_int], MPI_Comm, *mut MPI_Request) -> c_int,
     ) -> Result<(Vec<T>, Vec<T>), CollectiveError> {
-        let (send, mut tables) = (ManuallyDrop::new(send), ManuallyDrop::new(tables));
+        let send = ManuallyDrop::new(send);
+        let mut tables = ManuallyDrop::new(tables);
         let mut out = ManuallyDrop::new(vec![T::default(); receive]);
         let addresses: Vec<*const c_int> = tables.iter().map(|t| t.as_ptr()).collect();
         let begun = begin(|r| call(send.as_ptr().cast(), out.as_mut_ptr().cast(), &addresses, self.comm, r));

@@ -48,11 +48,13 @@ impl Collective for Nccl {
         }
         for first in (0..longest(ranges)).step_by(STAGE) {
             // NCCL wants stretches of one length: shorter ones are filled up with zeros.
-            let (start, count) = (Instant::now(), STAGE.min(longest(ranges) - first));
+            let start = Instant::now();
+            let count = STAGE.min(longest(ranges) - first);
             let buffer = self.0.prepare(NAME, start, self.0.world() * count * F32)?;
             for (rank, range) in ranges.iter().enumerate() {
                 let range = part(range, first, count);
-                let (from, filled) = (rank * count * F32, range.len() * F32);
+                let from = rank * count * F32;
+                let filled = range.len() * F32;
                 let copied = self.0.device().upload(from, &input[range]);
                 let copied = copied.and_then(|()| self.0.device().zero(from + filled, count * F32 - filled));
                 copied.map_err(|e| CollectiveError::failed(NAME, start, e))?;
@@ -74,11 +76,13 @@ impl Collective for Nccl {
         const NAME: &str = "all_gather";
         check_ranges(NAME, ranges, self.0.world(), params.len())?;
         for first in (0..longest(ranges)).step_by(STAGE) {
-            let (start, count) = (Instant::now(), STAGE.min(longest(ranges) - first));
+            let start = Instant::now();
+            let count = STAGE.min(longest(ranges) - first);
             let bytes = count * F32;
             let buffer = self.0.prepare(NAME, start, self.0.world() * bytes)?;
             let own = part(&ranges[self.0.rank()], first, count);
-            let (from, filled) = (self.0.rank() * bytes, own.len() * F32);
+            let from = self.0.rank() * bytes;
+            let filled = own.len() * F32;
             let copied = self.0.device().upload(from, &params[own]);
             let copied = copied.and_then(|()| self.0.device().zero(from + filled, bytes - filled));
             copied.map_err(|e| CollectiveError::failed(NAME, start, e))?;
@@ -99,7 +103,8 @@ impl Collective for Nccl {
             return Err(CollectiveError::Arguments { operation: NAME, reason });
         }
         receive[self.0.rank()].copy_from_slice(send[self.0.rank()]);
-        let (start, rank) = (Instant::now(), self.0.rank());
+        let start = Instant::now();
+        let rank = self.0.rank();
         let mut offset = 0;
         let mut reserve = |len: usize| {
             offset += len * F32;
@@ -117,7 +122,8 @@ impl Collective for Nccl {
                 let mut code = (nccl.group_start)();
                 let mut also = |next: Code| code = if code == 0 || code == IN_PROGRESS { next } else { code };
                 for peer in (0..out.len()).filter(|&peer| peer != rank) {
-                    let ((from, sent), (to, received)) = (out[peer], back[peer]);
+                    let (from, sent) = out[peer];
+                    let (to, received) = back[peer];
                     if sent > 0 {
                         also((nccl.send)(at(buffer, from), sent, FLOAT, peer as c_int, communicator, stream));
                     }

@@ -92,7 +92,8 @@ fn tokens_without_a_probability_and_empty_responses_are_refused() {
     let refused = |tokens: &[u32]| {
         let mut one = item("a", &[1.0]);
         let completion = &mut group(&mut one).completions[0];
-        (completion.tokens, completion.logprobs) = (tokens.into(), vec![-1.0; tokens.len()]);
+        completion.tokens = tokens.into();
+        completion.logprobs = vec![-1.0; tokens.len()];
         unusable(&[one], 50, &[7]).pop().map(|group| group.reason)
     };
     assert_eq!([49, 50, 7].map(|token| refused(&[token]).is_some()), [false, true, true]);

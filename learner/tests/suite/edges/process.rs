@@ -26,8 +26,8 @@ async fn coordinator(set: &str) -> (Fake, Running) {
 #[tokio::test]
 async fn its_page_and_its_commits_show_what_it_has_learned() {
     let set = "run.steps=4 objective.kind=distillation view.count=2 rollout.max_lag=1 optim.schedule=linear";
-    let ((fake, running), dir) =
-        (coordinator(&format!("{set} optim.learning_rate=0.0625")).await, tempfile::tempdir().unwrap());
+    let (fake, running) = coordinator(&format!("{set} optim.learning_rate=0.0625")).await;
+    let dir = tempfile::tempdir().unwrap();
     fake.inside().learner.run_dir = dir.path().display().to_string();
     for (head, mut items) in steps(0..3) {
         group(&mut items[0]).version = head.step.saturating_sub(1);
@@ -75,14 +75,16 @@ async fn its_end_tells_a_failed_run_from_a_wrong_start_and_it_stays_if_asked() {
 
 #[test]
 fn a_connection_waits_for_ranks_tells_of_a_full_disk_and_hears_a_signal() {
-    let (runtime, stop) = (new_runtime(), CancellationToken::new());
+    let runtime = new_runtime();
+    let stop = CancellationToken::new();
     let (fake, running) = runtime.block_on(coordinator(""));
     let join = running.join_options(v1::Role::Learner, "learner");
     let mut connection = Connection::join(&join, &options(""), runtime.handle(), &stop).unwrap();
     let request = v1::FormGroupRequest { caller: Some(connection.session.caller("")), ..Default::default() };
     fake.inside().missing = vec![1, 2];
     assert_eq!(connection.form_group(&request).unwrap().members, ["learner"]);
-    (connection.patience, fake.inside().missing) = (Duration::from_nanos(1), vec![1, 2]);
+    connection.patience = Duration::from_nanos(1);
+    fake.inside().missing = vec![1, 2];
     assert!(connection.form_group(&request).unwrap_err().to_string().ends_with("missing: 1, 2"));
     assert!(matches!(Group::form(&connection, &options("--world 2")), Err(LearnerError::World { .. })));
 
@@ -90,7 +92,8 @@ fn a_connection_waits_for_ranks_tells_of_a_full_disk_and_hears_a_signal() {
     assert!(runtime.block_on(poll_batch(&connection.session, 0)).unwrap_err().is_transient(), "its group is missing");
     connection.disk_full("a checkpoint");
     runtime.block_on(fake.until(20, "a word of the disk", |i| i.last_beat.disk_full == "a checkpoint"));
-    let (start, rest) = (Instant::now(), Duration::from_millis(20));
+    let start = Instant::now();
+    let rest = Duration::from_millis(20);
     assert!(connection.rest(rest).is_ok() && start.elapsed() >= rest && connection.interrupt()().is_none());
     stop.cancel();
     assert!(connection.check().is_err() && connection.interrupt()().is_some());

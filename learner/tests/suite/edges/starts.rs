@@ -9,7 +9,8 @@ use quorum_proto::v1;
 use std::time::Duration;
 
 fn alone(fake: Fake, batches: Vec<(v1::BatchHead, Vec<v1::BatchItem>)>) -> Outcome {
-    let (config, dir) = (fake.inside().config.clone(), tempfile::tempdir().unwrap());
+    let config = fake.inside().config.clone();
+    let dir = tempfile::tempdir().unwrap();
     learn_from("qwen2_5_vl", fake, "cpu", &config, dir.path(), Default::default(), batches, vec![Box::new(OneRank)], 1)
 }
 
@@ -31,7 +32,8 @@ fn a_model_that_is_not_the_runs_is_refused_by_what_differs() {
 
 #[test]
 fn ranks_resume_from_each_others_moments_with_the_start_model_as_reference() {
-    let (c, dir) = (config("optim.learning_rate=1e-3 learner.reduction=fixed"), tempfile::tempdir().unwrap());
+    let c = config("optim.learning_rate=1e-3 learner.reduction=fixed");
+    let dir = tempfile::tempdir().unwrap();
     let ranks =
         |n| Threads::world(n, Duration::from_secs(60)).into_iter().map(|r| Box::new(r) as Box<dyn Collective + Send>);
     for (writers, readers) in [(2, 3), (1, 2)] {
@@ -47,7 +49,8 @@ fn ranks_resume_from_each_others_moments_with_the_start_model_as_reference() {
 
 #[test]
 fn a_checkpoint_that_cannot_be_written_for_another_reason_than_room_ends_the_step() {
-    let (dir, mut batches) = (tempfile::tempdir().unwrap(), steps(0..1));
+    let dir = tempfile::tempdir().unwrap();
+    let mut batches = steps(0..1);
     std::fs::write(dir.path().join("checkpoints"), "a file").unwrap();
     batches[0].0.checkpoint = true;
     let error = learn(&config(""), dir.path(), Default::default(), batches, 1).result.unwrap_err();
@@ -58,7 +61,8 @@ fn a_checkpoint_that_cannot_be_written_for_another_reason_than_room_ends_the_ste
 fn a_moving_average_is_published_beside_the_policy_in_messages_that_fit() {
     let set = "run.steps=9 teacher.samples=4 teacher.every=1 teacher.rate=0.25 optim.learning_rate=1e-2";
     let outcome = alone(fake(&config(&format!("{set} cluster.max_message_bytes=100000"))), steps(0..1));
-    let (inside, start) = (outcome.fake.inside(), checkpoint().load_weights().unwrap());
+    let inside = outcome.fake.inside();
+    let start = checkpoint().load_weights().unwrap();
     let expected = start.iter().zip(&inside.weights[&1]).map(|(old, new)| 0.75 * old + 0.25 * new);
     assert!(expected.zip(&inside.teachers[&1]).all(|(a, b)| (a - b).abs() < 1e-6));
 }

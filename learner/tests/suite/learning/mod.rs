@@ -110,7 +110,8 @@ pub fn head(step: u64, items: &[v1::BatchItem]) -> v1::BatchHead {
 pub fn at(step: u64, items: &[v1::BatchItem]) -> Vec<v1::BatchItem> {
     let mut items = items.to_vec();
     for group in items.iter_mut().filter_map(|i| i.group.as_mut()) {
-        (group.step, group.version) = (step, step);
+        group.step = step;
+        group.version = step;
     }
     items
 }
@@ -159,16 +160,20 @@ pub fn learn_model(
     batches: Vec<(v1::BatchHead, Vec<v1::BatchItem>)>,
 ) -> Outcome {
     let side_files = Checkpoint::open(&fixture(model)).unwrap().side_files().clone();
-    let (dir, fake) = (tempfile::tempdir().unwrap(), Fake::new(config.clone(), &side_files));
-    let (start, ranks): (_, Vec<Box<dyn Collective + Send>>) = (v1::LearnerStart::default(), vec![Box::new(OneRank)]);
+    let dir = tempfile::tempdir().unwrap();
+    let fake = Fake::new(config.clone(), &side_files);
+    let start = v1::LearnerStart::default();
+    let ranks: Vec<Box<dyn Collective + Send>> = vec![Box::new(OneRank)];
     learn_from(model, fake, device, config, dir.path(), start, batches, ranks, 1)
 }
 
 /// Runs one step in which refused groups are replaced by those of `again`, ordered by prompt index.
 pub fn step_sampled_again(config: &RunConfig, items: &[v1::BatchItem], again: &[v1::BatchItem]) -> Outcome {
-    let (dir, fake) = (tempfile::tempdir().unwrap(), fake(config));
+    let dir = tempfile::tempdir().unwrap();
+    let fake = fake(config);
     fake.inside().sampled_again = again.to_vec();
-    let (start, batches) = (v1::LearnerStart::default(), vec![(head(0, items), items.to_vec())]);
+    let start = v1::LearnerStart::default();
+    let batches = vec![(head(0, items), items.to_vec())];
     learn_from("qwen2_5_vl", fake, "cpu", config, dir.path(), start, batches, vec![Box::new(OneRank)], 1)
 }
 
@@ -187,7 +192,8 @@ pub fn learn_from(
     let runtime = new_runtime();
     {
         let mut inside = fake.inside();
-        let (model_dir, run_dir) = (fixture(model).display().to_string(), run_dir.display().to_string());
+        let model_dir = fixture(model).display().to_string();
+        let run_dir = run_dir.display().to_string();
         inside.learner = v1::LearnerStart { model_dir, run_dir, ..start };
         inside.batches = batches.into_iter().map(|(head, items)| (head.step, (head, items))).collect();
     }

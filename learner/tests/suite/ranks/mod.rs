@@ -96,8 +96,10 @@ impl Rank {
 /// Goes through `BATCHES` as the rank of `ranks` twice: for the gradients under the start weights, and for steps.
 pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<Outcome, StepError> {
     let mut rank = Rank::new(ranks, reduction)?;
-    let (world, total) = (rank.share.world, rank.weights.len());
-    let (mut gradients, mut stats) = (Vec::new(), Vec::new());
+    let world = rank.share.world;
+    let total = rank.weights.len();
+    let mut gradients = Vec::new();
+    let mut stats = Vec::new();
     for (step, count) in BATCHES.into_iter().enumerate() {
         rank.accumulate(step, count, 1.0)?;
         if world == 1 {

@@ -103,7 +103,8 @@ fn scaling(s: &Object, max_positions: usize) -> Result<RopeScaling, ModelError> 
         Some("dynamic") => at_least_one("factor").map(|_| RopeScaling::None),
         Some("linear") => Ok(RopeScaling::Linear { factor: at_least_one("factor")? }),
         Some("llama3") => {
-            let (low, high) = (s.positive("low_freq_factor")?, s.positive("high_freq_factor")?);
+            let low = s.positive("low_freq_factor")?;
+            let high = s.positive("high_freq_factor")?;
             if low >= high {
                 return Err(s.error("low_freq_factor", format!("is {low}; it must be below high_freq_factor {high}")));
             }
@@ -136,7 +137,8 @@ fn yarn(s: &Object, factor: f64, original_max_positions: f64) -> Result<RopeScal
         _ => growth(1.0),
     };
     let or = |key: &str, default: f64| if s.get(key).is_some() { s.positive(key) } else { Ok(default) };
-    let (beta_fast, beta_slow) = (or("beta_fast", 32.0)?, or("beta_slow", 1.0)?);
+    let beta_fast = or("beta_fast", 32.0)?;
+    let beta_slow = or("beta_slow", 1.0)?;
     if beta_slow >= beta_fast {
         return Err(s.error("beta_slow", format!("is {beta_slow}; it must be below beta_fast {beta_fast}")));
     }

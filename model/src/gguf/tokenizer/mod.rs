@@ -62,7 +62,10 @@ pub(super) fn rebuild(m: &Metadata, rows: usize, positions: usize) -> Result<Reb
     let vocabulary = Vocabulary::read(m, rows)?;
     let kind = m.text("tokenizer.ggml.model")?.ok_or_else(|| GgufError::missing("tokenizer.ggml.model"))?;
     let id = |name: &str| special_id(m, &vocabulary, name);
-    let (bos, eos, unknown, pad) = (id("bos")?, id("eos")?, id("unknown")?, id("padding")?);
+    let bos = id("bos")?;
+    let eos = id("eos")?;
+    let unknown = id("unknown")?;
+    let pad = id("padding")?;
     let eos = eos.ok_or_else(|| GgufError::missing("tokenizer.ggml.eos_token_id"))?;
     let parts = match kind {
         "gpt2" => bpe::parts(m, &vocabulary)?,

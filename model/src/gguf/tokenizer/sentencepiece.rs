@@ -73,8 +73,10 @@ fn merges(vocabulary: &Vocabulary, scores: &[f64]) -> Result<Vec<[String; 2]>, G
     }
     made.sort_by(|a, b| b.0.total_cmp(&a.0).then(b.1.len().cmp(&a.1.len())).then(b.2.len().cmp(&a.2.len())));
     for pair in made.windows(2) {
-        let [a, b] = [&pair[0], &pair[1]];
-        let (first, second) = (format!("{}{}", a.1, a.2), format!("{}{}", b.1, b.2));
+        let a = &pair[0];
+        let b = &pair[1];
+        let first = format!("{}{}", a.1, a.2);
+        let second = format!("{}{}", b.1, b.2);
         if a.0 == b.0 && first != second && !(is_run(&first) && is_run(&second)) {
             let what = format!(
                 "gives the pieces {first:?} and {second:?} the same score, so the order of merging is not known"

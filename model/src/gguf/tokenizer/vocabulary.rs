@@ -59,7 +59,8 @@ impl<'a> Vocabulary<'a> {
                 return Err(GgufError::Contradiction(problem));
             }
         }
-        let (mut tokens, mut ids) = (Vec::with_capacity(rows), HashMap::with_capacity(rows));
+        let mut tokens = Vec::with_capacity(rows);
+        let mut ids = HashMap::with_capacity(rows);
         for (id, (text, number)) in texts.into_iter().zip(types).enumerate() {
             let kind = Kind::from_number(number)
                 .ok_or_else(|| GgufError::Conversion(format!("the unknown token type {number} for token {id}")))?;

@@ -46,7 +46,9 @@ fn pairs(weights: &[i32], n: usize) -> impl Iterator<Item = [i32; 2]> + '_ {
     let both = |a: i32, b: i32| a & 0xffff | b << 16;
     let weight = |i: usize| weights.get(i).copied().unwrap_or(0);
     (0..n).map(move |i| {
-        let (a, b, low) = (weight(2 * i), weight(2 * i + 1), (1 << LOW) - 1);
+        let a = weight(2 * i);
+        let b = weight(2 * i + 1);
+        let low = (1 << LOW) - 1;
         [both(a & low, b & low), both(a >> LOW, b >> LOW)]
     })
 }
@@ -73,7 +75,8 @@ impl Narrower {
 
     #[target_feature(enable = "avx2")]
     fn append_avx2(&mut self, source: &[u8], out: &mut Vec<u8>) {
-        let (n, line) = (self.weights.len() / self.firsts.len(), self.made.len() / ROWS);
+        let n = self.weights.len() / self.firsts.len();
+        let line = self.made.len() / ROWS;
         let read = ROWS * self.stride + n * 2 * CHANNELS + 2;
         for at in (0..source.len()).step_by(ROWS * self.stride) {
             let mut rows = &source[at..];
@@ -113,7 +116,8 @@ fn pixels(rows: &[u8], stride: usize, weights: &[[i32; 8]]) -> [u32; ROWS] {
         }
     }
     let joined = |a: __m256i, b: __m256i| {
-        let (low, high) = (_mm256_permute2x128_si256::<0x20>(a, b), _mm256_permute2x128_si256::<0x31>(a, b));
+        let low = _mm256_permute2x128_si256::<0x20>(a, b);
+        let high = _mm256_permute2x128_si256::<0x31>(a, b);
         _mm256_srai_epi32::<{ PRECISION_BITS as i32 }>(_mm256_add_epi32(low, _mm256_slli_epi32::<{ LOW as i32 }>(high)))
     };
     let words = _mm256_packs_epi32(joined(sums[0], sums[2]), joined(sums[1], sums[3]));
@@ -143,9 +147,13 @@ fn columns(rows: &[u8], stride: usize, at: usize, weights: &[[i32; 2]]) -> [u8; 
     let row =
         |i: usize| unsafe { _mm256_loadu_si256(rows.as_ptr().add((i * stride).min(rows.len() - stride) + at).cast()) };
     let zero = _mm256_setzero_si256();
-    let (mut low, mut high) = ([_mm256_set1_epi32(HALF); 4], [zero; 4]);
+    let mut low = [_mm256_set1_epi32(HALF); 4];
+    let mut high = [zero; 4];
     for (i, &[l, h]) in weights.iter().enumerate() {
-        let (a, b, l, h) = (row(2 * i), row(2 * i + 1), _mm256_set1_epi32(l), _mm256_set1_epi32(h));
+        let a = row(2 * i);
+        let b = row(2 * i + 1);
+        let l = _mm256_set1_epi32(l);
+        let h = _mm256_set1_epi32(h);
         for (k, mixed) in [_mm256_unpacklo_epi8(a, b), _mm256_unpackhi_epi8(a, b)].into_iter().enumerate() {
             for (k, both) in
                 [(2 * k, _mm256_unpacklo_epi8(mixed, zero)), (2 * k + 1, _mm256_unpackhi_epi8(mixed, zero))]

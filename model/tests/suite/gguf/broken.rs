@@ -8,7 +8,8 @@ use std::path::Path;
 
 /// Imports `bytes` and returns the error, if any. The destination must not exist afterwards.
 fn refusal(dir: &Path, bytes: &[u8]) -> Result<(), String> {
-    let (file, target) = (dir.join("model.gguf"), dir.join("out"));
+    let file = dir.join("model.gguf");
+    let target = dir.join("out");
     std::fs::write(&file, bytes).unwrap();
     let result = gguf::import(&file, &target, SaveDtype::Bf16).map(|_| ()).map_err(|e| e.to_string());
     if let Err(error) = &result {
@@ -148,7 +149,8 @@ fn random_damage_to_the_header_never_panics() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, [_, metadata, list]) = model("qwen2").bytes();
     let mut random = Stream::named("damage", &[3]);
-    let (mut refused, mut draw) = (0, 0);
+    let mut refused = 0;
+    let mut draw = 0;
     let mut next = |below: usize| {
         draw += 1;
         (random.uniform(draw) * below as f64) as usize
@@ -168,7 +170,8 @@ fn random_damage_to_the_header_never_panics() {
 #[test]
 fn a_used_destination_and_a_missing_file_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, target) = (dir.path().join("model.gguf"), dir.path().join("out"));
+    let file = dir.path().join("model.gguf");
+    let target = dir.path().join("out");
     let error = gguf::import(&file, &target, SaveDtype::Bf16).unwrap_err().to_string();
     assert!(error.contains("model.gguf") && error.contains("cannot open"), "{error}");
     let error = gguf::import(dir.path(), &target, SaveDtype::Bf16).unwrap_err().to_string();

@@ -69,7 +69,8 @@ fn metadata(architecture: &str) -> Builder {
 
 /// Names (GGUF's and the hub's) and shapes of a model's tensors without biases and head norms; tied.
 fn shapes(vocabulary: usize) -> Vec<(String, String, Vec<usize>)> {
-    let (q, kv) = (HEADS * HEAD_DIM, KV_HEADS * HEAD_DIM);
+    let q = HEADS * HEAD_DIM;
+    let kv = KV_HEADS * HEAD_DIM;
     let mut list =
         vec![("token_embd.weight".to_owned(), "model.embed_tokens.weight".to_owned(), vec![vocabulary, HIDDEN])];
     for layer in 0..LAYERS {
@@ -132,7 +133,8 @@ fn extras(architecture: &str) -> Vec<(String, String, Vec<usize>)> {
 
 /// Imports a file into a new directory beside it and opens that.
 fn import(b: &Builder, dir: &Path) -> Result<Checkpoint, ModelError> {
-    let (file, target) = (dir.join("model.gguf"), dir.join("out"));
+    let file = dir.join("model.gguf");
+    let target = dir.join("out");
     b.write(&file);
     gguf::import(&file, &target, SaveDtype::F32)?;
     Checkpoint::open(&target)

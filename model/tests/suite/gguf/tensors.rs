@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 fn interleave(rows: &[f32], width: usize) -> Vec<f32> {
     let mut out = vec![0.0; rows.len()];
     for (r, row) in rows.chunks(width).enumerate() {
-        let (head, within) = (r / HEAD_DIM, r % HEAD_DIM);
+        let head = r / HEAD_DIM;
+        let within = r % HEAD_DIM;
         let to = head * HEAD_DIM + 2 * (within % (HEAD_DIM / 2)) + within / (HEAD_DIM / 2);
         out[to * width..(to + 1) * width].copy_from_slice(row);
     }
@@ -50,7 +51,8 @@ fn every_architecture_comes_out_as_it_was_before_the_conversion() {
 #[test]
 fn a_model_of_all_types_has_their_values() {
     let mut b = metadata("qwen2");
-    let (mut expected, mut next) = (BTreeMap::new(), 0);
+    let mut expected = BTreeMap::new();
+    let mut next = 0;
     for (name, hub, shape) in shapes(bpe_tokens().0.len()).into_iter().chain(extras("qwen2")) {
         let n: usize = shape.iter().product();
         // Norms and biases are F32 in real files; the matrices go round all types.
@@ -108,7 +110,8 @@ fn scaled_rope_is_kept_in_the_config() {
 #[test]
 fn a_model_without_a_chat_template_is_imported_and_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, target) = (dir.path().join("model.gguf"), dir.path().join("out"));
+    let file = dir.path().join("model.gguf");
+    let target = dir.path().join("out");
     let mut b = model("llama");
     b.remove("tokenizer.chat_template").set("general.name", "tiny").set("general.license", "mit").write(&file);
     let found = gguf::import(&file, &target, SaveDtype::Bf16).unwrap();

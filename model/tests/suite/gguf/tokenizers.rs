@@ -59,7 +59,8 @@ fn special_tokens_keep_their_ids_roles_and_flags() {
     b.set("tokenizer.ggml.bos_token_id", Meta::U32(0)).set("tokenizer.ggml.unknown_token_id", Meta::U32(0));
     let (checkpoint, tokenizer) = imported(&b);
     let (tokens, ..) = bpe_tokens();
-    let (tool, pad) = (tokens.len() - 2, tokens.len() - 1);
+    let tool = tokens.len() - 2;
+    let pad = tokens.len() - 1;
     assert_eq!(tokenizer.token_to_id("<tool>"), Some(tool as u32));
     assert_eq!(tokenizer.token_to_id("[PAD]"), None, "an unused token");
     assert!(checkpoint.processor.forbidden_tokens().contains(&(pad as u32)));

@@ -12,7 +12,8 @@ use support::{Fake, Running, checkpoint, config, grant};
 
 /// Starts a fake coordinator with versions 0 to 2.
 async fn coordinator(change: impl FnOnce(&mut RunConfig)) -> (Fake, Running) {
-    let (model, mut config) = (checkpoint(), config());
+    let model = checkpoint();
+    let mut config = config();
     change(&mut config);
     let fake = Fake::new(config, model.side_files());
     fake.inside().weights = (0..3).map(|version| (version, model.load_weights().unwrap())).collect();

@@ -84,7 +84,8 @@ fn flags_say_what_samples_and_where() {
 
 #[test]
 fn the_speed_that_plan_asks_for_is_in_operations_a_second() {
-    let (mut command, began) = (std::process::Command::new(WORKER), std::time::Instant::now());
+    let mut command = std::process::Command::new(WORKER);
+    let began = std::time::Instant::now();
     command.args(["--coordinator", "http://127.0.0.1:1", "--time-products", "64,64,64,1"]);
     let out = quorum_cluster::process::ask(&mut command, std::time::Duration::from_secs(60)).unwrap();
     let speed: f64 = out.trim().parse().unwrap();

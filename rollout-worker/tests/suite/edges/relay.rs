@@ -37,7 +37,8 @@ async fn ask(relay: &Relay, run: &str, version: u64, teacher: bool) -> Result<St
 
 /// The sizes of the chunks of a stream, and how it ends.
 async fn read(stream: Result<Streaming<v1::WeightChunk>, Status>) -> (Vec<usize>, Code) {
-    let (mut stream, mut sizes) = (stream.unwrap(), Vec::new());
+    let mut stream = stream.unwrap();
+    let mut sizes = Vec::new();
     loop {
         match in_time(stream.message()).await {
             Ok(Some(chunk)) if sizes.len() < 20 => sizes.push(chunk.data.len()),

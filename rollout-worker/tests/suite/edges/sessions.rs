@@ -85,7 +85,8 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
 async fn an_idle_engine_takes_nothing_while_another_drains() {
     let (fake, running) = coordinator(|_| {}).await;
     lease(&fake, &[0]);
-    let ((engine, mut jobs), stop) = (EngineHandle::with_inbox(Batching::Whole), Stop::default());
+    let (engine, mut jobs) = EngineHandle::with_inbox(Batching::Whole);
+    let stop = Stop::default();
     let engines = Script(vec!["works"], vec![engine; 2]);
     let worker = tokio::spawn(run_on(engines, options(&running.url, ""), String::new(), stop.clone()));
     let mut held = in_time(jobs.recv()).await.unwrap();
@@ -141,7 +142,8 @@ async fn a_colocated_run_takes_only_vllm_without_nccl() {
 async fn two_versions_are_held_and_one_in_use_is_not_fetched_again() {
     let (fake, running) = coordinator(|_| {}).await;
     fake.inside().weights = (0..5).map(|version| (version, vec![version as f32])).collect();
-    let (session, mut store) = (running.session().await, WeightStore::new(1, RelayCache::default()));
+    let session = running.session().await;
+    let mut store = WeightStore::new(1, RelayCache::default());
     let _in_use = store.get(&session, 0).await.unwrap();
     for version in [1, 2, 3, 2, 0, 1] {
         assert_eq!(store.get(&session, version).await.unwrap().slab, [version as f32]);

@@ -8,8 +8,11 @@ use quorum_model::Partition;
 async fn answer(stub: &Stub, targets: &[&str]) -> Result<v1::GroupMsg, WorkerError> {
     let (fake, running) = coordinator(1, [0]).await;
     {
-        let (model, mut inside) = (checkpoint(), fake.inside());
-        (inside.frozen, inside.sample_only, inside.complete) = (f32_to_le(&weights(0)), targets.is_empty(), true);
+        let model = checkpoint();
+        let mut inside = fake.inside();
+        inside.frozen = f32_to_le(&weights(0));
+        inside.sample_only = targets.is_empty();
+        inside.complete = true;
         inside.weights.clear();
         if !targets.is_empty() {
             inside.config.train.lora.rank = 2;
@@ -58,7 +61,9 @@ async fn sglang_gets_zero_adapters_for_the_rest_of_a_fused_projection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn vllm_on_a_cpu_must_have_started_with_the_same_tied_head() {
-    let (stub, model, scratch) = (Stub::new(Vllm, checkpoint()), checkpoint(), tempfile::tempdir().unwrap());
+    let stub = Stub::new(Vllm, checkpoint());
+    let model = checkpoint();
+    let scratch = tempfile::tempdir().unwrap();
     let start_with = |name: &str, weights: &[f32]| {
         model.save(&scratch.path().join(name), weights, quorum_model::SaveDtype::F32).unwrap();
         stub.inside().root = Some(scratch.path().join(name).display().to_string());

@@ -147,8 +147,10 @@ async fn lasting_faults(kind: ServerKind) {
         stub.inside().missing.push(route);
         stub
     };
-    let (raw, short) = (Stub::new(kind, checkpoint()), Stub::new(kind, checkpoint()));
-    (raw.inside().raw, short.inside().longest) = (true, 20);
+    let raw = Stub::new(kind, checkpoint());
+    let short = Stub::new(kind, checkpoint());
+    raw.inside().raw = true;
+    short.inside().longest = 20;
     let its = |vllm, sglang| if kind == Vllm { vllm } else { sglang };
     for (stub, expected) in [
         (of(Fault::OtherShape), "size mismatch"),
@@ -279,8 +281,10 @@ async fn a_server_alone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn the_worker_starts_its_server_again_and_ends_it() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let (own, scratch) = (std::env::current_exe().unwrap(), tempfile::tempdir().unwrap());
-    let (own, died) = (own.display(), scratch.path().join("died"));
+    let own = std::env::current_exe().unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let own = own.display();
+    let died = scratch.path().join("died");
     let launch =
         format!("STUB_PORT={{port}} STUB_DIED={} {own} --exact served::a_server_alone --ignored", died.display());
     let url = format!("http://127.0.0.1:{port}");

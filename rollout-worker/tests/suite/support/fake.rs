@@ -165,7 +165,9 @@ impl Fake {
 
 /// Streams weights as chunks. While `damage` is positive, flips a bit and decrements it.
 fn chunks(bytes: &[u8], version: u64, damage: &mut u32) -> BoxStream<'static, Result<v1::WeightChunk, Status>> {
-    let (digest, size, mut chunks) = (sha256_hex(bytes), 1 << 18, Vec::new());
+    let digest = sha256_hex(bytes);
+    let size = 1 << 18;
+    let mut chunks = Vec::new();
     for (i, part) in bytes.chunks(size).enumerate() {
         let mut data = part.to_vec();
         if i == 0 && *damage > 0 {
@@ -256,7 +258,8 @@ impl Cluster for Fake {
     }
 
     async fn locate_weights(&self, request: Request<v1::LocateWeightsRequest>) -> Reply<v1::LocateWeightsReply> {
-        let (request, mut inside) = (request.into_inner(), self.inside());
+        let request = request.into_inner();
+        let mut inside = self.inside();
         let params = inside.weights.get(&request.version).ok_or_else(|| Status::not_found("no such version"));
         let bytes = if request.frozen { inside.frozen.clone() } else { f32_to_le(params?) };
         inside.located.push(request);
@@ -359,8 +362,12 @@ impl Learner for Fake {
 
     async fn publish(&self, request: Request<Streaming<v1::PublishChunk>>) -> Reply<v1::PublishReply> {
         let mut chunks = request.into_inner();
-        let (mut params, mut version, mut digest) = (Vec::new(), 0, String::new());
-        let (mut callers, mut total, mut teacher) = (0, 0, false);
+        let mut params = Vec::new();
+        let mut version = 0;
+        let mut digest = String::new();
+        let mut callers = 0;
+        let mut total = 0;
+        let mut teacher = false;
         while let Some(message) = chunks.message().await? {
             callers += u32::from(message.caller.is_some());
             let chunk = message.chunk.unwrap();
@@ -368,7 +375,10 @@ impl Learner for Fake {
             assert_eq!(blake3::hash(&chunk.data).as_bytes().as_slice(), &chunk.chunk_digest[..]);
             f32_from_le(&chunk.data, &mut params);
             assert!(chunk.data.len() < self.inside().config.cluster.max_message_bytes);
-            (version, digest, total, teacher) = (chunk.version, chunk.weights_digest, chunk.total, message.teacher);
+            version = chunk.version;
+            digest = chunk.weights_digest;
+            total = chunk.total;
+            teacher = message.teacher;
         }
         assert_eq!((callers, params_digest(&params), params.len() as u64 * 4), (1, digest, total));
         let inside = &mut *self.inside();

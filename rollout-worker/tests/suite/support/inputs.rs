@@ -79,7 +79,8 @@ pub fn grant(
 
 /// Freezes the vision tower: the coordinator serves it as the frozen weights, and the rest as version 0.
 pub fn freeze(fake: &super::Fake) {
-    let (model, mut inside) = (checkpoint(), fake.inside());
+    let model = checkpoint();
+    let mut inside = fake.inside();
     inside.config.train.freeze = vec!["vision".into()];
     let parts = Partition::of(&model.config, &model.layout, &inside.config.train).unwrap();
     let source = FrozenSource::new(model.stored().unwrap(), &parts);

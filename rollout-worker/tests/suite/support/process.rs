@@ -41,7 +41,8 @@ pub struct Page(pub String);
 
 impl Page {
     pub async fn at(address: &str) -> Self {
-        let (mut stream, mut text) = (tokio::net::TcpStream::connect(address).await.unwrap(), String::new());
+        let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+        let mut text = String::new();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         stream.read_to_string(&mut text).await.unwrap();
         Self(text)

@@ -27,7 +27,8 @@ fn label(url: &str, to: &str) -> String {
 
 #[test]
 fn it_waits_when_told_stops_without_quota_and_never_asks_twice() {
-    let (desk, times) = (Desk::new(), Arc::new(Mutex::new(Vec::new())));
+    let desk = Desk::new();
+    let times = Arc::new(Mutex::new(Vec::new()));
     let calls = times.clone();
     let url = serve(move |n, request| {
         calls.lock().unwrap().push(Instant::now());
@@ -61,7 +62,8 @@ fn it_waits_when_told_stops_without_quota_and_never_asks_twice() {
 
 #[test]
 fn a_wrong_key_or_a_blind_model_ends_it_at_once() {
-    let (desk, calls) = (Desk::new(), Arc::new(AtomicUsize::new(0)));
+    let desk = Desk::new();
+    let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
     let url = serve(move |_, _| {
         counted.fetch_add(1, Ordering::Relaxed);

@@ -6,7 +6,8 @@ use std::fs;
 
 #[test]
 fn a_run_without_a_recipe_is_told_which_one_suits() {
-    let (desk, start) = (Desk::new(), "--model model --data rows.jsonl");
+    let desk = Desk::new();
+    let start = "--model model --data rows.jsonl";
     let short = "--set run.steps=1 --set rollout.prompts_per_step=2 --set rollout.max_new_tokens=2";
     for command in ["plan".to_owned(), format!("train {short} --out run")] {
         let output = desk.output_of(&format!("{command} {start}")).split_whitespace().collect::<Vec<_>>().join(" ");

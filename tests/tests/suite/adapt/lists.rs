@@ -12,7 +12,8 @@ fn the_model_gets_natural_words_and_outputs_keep_names_and_ids() {
     let answer = |list: &str| {
         desk.output_of(&format!("answer --model model --data rows.jsonl --choices {list} --to {list}.jsonl"))
     };
-    let (_, log) = (answer("plain.txt"), answer("classes.csv"));
+    answer("plain.txt");
+    let log = answer("classes.csv");
     let shown =
         r#"3 answers: dark_red (id 7; asked as "dark red"), dark_green (id 8; asked as "dark green"), blue (id 9)"#;
     for expected in [shown, "only 0 of 16 free responses", "gives the choices only"] {

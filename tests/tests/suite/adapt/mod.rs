@@ -136,7 +136,8 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
 
     for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
-        let (name, response) = (teacher_answer.answer().unwrap(), teacher_answer.response.as_ref().unwrap());
+        let name = teacher_answer.answer().unwrap();
+        let response = teacher_answer.response.as_ref().unwrap();
         assert!(
             ["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name),
             "{teacher_answer:?}"
@@ -157,12 +158,14 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let desk = Desk::new();
     // The correction does not help this model, so only the first rules apply it.
     let adapt = format!("{ADAPT} --set pool.rules=1");
-    let (whole, again) = (desk.train("whole", &adapt), format!("{adapt} --set teacher.run=whole"));
+    let whole = desk.train("whole", &adapt);
+    let again = format!("{adapt} --set teacher.run=whole");
     assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
         let (all, selected) = of_answer.entry(teacher_answer.answer().unwrap().into()).or_default();
-        (*all, *selected) = (*all + 1, *selected + usize::from(teacher_answer.is_trained_on()));
+        *all = *all + 1;
+        *selected = *selected + usize::from(teacher_answer.is_trained_on());
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
     for (name, set) in [
@@ -172,7 +175,8 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         ("neighbours", "pool.neighbours=1"),
     ] {
         assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
-        let (was, now) = (pseudo_labels(&desk.at("whole")), pseudo_labels(&desk.at(name)));
+        let was = pseudo_labels(&desk.at("whole"));
+        let now = pseudo_labels(&desk.at(name));
         let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
         assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
         assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");

@@ -33,7 +33,8 @@ fn a_killed_review_loses_nothing_and_its_labels_are_used_without_asking_the_vote
     desk.refuses(&format!("{LABEL} --known-labels out.jsonl.run --to new.jsonl"), "nobody has labelled a row");
     let page = Page::open(&desk, "out.jsonl");
     desk.refuses("review out.jsonl.run", "another `quorum review`");
-    let (first, undo) = (page.state(), json!({"action": "undo"}));
+    let first = page.state();
+    let undo = json!({"action": "undo"});
     assert_ne!(page.label_next()["row"], first["row"]);
     assert_eq!(page.send(&undo, "http://127.0.0.1:1", &page.token).0, 403);
     assert_eq!(page.send(&undo, &page.origin, "wrong").0, 401);

@@ -30,7 +30,8 @@ pub fn colours() -> Vec<&'static str> {
 
 #[test]
 fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
-    let (desk, train) = (Desk::new(), format!("{TRAIN} --voter siglip --voter other"));
+    let desk = Desk::new();
+    let train = format!("{TRAIN} --voter siglip --voter other");
     let whole = desk.train("whole", &train);
     let log = desk.read("whole.log");
     for expected in ["recipe ensemble expects", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
@@ -211,7 +212,8 @@ fn a_contrastive_voter_takes_each_rows_own_options_and_skips_a_row_with_one_that
 
 #[test]
 fn a_worker_and_a_learner_started_by_hand_serve_every_voter_and_then_the_run() {
-    let (desk, train) = (Desk::new(), format!("{TRAIN} --voter clip"));
+    let desk = Desk::new();
+    let train = format!("{TRAIN} --voter clip");
     let mut run = desk.start("run", &format!("{train} --workers 0"));
     let endpoints = desk.at("run/endpoints.json");
     let http = run.wait_for("an address", LIMIT, |_| serde_json::from_slice::<Value>(&fs::read(&endpoints).ok()?).ok());

@@ -113,7 +113,8 @@ fn every_input_row_has_an_output_row_in_each_format() {
     assert!((1..5).all(|i| responses[i].is_null() && errors[i].is_string()), "{errors}");
     for format in ["csv", "parquet"] {
         // Read back as data, with the responses as ids.
-        let (to, columns) = (format!("{format}.jsonl"), "--set data.id_column=response");
+        let to = format!("{format}.jsonl");
+        let columns = "--set data.id_column=response";
         desk.run(&format!("answer {SMALL} {columns} --data out.{format} --to {to}"), 0);
         assert_eq!(desk.column(&to, "id")[5], responses[5]);
         assert_eq!(desk.column(&to, "question")[5], "Sum, \"all\"\nof it?");

@@ -22,7 +22,8 @@ fn row(image: &str, question: &str) -> Value {
 
 #[test]
 fn rows_are_shown_as_prompts_and_their_text_stays_text() {
-    let (desk, odd) = (Desk::new(), "=1+1\x1b[2J\u{9b}");
+    let desk = Desk::new();
+    let odd = "=1+1\x1b[2J\u{9b}";
     desk.write_rows("q.jsonl", &[row("a", odd), row("b", "Broken?"), row("c", "Sum?")]);
     let options = format!("{TINY} --data q.jsonl --set template.system=Count. --set data.suffix=!");
     let rows = desk.shown(&options);

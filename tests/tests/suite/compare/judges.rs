@@ -78,8 +78,9 @@ impl Page {
 
     /// The status and body of the reply to a post with these values of Host, Origin and the token.
     fn post_as(&self, [host, origin, token]: [&str; 3], action: &Value) -> (u16, String) {
-        let (mut stream, body, mut reply) =
-            (TcpStream::connect(&self.address).unwrap(), action.to_string(), String::new());
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        let body = action.to_string();
+        let mut reply = String::new();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let head = format!(
             "Host: {host}\r\nOrigin: http://{origin}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}",
@@ -101,7 +102,9 @@ impl Page {
 #[test]
 fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     let scene = Scene::new();
-    let (mut page, truth, finish) = (Page::open(&scene, "first"), start_answer(&scene), json!({"action": "finish"}));
+    let mut page = Page::open(&scene, "first");
+    let truth = start_answer(&scene);
+    let finish = json!({"action": "finish"});
     let judge = |row: &Value| {
         let answer = truth(row["question"].as_str().unwrap(), row["images"][0].as_str().unwrap());
         json!({"action": "judge", "item": row["item"], "choice": if row["left"] == answer { "left" } else { "right" }})
@@ -109,7 +112,9 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     let first = page.post(&finish);
     assert!(first["outcome"].is_null() && first["judged"] == 0, "no result before the end: {first}");
     assert_eq!(first["row"].as_object().unwrap().len(), 6, "item, name, question, images, left, right");
-    let (own, token, action) = (&*page.address, &*page.token, judge(&first["row"]));
+    let own = &*page.address;
+    let token = &*page.token;
+    let action = judge(&first["row"]);
     for (headers, status) in
         [([own, own, "guess"], 401), ([own, "localhost:1", token], 403), (["a.test", "a.test", token], 403)]
     {

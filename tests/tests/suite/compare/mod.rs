@@ -114,7 +114,8 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
 
     let (few, _) = found(&mut scene.compare("labelled.jsonl", &["--by-labels", "--judgements=2", "--seed=5"]));
     assert_eq!([&few["judged"], &few["outcome"]["level"]], [&json!(2), &json!("cannot_tell")]);
-    let (run, line) = (scene.path("run"), all["outcome"]["line"].as_str().unwrap());
+    let run = scene.path("run");
+    let line = all["outcome"]["line"].as_str().unwrap();
     assert!(line.contains("judged by labels"), "{line}");
     assert_eq!(report(&run)["outcome"], all["outcome"]);
     let [finding, evidence] = ["finding", "evidence"].map(|part| all["outcome"][part].as_str().unwrap());
@@ -142,7 +143,8 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
 fn start_answers_may_be_given_if_they_are_of_the_same_rows() {
     let scene = Scene::new();
     assert!(refused(&mut scene.compare("questions.jsonl", &["--by-labels"])).contains("no label"));
-    let (mut rows, given) = (lines(scene.path("labelled.jsonl")), scene.path("given.jsonl"));
+    let mut rows = lines(scene.path("labelled.jsonl"));
+    let given = scene.path("given.jsonl");
     let mut answers = lines(scene.path("answers.jsonl"));
     answers[0]["answer"] = "wrong".into();
     write(&given, &answers);
@@ -211,14 +213,16 @@ fn more_rows_keep_answers_and_judgements_and_are_a_further_look() {
 fn pseudo_labels_are_compared_before_training_and_trained_rows_are_warned_of() {
     let scene = Scene::new();
     assert!(refused(&mut scene.compare("labelled.jsonl", &["--pseudo-labels"])).contains("no pseudo-labels"));
-    let (run, data) = (scene.path("run"), format!("data.train={}", scene.path("labelled.jsonl").display()));
+    let run = scene.path("run");
+    let data = format!("data.train={}", scene.path("labelled.jsonl").display());
     fs::remove_dir_all(&run).unwrap();
     let teacher = ["objective.kind=imitation", "objective.beta=0", "teacher.samples=3", "teacher.temperature=1.2"];
     let settings = [&teacher[..], &[&data, "run.steps=2", "eval.enabled=false", TOKENS]].concat();
     stdout(small(&run, 1, &settings).arg("--answers-only"));
     let (before, stderr) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
     assert!(before["step"].is_null() && stderr.contains("--data is not read"), "{before} {stderr}");
-    let (labels, greedy) = (lines(before["candidate_answers"].as_str().unwrap()), lines(scene.path("answers.jsonl")));
+    let labels = lines(before["candidate_answers"].as_str().unwrap());
+    let greedy = lines(scene.path("answers.jsonl"));
     assert!((1..=20).contains(&labels.len()) && before["rows"] == labels.len(), "{before}");
     let of_start = |label: &Value| greedy[label["row"].as_u64().unwrap() as usize].clone();
     assert_eq!(lines(before["start_answers"].as_str().unwrap()), Vec::from_iter(labels.iter().map(of_start)));

@@ -86,7 +86,8 @@ fn it_is_viewed_and_exported_as_it_was_left() {
 #[test]
 fn it_resumes_to_the_weights_and_fields_of_the_release() {
     let scratch = tempfile::tempdir().unwrap();
-    let (dir, model) = (run_in(scratch.path()), scratch.path().join("model"));
+    let dir = run_in(scratch.path());
+    let model = scratch.path().join("model");
     let expected: Value = serde_json::from_str(&snapshot("report.json")).unwrap();
     let report = Cluster::resume(&dir, 1).finish(LIMIT);
     assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());

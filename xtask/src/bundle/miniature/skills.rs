@@ -10,7 +10,8 @@ const CARELESS: f64 = 0.2;
 pub fn example(digits: [u8; 2], draw: &mut Draw) -> (String, String) {
     let seen = misread(digits, CARELESS, draw);
     let task = Task::draw(if draw.below(6) == 0 { Questions::HeldOut } else { Questions::Mixed }, draw);
-    let (question, new) = (task.question(), another(task, draw));
+    let question = task.question();
+    let new = another(task, draw);
     // What somebody else has read, whose response is judged.
     let claimed = misread(misread(digits, 0.4, draw), 0.2, draw);
     match draw.below(40) {

@@ -167,7 +167,8 @@ fn what_a_person_writes_is_read_as_the_list_names_it() {
 #[test]
 fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
     let mut pool = Pool::new(60, 1.0, &[], noisy(1.0));
-    let (before, mut labels) = (pool.with([]), Vec::new());
+    let before = pool.with([]);
+    let mut labels = Vec::new();
     let mut review = pool.review(&before);
     assert!(before.lessons.iter().all(|(row, label)| review.guess(*row).unwrap().answer == label.answer()));
     pool.go_on(&mut review, &mut labels, 30, 0.25);
@@ -194,7 +195,9 @@ fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_the
     for (apart, lead) in [(0.0, 1.0), (0.5, 2.0)] {
         let mut pool = Pool::new(120, apart, &[], noisy(lead));
         let before = pool.with([]);
-        let (mut review, mut covered, mut left) = (pool.review(&before), 0, 0);
+        let mut review = pool.review(&before);
+        let mut covered = 0;
+        let mut left = 0;
         for seed in 0..DRAWS {
             let mut labels = Vec::new();
             review.shuffle(seed);

@@ -79,7 +79,9 @@ pub fn without_effect(c: &RunConfig) -> Vec<String> {
 
 /// Gate and reward settings that never apply.
 fn ungated(c: &RunConfig) -> Option<String> {
-    let (vote, usual, reward) = (&c.vote, RunConfig::default().vote, c.rollout.reward);
+    let vote = &c.vote;
+    let usual = RunConfig::default().vote;
+    let reward = c.rollout.reward;
     let margins = (vote.margin_share, vote.margin_lead) != (usual.margin_share, usual.margin_lead);
     let below = c.objective.negative_below;
     let idle = [
@@ -118,7 +120,8 @@ fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
 
 /// Off-policy samples without importance correction.
 fn uncorrected(c: &RunConfig) -> Option<String> {
-    let (lag, kind) = (c.rollout.max_lag, c.objective.kind);
+    let lag = c.rollout.max_lag;
+    let kind = c.objective.kind;
     let weighs = c.objective.correction != Correction::None && kind != ObjectiveKind::Dpo;
     (lag > 0 && kind.samples() && !weighs).then(|| {
         format!(
@@ -130,7 +133,8 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
 /// The account and notes of the training and test data, each prefixed with its key. A note shared by both appears once.
 pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
     let notes = |data: Option<&Dataset>| data.map(|d| [&d.account(), d.notes()].concat()).unwrap_or_default();
-    let (train, test) = (notes(train), notes(test));
+    let train = notes(train);
+    let test = notes(test);
     let own = test.iter().filter(|note| !train.contains(note)).map(|note| format!("data.test: {note}"));
     train.iter().map(|note| format!("data.train: {note}")).chain(own).collect()
 }
@@ -145,7 +149,8 @@ pub fn of_choices(data: &DataSection) -> Vec<String> {
         let details = id.into_iter().chain(asked).chain(synonyms).reduce(|all, detail| all + "; " + &detail);
         format!("{:.60}{}", names[0], details.map(|details| format!(" ({details})")).unwrap_or_default())
     };
-    let (all, first) = (data.choices.len(), data.choices.iter().zip(data.taught_names()).take(SHOWN_CHOICES));
+    let all = data.choices.len();
+    let first = data.choices.iter().zip(data.taught_names()).take(SHOWN_CHOICES);
     let Some(first) = first.enumerate().map(shown).reduce(|all, one| all + ", " + &one) else { return Vec::new() };
     let more = if all > SHOWN_CHOICES { format!(", and {} more", all - SHOWN_CHOICES) } else { String::new() };
     let long =
@@ -156,7 +161,8 @@ pub fn of_choices(data: &DataSection) -> Vec<String> {
 
 /// A reward command that is set but unused.
 fn unused_reward_command(c: &RunConfig) -> Option<String> {
-    let (reward, command) = (c.rollout.reward, &c.rollout.reward_command);
+    let reward = c.rollout.reward;
+    let command = &c.rollout.reward_command;
     (reward != RewardSource::Command && !command.trim().is_empty()).then(|| {
         format!(
             "rollout.reward_command has no effect: rollout.reward is \"{}\"; set it to \"command\"",
@@ -167,7 +173,8 @@ fn unused_reward_command(c: &RunConfig) -> Option<String> {
 
 /// Settings of rollouts in a run without any.
 fn idle(c: &RunConfig) -> Option<String> {
-    let (set, usual) = (&c.rollout, RunConfig::default().rollout);
+    let set = &c.rollout;
+    let usual = RunConfig::default().rollout;
     let idle = [
         ("rollout.temperature", c.imitates() && set.temperature != usual.temperature),
         ("rollout.top_p", set.top_p != usual.top_p),
@@ -197,7 +204,8 @@ fn unread(c: &RunConfig) -> Option<String> {
 
 /// Settings that only apply to another objective, such as `objective.beta` with distillation.
 fn undistilled(c: &RunConfig) -> Option<String> {
-    let (o, usual) = (&c.objective, RunConfig::default().objective);
+    let o = &c.objective;
+    let usual = RunConfig::default().objective;
     if o.distils() {
         return (o.beta != usual.beta && o.beta > 0.0).then(|| {
             "objective.beta has no effect with objective.kind = \"distillation\": the teacher already regularises the policy".into()

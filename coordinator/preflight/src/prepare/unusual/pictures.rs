@@ -18,7 +18,8 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     let limits = Limits::from(&c.data);
     let images = some(train, IMAGES).filter_map(|r| decode::decode(&r.images.first()?.load().ok()?, &limits).ok());
     let looks: Vec<bool> = images.map(|image| drawn(image.as_raw())).collect();
-    let (n, drawn) = (looks.len(), looks.iter().filter(|d| **d).count());
+    let n = looks.len();
+    let drawn = looks.iter().filter(|d| **d).count();
     (2 * drawn > n).then(|| {
         format!(
             "view.count = {} rotates images by up to {}°, and {drawn} of {n} sampled images have the plain background of text and \

@@ -32,7 +32,8 @@ fn warnings(case: &Case) -> Vec<String> {
         std::fs::write(&path, rows.iter().map(|r| format!("{r}\n")).collect::<String>()).unwrap();
         Dataset::open(&path, &OpenOptions::from(&case.config.data)).unwrap()
     };
-    let (train, test) = (open("train.jsonl", &case.train), open("test.jsonl", &case.test));
+    let train = open("train.jsonl", &case.train);
+    let test = open("test.jsonl", &case.test);
     let known = Known { parameters: case.parameters, processor: &model.processor, train: &train, test: Some(&test) };
     unusual(&case.config, &known)
 }
@@ -168,7 +169,8 @@ fn diagrams_are_not_to_be_turned() {
     };
     let pictured = |augmentations: u32, rotate: f32| {
         let mut c = usual();
-        (c.config.view.count, c.config.view.rotate) = (augmentations, rotate);
+        c.config.view.count = augmentations;
+        c.config.view.rotate = rotate;
         c.train.iter_mut().chain(&mut c.test).for_each(|r| r["image"] = bytes.clone().into());
         warnings(&c)
     };

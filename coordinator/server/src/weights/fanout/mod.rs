@@ -214,7 +214,9 @@ impl Fanout {
         spread.last = Some((now, transport));
         let hops = spread.tree.depth(id);
         if let (Item::Version(version), Some(peer)) = (item, inside.peers.get_mut(id)) {
-            let (source, bytes, seconds) = (report.source.clone(), report.bytes, report.seconds);
+            let source = report.source.clone();
+            let bytes = report.bytes;
+            let seconds = report.seconds;
             peer.newest = Some(Whence { version, source, transport, bytes, seconds, hops });
         }
     }

@@ -103,7 +103,8 @@ impl Tree {
 
     fn unlink(&mut self, id: &str) {
         if let Some(node) = self.nodes.get_mut(id) {
-            (node.parent, node.holds) = (None, false);
+            node.parent = None;
+            node.holds = false;
         }
     }
 
@@ -202,7 +203,8 @@ mod tests {
     /// Asserts that every worker has a path to the coordinator, and that no relay serves more than `fanout` at once.
     fn sound(tree: &Tree, fanout: usize) {
         for id in tree.nodes.keys() {
-            let (mut at, mut steps) = (id.clone(), 0);
+            let mut at = id.clone();
+            let mut steps = 0;
             while let Some(parent) = tree.nodes.get(&at).and_then(|n| n.parent.clone()) {
                 at = parent;
                 steps += 1;
@@ -271,7 +273,8 @@ mod tests {
             events in prop::collection::vec((0u8..4, 0usize..40, any::<bool>()), 1..200),
         ) {
             let world = World { hosts, quiet };
-            let (mut tree, mut again) = (Tree::default(), Tree::default());
+            let mut tree = Tree::default();
+            let mut again = Tree::default();
             for (kind, n, delta) in events {
                 let id = format!("w{n}");
                 let form = if delta { Form::Delta(1) } else { Form::Whole };

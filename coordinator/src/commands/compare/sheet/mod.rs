@@ -60,12 +60,14 @@ fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
 
 /// Saves all of the file's judgements, or none.
 fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Result<()> {
-    let (differing, path) = (sample.differing().to_vec(), path.display());
+    let differing = sample.differing().to_vec();
+    let path = path.display();
     // For each item of a sheet: the pair as that sheet shows it, and as it is saved.
     let shown =
         |pair| [Pair::clone(pair), pair.by_position(&sample.folder)].map(|shown| (shown.item.clone(), (shown, pair)));
     let by_item: HashMap<String, (Pair, &Pair)> = differing.iter().flat_map(shown).collect();
-    let (mut judged, mut cleared) = (Vec::new(), Vec::new());
+    let mut judged = Vec::new();
+    let mut cleared = Vec::new();
     for read::Entry { line, item, choice } in entries {
         match (by_item.get(item.as_str()), choice) {
             (Some((shown, pair)), Some(choice)) => judged.push((*pair, shown.judgement(*choice))),

@@ -19,7 +19,8 @@ pub(in crate::commands::compare) struct Entry {
 }
 
 pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
-    let (mut entries, mut seen) = (Vec::new(), HashMap::new());
+    let mut entries = Vec::new();
+    let mut seen = HashMap::new();
     for (line, cells) in sheet::read(bytes, [&[ITEM], &[JUDGEMENT, "judgment"]])? {
         let [item, said] = &cells.map(|cell| sheet::plain(&cell));
         if item.is_empty() && said.is_empty() {

@@ -60,7 +60,8 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
         Mode::Pairs => pairs::make(&synthesis)?,
         Mode::Describe => describe::make(&synthesis)?,
     };
-    let (selected, to) = (count(made.len() as u64, "question"), options.to.display());
+    let selected = count(made.len() as u64, "question");
+    let to = options.to.display();
     let summary = Summary { kept: made.len(), seconds: synthesis.asker.seconds.get(), ..summary };
     let Summary { written, valid, new, answerable, .. } = summary;
     print(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
@@ -117,7 +118,8 @@ mod tests {
                 std::fs::create_dir_all(file.parent().unwrap()).unwrap();
                 File::create(file).unwrap();
             }
-            let (first, second) = (claim(work.path()), claim(work.path()).unwrap_err().to_string());
+            let first = claim(work.path());
+            let second = claim(work.path()).unwrap_err().to_string();
             assert_eq!((first.is_ok(), work.path().join("synthesize.lock").exists()), (own, own), "{files}");
             assert!(second.contains(if own { "is using" } else { "holds other files" }), "{files}: {second}");
         }

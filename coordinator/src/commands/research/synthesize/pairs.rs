@@ -34,7 +34,8 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let SynthesisInputs { asker, from, options } = inputs;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     let each = options.each.unwrap_or(16);
-    let (pairs, images) = (count(each.into(), "question"), count(from.len() as u64, "record"));
+    let pairs = count(each.into(), "question");
+    let images = count(from.len() as u64, "record");
     print(&format!("asking for {pairs} with their answers about each of {images} …"));
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
@@ -55,7 +56,8 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
         let record = from.get(pair.from)?;
         let id = format!("{}-{row}", record.row);
         let source = json!({"id": id, "source_row": record.row, "mode": options.mode.name(), "sure": sure});
-        let (answer, question) = (Some(pair.answer.clone()), pair.question);
+        let answer = Some(pair.answer.clone());
+        let question = pair.question;
         Some(Made {
             record: Record { id: Some(id), answer, response: Some(pair.answer), ..about(record, &question) },
             source,

@@ -21,7 +21,8 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let work = asker.work.display();
     let prompts: Vec<Record> = from.iter().map(|r| ask::prompt(r, options.mode, options.ask.as_deref())).collect();
     let each = options.each.unwrap_or(4);
-    let (questions, records) = (count(each.into(), "question"), count(from.len() as u64, "record"));
+    let questions = count(each.into(), "question");
+    let records = count(from.len() as u64, "record");
     print(&format!("asking for {questions} about each of {records} …"));
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
@@ -79,7 +80,9 @@ fn suffix(config: &RunConfig) -> &str {
 /// dropped as paraphrases. Also returns the count before this deduplication.
 fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
-    let (mut selected, mut answerable, mut answers) = (Vec::new(), 0, HashSet::new());
+    let mut selected = Vec::new();
+    let mut answerable = 0;
+    let mut answers = HashSet::new();
     for (question, row) in new.into_iter().zip(0..) {
         let clear = votes.get(&row).filter(|v| (low..=high).contains(&v.agreement));
         if let Some((vote, first)) = clear.and_then(|v| Some((v, v.clusters.first()?))) {

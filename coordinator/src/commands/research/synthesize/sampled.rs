@@ -79,7 +79,8 @@ impl Asker<'_> {
     /// Samples responses to each prompt by starting or resuming the run `name`.
     pub fn ask(&self, name: &str, prompts: &[Record], asking: &Asking<'_>) -> anyhow::Result<Vec<Sampled>> {
         let dir = &self.work.join(name);
-        let (data, images) = (dir.with_extension("parquet"), prompts.iter().any(|r| !r.images.is_empty()));
+        let data = dir.with_extension("parquet");
+        let images = prompts.iter().any(|r| !r.images.is_empty());
         // Write the prompts even when resuming, so that the run can check that they are unchanged.
         write_parquet(&data, prompts)?;
         let config = sampling(self.config, (&data, images), dir, prompts.len(), asking);
@@ -106,14 +107,16 @@ fn sampling(
         DataSection { suffix: asking.suffix.to_owned(), paraphrases: Vec::new(), ..written(&given.data, data, images) };
     c.rollout.prompts_per_step = prompts.div_ceil(steps).max(1) as u32;
     // The minimum group size is two.
-    (c.rollout.group_size, c.rollout.temperature) = (asking.samples.max(2), asking.temperature);
+    c.rollout.group_size = asking.samples.max(2);
+    c.rollout.temperature = asking.temperature;
     c.rollout.repeats = false;
     c.rollout.max_new_tokens = asking.longest.map_or(c.rollout.max_new_tokens, |n| n.min(c.rollout.max_new_tokens));
     if asking.longest.is_some() {
         // Families that reason before they answer would use up these few tokens.
         c.template.thinking = Thinking::Off;
     }
-    (c.vote.band_low, c.vote.band_high) = (0.0, 0.0);
+    c.vote.band_low = 0.0;
+    c.vote.band_high = 0.0;
     if !asking.answers {
         c.vote.extract_command.clear();
     }

@@ -85,7 +85,8 @@ pub(super) struct Cost {
 impl Cost {
     /// Reads the cost of the finished run in `dir`.
     pub fn of(dir: &Path) -> anyhow::Result<Self> {
-        let (report, path): (Value, _) = (read_json(&dir.join(REPORT))?, dir.join("metrics.jsonl"));
+        let report: Value = read_json(&dir.join(REPORT))?;
+        let path = dir.join("metrics.jsonl");
         let steps = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let tokens =
             steps.lines().filter_map(|step| serde_json::from_str::<Value>(step).ok()?["tokens"].as_f64()).sum();

@@ -21,7 +21,8 @@ pub(super) fn svg(tests: &[&str], rows: &[Row]) -> String {
         y += 1.8 * LINE;
         out += &text(8.0, y, r#" font-weight="bold""#, &format!("trained on {}", block[0].train));
         for (at, test) in tests.iter().enumerate() {
-            let (zero, length) = (x(at, 0.0), LINE * block.len() as f64);
+            let zero = x(at, 0.0);
+            let length = LINE * block.len() as f64;
             out += &text(zero, y, r#" font-weight="bold""#, test);
             out += &format!(r##"<path d="M{zero:.1} {:.1}v{length}" stroke="#888"/>"##, y + 5.0);
         }
@@ -31,7 +32,8 @@ pub(super) fn svg(tests: &[&str], rows: &[Row]) -> String {
             out.extend((0..tests.len()).filter_map(|at| Some(bar(change(row, at)?, |share| x(at, share), y))));
         }
     }
-    let (width, height) = (NAMES + PANEL * tests.len().max(2) as f64, y + LINE);
+    let width = NAMES + PANEL * tests.len().max(2) as f64;
+    let height = y + LINE;
     format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height:.0}" font-family="sans-serif" font-size="12" fill="#222"><rect width="100%" height="100%" fill="#fff"/>{out}</svg>"##
     ) + "\n"

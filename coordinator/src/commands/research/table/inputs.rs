@@ -24,7 +24,8 @@ impl Inputs {
     pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
         let mut files = quorum_output::Inputs::default();
         let mut printed = BTreeSet::new();
-        let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
+        let mut inputs = Self::default();
+        let mut models = BTreeMap::<String, String>::new();
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
             let arguments = if trains { training(spec, data) } else { evaluation(spec, data) };
             let config = hub::fetched(settings(spec, &arguments)?, Part::Whole)?;

@@ -125,7 +125,8 @@ fn write(
     files: &[Output; 3],
 ) -> anyhow::Result<()> {
     let names = columns.with_mean(spec.evaluated().map(|set| set.name.as_str()).collect(), |_| "all tests");
-    let (start, rows) = (columns.start_model()?, rows(spec, columns, done)?);
+    let start = columns.start_model()?;
+    let rows = rows(spec, columns, done)?;
     let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(spec) + &text::synthesized(&rows);
     let reported = &names[..names.len() - usize::from(spec.tuning.is_some())];
     let contents = [&markdown, &text::csv(&names, &start, &rows), &chart::svg(reported, &rows)];

@@ -53,7 +53,9 @@ impl Cell<'_> {
     pub fn parts(&self, spec: &TableSpec) -> Vec<Part> {
         let dir = spec.out.join(self.name());
         let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
-        let (mut model, mut made, mut parts) = (None::<PathBuf>, None::<PathBuf>, Vec::new());
+        let mut model = None::<PathBuf>;
+        let mut made = None::<PathBuf>;
+        let mut parts = Vec::new();
         for (stage, number) in self.method.stages().iter().zip(1..) {
             let own = stage.settings();
             // The bundled settings that fit the method.

@@ -33,7 +33,8 @@ impl Program<'_> {
     pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<Finished>> {
         let dir = self.spec.out.join(cell.name());
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
-        let (mut done, mut so_far) = (Finished::default(), self.inputs.train(cell.train));
+        let mut done = Finished::default();
+        let mut so_far = self.inputs.train(cell.train);
         for part in cell.parts(self.spec) {
             so_far.extend([resolved(self.spec, &part.arguments)?, part.synthesize.clone()].concat());
             self.same(&part.result, &so_far)?;
@@ -92,7 +93,8 @@ impl Program<'_> {
 
     /// Saves a result's arguments next to it, or checks that they are unchanged if the result already exists.
     fn same(&self, result: &Path, arguments: &[String]) -> anyhow::Result<()> {
-        let (beside, text) = (suffixed(result, ".args"), arguments.join("\n") + "\n");
+        let beside = suffixed(result, ".args");
+        let text = arguments.join("\n") + "\n";
         if let Some(before) = std::fs::read_to_string(&beside).ok().filter(|_| result.exists()) {
             let changed = before.lines().zip(text.lines()).find(|(a, b)| a != b);
             ensure!(

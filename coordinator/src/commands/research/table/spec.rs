@@ -102,7 +102,8 @@ pub(super) struct Data {
 impl Method {
     /// Rejects a method whose name implies a recipe that it would not run.
     fn check(&self) -> anyhow::Result<()> {
-        let (name, stages) = (&self.name, self.stages());
+        let name = &self.name;
+        let stages = self.stages();
         let known: Vec<&str> = methods().map(|(name, _)| name).collect();
         let recipe = stages.last().and_then(|stage| stage.recipe.as_deref());
         ensure!(

@@ -55,7 +55,8 @@ impl Scores {
             };
             [method.name.clone()].into_iter().chain(self.each(&method.name).enumerate().map(shown)).collect()
         });
-        let (on, train) = (&tuning.validation.name, &tuning.train);
+        let on = &tuning.validation.name;
+        let train = &tuning.train;
         format!("\nTuning: greedy accuracy on {on} after one run on {train}, %; bold = chosen\n\n{}", grid(head, rows))
     }
 }

@@ -224,7 +224,9 @@ fn linear_solution(f: &Expr, unknown: &str, r: Reading<'_>) -> Option<Value> {
 /// Returns the slope and intercept of `f`, if it is linear in `unknown` with a constant, non-zero slope.
 fn line(f: &Expr, unknown: &str, r: Reading<'_>) -> Option<(Value, Value)> {
     let at = |n| eval(f, &Env { set: Some((unknown, n)), ..env(r) });
-    let (f0, f1, f2) = (at(0)?, at(1)?, at(2)?);
+    let f0 = at(0)?;
+    let f1 = at(1)?;
+    let f2 = at(2)?;
     let slope = f1.sub(&f0);
     let bends = !f2.sub(&f1).sub(&slope).is_zero();
     (!bends && slope.is_constant() && !slope.is_zero()).then_some((slope, f0))

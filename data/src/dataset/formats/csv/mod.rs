@@ -29,7 +29,8 @@ struct Csv {
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let io = |e| DataError::io(path, e);
-    let (text, tidy) = (TextFile::open(path, options.rules())?, options.rules().dialects);
+    let text = TextFile::open(path, options.rules())?;
+    let tidy = options.rules().dialects;
     let first = text.reader(0).map_err(io)?.fill_buf().map_err(io)?.to_vec();
     let unmarked = first.strip_prefix(BOM).unwrap_or(&first);
     let tabs = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("tsv") || e.eq_ignore_ascii_case("tab"));
@@ -78,12 +79,14 @@ impl Csv {
         let is_small = |cells: &Vec<Cell>| cells.iter().map(Cell::size).sum::<usize>() < 1 << 20;
         let rows: Vec<_> = first.filter_map(|(at, cells)| Some((at, cells.ok().filter(is_small)?))).collect();
         let Some((at, known)) = grid::header(rows.iter().map(|(_, cells)| cells), options) else { return Ok(0) };
-        (self.start, self.names) = (rows[at].0, Names::of(&rows[at].1));
+        self.start = rows[at].0;
+        self.names = Names::of(&rows[at].1);
         Ok(known)
     }
 
     fn row(&self, mut cells: Vec<Cell>, projection: &Projection) -> Result<Cell, Fault> {
-        let (found, named) = (cells.len(), self.names.0.len());
+        let found = cells.len();
+        let named = self.names.0.len();
         let too_few = self.names.0.iter().skip(found).any(|name| !self.tidy || !name.is_empty());
         if too_few || cells.iter().skip(named).any(|cell| *cell != Cell::Null) {
             let by = match self.dialect.delimiter {
@@ -100,7 +103,8 @@ impl Csv {
     }
 
     fn reread(&self, at: Position) -> Reread {
-        let (text, dialect) = (self.text.clone(), self.dialect);
+        let text = self.text.clone();
+        let dialect = self.dialect;
         Arc::new(move || {
             let record = Records::new(&text, dialect, at)?.next().transpose()?;
             Ok(Cell::List(record.and_then(|(_, cells)| cells.ok()).unwrap_or_default()))

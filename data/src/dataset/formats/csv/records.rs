@@ -73,7 +73,8 @@ impl<'a> Records<'a> {
     }
 
     fn read(&mut self) -> io::Result<Option<Record>> {
-        let (mut record, before) = (ByteRecord::new(), self.reader.position().byte());
+        let mut record = ByteRecord::new();
+        let before = self.reader.position().byte();
         if !self.reader.read_byte_record(&mut record)? {
             return Ok(None);
         }
@@ -84,7 +85,8 @@ impl<'a> Records<'a> {
         let mark = if before == 0 && raw.starts_with(BOM) { BOM.len() } else { 0 };
         let (blank, raw) = raw.split_at(mark + raw.iter().skip(mark).take_while(|b| is_break(b)).count());
         self.advance(blank);
-        let (start, Dialect { delimiter, max, stray_quotes }) = (self.at, self.dialect);
+        let start = self.at;
+        let Dialect { delimiter, max, stray_quotes } = self.dialect;
         let unclosed = start.offset + raw.len() as u64 == self.length + END.len() as u64;
         let cut_off = || unclosed && delimiter != b'\t' && lines(raw).count() == 1;
         if stray_quotes && raw.contains(&b'"') && !cut_off() && has_stray_quote(raw, &record, delimiter) {

@@ -101,7 +101,8 @@ impl Group {
         let near = held.take().filter(|c| Arc::ptr_eq(&c.group, self) && (c.at..=c.at + NEAR).contains(&index));
         let mut cursor = near.map_or_else(|| self.cursor(index), Ok)?;
         while cursor.at < index {
-            (cursor.at, cursor.row) = (cursor.at + 1, cursor.reader.read()?.unwrap_or_default());
+            cursor.row = cursor.reader.read()?.unwrap_or_default();
+            cursor.at += 1;
         }
         Ok(held.insert(cursor).row.clone())
     }

@@ -13,7 +13,8 @@ pub(super) struct LeafReader(Box<dyn FnMut() -> Result<Option<Cell>, RowsError> 
 impl LeafReader {
     /// A reader that begins at row `first`. Byte arrays are text unless `binary`.
     pub fn new(leaf: &Leaf, reader: ColumnReader, binary: bool, first: usize) -> Result<Self, RowsError> {
-        let (unsigned, leaf) = (leaf.unsigned, leaf.clone());
+        let unsigned = leaf.unsigned;
+        let leaf = leaf.clone();
         // Copied, so that a row does not keep its whole page in memory.
         let bytes = move |data: &[u8]| match str::from_utf8(data) {
             Ok(text) if !binary => Cell::Text(text.to_owned()),
@@ -41,7 +42,8 @@ impl LeafReader {
     ) -> Result<Self, RowsError> {
         reader.skip_records(first)?;
         Ok(Self(Box::new(move || {
-            let (mut definition, mut values) = (Vec::new(), Vec::new());
+            let mut definition = Vec::new();
+            let mut values = Vec::new();
             let (rows, _, levels) =
                 reader.read_records(1, Some(&mut definition), Some(&mut Vec::new()), &mut values)?;
             Ok((rows.max(levels) > 0).then(|| row(&leaf, &definition, values.into_iter().map(&cell))))

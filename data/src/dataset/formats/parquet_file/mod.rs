@@ -101,7 +101,8 @@ impl Table for Parquet {
 
 impl Parquet {
     fn rows(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
-        let (path, schema) = (&self.path, self.reader.metadata().file_metadata().schema_descr());
+        let path = &self.path;
+        let schema = self.reader.metadata().file_metadata().schema_descr();
         let columns = projection.iter().filter_map(|&(name, role)| match role {
             SAMPLED => Column::of(path, schema, name, "image").ok().map(Ok),
             _ => Some(Column::of(path, schema, name, role)),
@@ -112,7 +113,8 @@ impl Parquet {
             let group = self.reader.get_row_group(index).map_err(|e| broken(path, e))?;
             readable(path, &columns, group.as_ref())?;
             let mut reader = GroupReader::new(&columns, group.as_ref(), 0).map_err(|e| broken(path, e))?;
-            let (again, mut rows) = (Arc::new(Group { path: path.clone(), columns: columns.clone(), index }), 0);
+            let again = Arc::new(Group { path: path.clone(), columns: columns.clone(), index });
+            let mut rows = 0;
             while let Some(mut cells) = reader.read().map_err(|e| broken(path, e))? {
                 self.features.name_classes(&mut cells);
                 let again = again.clone();
@@ -120,7 +122,8 @@ impl Parquet {
                 if sink(Row { number, line: None, cells: Ok(cells), reread: Some(reread) }).is_break() {
                     return Ok(());
                 }
-                (number, rows) = (number + 1, rows + 1);
+                number = number + 1;
+                rows = rows + 1;
             }
             let promised = group.metadata().num_rows();
             if i64::try_from(rows) != Ok(promised) {

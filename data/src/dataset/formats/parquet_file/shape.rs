@@ -183,7 +183,8 @@ fn image(schema: &SchemaDescriptor, columns: &[(usize, &ColumnDescriptor)], dept
             is_bytes(c) && c.path().parts().len() > depth && c.path().parts().last().is_some_and(|p| p == name)
         })
     };
-    let (mut bytes, mut path) = (named("bytes"), named("path"));
+    let mut bytes = named("bytes");
+    let mut path = named("path");
     if let ([one], None, None) = (columns, bytes, path) {
         match is_text(one.1) {
             true => path = Some(one),
@@ -192,7 +193,8 @@ fn image(schema: &SchemaDescriptor, columns: &[(usize, &ColumnDescriptor)], dept
         }
     }
     let leaf = |found: Option<&(usize, &ColumnDescriptor)>| found.map(|(i, c)| leaf(schema, *i, c));
-    let (bytes, path) = (leaf(bytes), leaf(path));
+    let bytes = leaf(bytes);
+    let path = leaf(path);
     let levels: Vec<i16> = [&bytes, &path].into_iter().flatten().map(|l| l.repetition).collect();
     let repetition = *levels.first()?;
     (repetition <= 1 && levels.iter().all(|l| *l == repetition)).then_some(Shape::Image { bytes, path })
@@ -230,7 +232,8 @@ fn texts(
 
 fn leaf(schema: &SchemaDescriptor, index: usize, column: &ColumnDescriptor) -> Leaf {
     let mut node = schema.root_schema();
-    let (mut level, mut element_level) = (0, 0);
+    let mut level = 0;
+    let mut element_level = 0;
     for part in column.path().parts() {
         let fields = if node.is_group() { node.get_fields() } else { &[] };
         let Some(child) = fields.iter().find(|f| f.name() == part) else { break };

@@ -141,7 +141,8 @@ impl Stub {
     }
 
     fn load_adapter(&self, body: &Value) -> Response {
-        let (name, dir) = (body["lora_name"].as_str().unwrap(), Path::new(body["lora_path"].as_str().unwrap()));
+        let name = body["lora_name"].as_str().unwrap();
+        let dir = Path::new(body["lora_path"].as_str().unwrap());
         let mut inside = self.inside();
         if inside.adapters.contains_key(name) {
             return (StatusCode::BAD_REQUEST, "The lora adapter has already been loaded.").into_response();
@@ -157,7 +158,8 @@ impl Stub {
     }
 
     fn label(&self, label: &Value) {
-        let (label, mut inside) = (label.as_str().unwrap(), self.inside());
+        let label = label.as_str().unwrap();
+        let mut inside = self.inside();
         inside.loaded.push(label.into());
         inside.label = label.into();
     }
@@ -328,7 +330,8 @@ async fn generate(stub: Stub, body: Value, translate: fn(Value) -> Value) -> Res
         Some(Fault::Restarted) => {
             let weights = stub.checkpoint.load_weights().unwrap();
             let mut inside = stub.inside();
-            (inside.weights, inside.label) = (weights, "default".into());
+            inside.weights = weights;
+            inside.label = "default".into();
             drop(inside);
             Json(translate(stub.generate(&body, fault))).into_response()
         }

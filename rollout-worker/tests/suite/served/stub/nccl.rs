@@ -14,7 +14,8 @@ pub fn receive(stub: &Stub, update: &Value) {
     let id = base64::engine::general_purpose::STANDARD.decode(init["nccl_unique_id_b64"].as_str().unwrap()).unwrap();
     let [rank, world] = ["rank_offset", "world_size"].map(|key| init[key].as_u64().unwrap() as usize);
     let timeout = Timeout { deadline: Duration::from_secs(30), interrupt: Arc::new(|| None) };
-    let (mut group, start) = (Communicator::form(&id, rank, world, 1, timeout).unwrap(), Instant::now());
+    let mut group = Communicator::form(&id, rank, world, 1, timeout).unwrap();
+    let start = Instant::now();
     let address = at(group.prepare("room", start, 4 * stub.checkpoint.layout.total()).unwrap(), 0);
     // SAFETY: the buffer has room for the whole model.
     group.call("greeting", start, |n, c, s| unsafe { (n.all_reduce)(address, address, 1, FLOAT, SUM, c, s) }).unwrap();
