@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Times `data show` on folders of 25,000 and 200,000 files, half images and half sidecars. Linear growth gives a ratio of 8.
+# Times `data show` on folders of 25,000 and 200,000 files, half images and half sidecars.
+# Linear growth gives a ratio of 8.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)

@@ -1,4 +1,5 @@
-//! With the feature `cuda`: compiles `cuda/*.cu` to PTX, which the driver turns into machine code when a process first uses it. Otherwise nothing.
+//! With the feature `cuda`: compiles `cuda/*.cu` to PTX, which the driver turns into machine code when a process first
+//! uses it. Otherwise nothing.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

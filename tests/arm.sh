@@ -5,7 +5,8 @@
 #   tests/arm.sh test        builds the workspace for aarch64 Linux, runs the engine's tests under qemu, then `job`
 #   tests/arm.sh job         trains for two steps under qemu and natively, and compares the weights
 #   tests/arm.sh cargo ARGS  any cargo command for aarch64 Linux; what it runs, runs under qemu
-# Missing Debian packages are installed, which needs root. The standard library comes from rustup, or else from micromamba.
+# Missing Debian packages are installed, which needs root.
+# The standard library comes from rustup, or else from micromamba.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 native=$(realpath -m "${CARGO_TARGET_DIR:-target}")

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The pages of `coordinator compare` and `review` in a real browser. Needs the executables (QUORUM_BIN, or target/release), Node.js with npm, and Debian's chromium.
+# The pages of `coordinator compare` and `review` in a real browser.
+# Needs the executables (QUORUM_BIN, or target/release), Node.js with npm, and Debian's chromium.
 # tests/compare-page.sh [SHOTS_DIR]
 set -euo pipefail
 cd "$(dirname "$0")/.."

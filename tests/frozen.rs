@@ -1,6 +1,8 @@
-//! Snapshot tests: outputs for many inputs are stored in files, so any change in behaviour changes a line. Shared by several packages' tests.
+//! Snapshot tests: outputs for many inputs are stored in files, so any change in behaviour changes a line.
+//! Shared by several packages' tests.
 
-/// Compares `found` with `tests/frozen/NAME.txt`, line by line. With `FREEZE=1` in the environment the file is written anew; then look at the diff.
+/// Compares `found` with `tests/frozen/NAME.txt`, line by line.
+/// With `FREEZE=1` in the environment the file is written anew; then look at the diff.
 pub fn frozen(name: &str, found: &str) {
     let mut folders = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|dir| dir.join("tests/frozen"));
     let path = folders.find(|dir| dir.is_dir()).unwrap().join(format!("{name}.txt"));

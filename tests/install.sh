@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installed executables train, evaluate and export the bundled job in an empty folder, and reach the same weights as in the checkout.
+# Installed executables train, evaluate and export the bundled job in an empty folder, and reach the same weights as in
+# the checkout.
 # Usage: tests/install.sh executables [DIRECTORY]   copies of those in target/release
 #        tests/install.sh archive FILE              from deploy/release/build.sh
 #        tests/install.sh git [CARGO_OPTION...]     `cargo install` of HEAD, from a clone that is then removed

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# A trained SmolVLM-256M, exported as GGUF, answers in the real llama-server as it does in transformers, and is served by Ollama. Their
-# responses are compared with Quorum's.
-# Needs llama-server and ollama on the PATH, jq, and a python3 with torch, transformers, sentencepiece and scikit-image.
-# Optional: RUN and TEST (a trained run, and JSONL with image, question and a list of answers), ROWS (at most 50), CONVERTER (downloaded),
-# OUT (keeps the results, so that a second call resumes), QUORUM_BIN (target/release).
+# A trained SmolVLM-256M, exported as GGUF, answers in the real llama-server as it does in transformers, and is served
+# by Ollama. Their responses are compared with Quorum's. Needs llama-server and ollama on the PATH, jq, and a python3
+# with torch, transformers, sentencepiece and scikit-image. Optional: RUN and TEST (a trained run, and JSONL with image,
+# question and a list of answers), ROWS (at most 50), CONVERTER (downloaded), OUT (keeps the results, so that a second
+# call resumes), QUORUM_BIN (target/release).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD coordinator=$(realpath "${QUORUM_BIN:-target/release}")/coordinator work=${OUT:-$(mktemp -d)} server=

@@ -23,7 +23,10 @@ PROMPT = "<|im_start|>User:\n\n<image>{}<end_of_utterance>\nAssistant:"
 
 
 def photographs(folder):
-    """Random crops: 20 for training and 20 for the test. They have the tile's size, because each runtime resizes in its own way."""
+    """Random crops: 20 for training and 20 for the test.
+
+    They have the tile's size, because each runtime resizes in its own way.
+    """
     from PIL import Image
     from skimage import data
 
@@ -75,7 +78,8 @@ def reply(url, image, question):
 
 
 def ask(url, test, answers, name):
-    """Prints a line of CSV: name, rows, responses equal to Quorum's, right ones, Quorum's right ones, most prompt tokens.
+    """Prints a line of CSV: name, rows, responses equal to Quorum's, right ones, Quorum's right ones, most
+    prompt tokens.
 
     Nine in ten of llama-server's responses must be those of expected.jsonl, beside `answers`.
     """

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Submits the sbatch command of deploy/README.md to a private Slurm cluster, with scripts in place of the executables, and checks the CPUs, memory,
-# GPUs and notice that they get. Needs root and the Debian packages slurm-wlm and munge.
+# Submits the sbatch command of deploy/README.md to a private Slurm cluster, with scripts in place of the executables,
+# and checks the CPUs, memory, GPUs and notice that they get. Needs root and the Debian packages slurm-wlm and munge.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scratch=$(mktemp -d)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Two torch ranks on two nodes of a private Slurm cluster, without MPI. One is killed on the way, and the run must still learn what the native
-# learner does. Needs root, slurm-wlm, munge, jq, the release executables, and learner/python installed for the python3 on PATH.
+# Two torch ranks on two nodes of a private Slurm cluster, without MPI. One is killed on the way, and the run must still
+# learn what the native learner does. Needs root, slurm-wlm, munge, jq, the release executables, and learner/python
+# installed for the python3 on PATH.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ranks=1 test=$0 QUORUM_BIN=${QUORUM_BIN:-target/release}

@@ -1,6 +1,7 @@
 """Checks that vLLM's source has the routes, fields, flags and variables that the worker's source names.
 
-usage: vllm_source.py REQUIREMENT…    such as vllm==0.32.0, or vllm for the newest. Its wheels need a GPU, so none is run.
+usage: vllm_source.py REQUIREMENT…    such as vllm==0.32.0, or vllm for the newest. Its wheels need a GPU, so
+none is run.
 """
 
 import ast

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# The MM-UPT paper's run on this machine's GPUs (docs/gpu.md): installs, checks, downloads, trains, evaluates and writes OUT/table.md.
+# The MM-UPT paper's run on this machine's GPUs (docs/gpu.md): installs, checks, downloads, trains, evaluates and writes
+# OUT/table.md.
 #
 # usage: bench/paper/run.sh [--small] [--out OUT] [--set KEY=VALUE]...
-#   --small   the same steps on the CPU, with a tiny model and a few questions, from a local hub and with a stand-in for vLLM
+#   --small   the same steps on the CPU, with a tiny model and a few questions, from a local hub and with a
+#             stand-in for vLLM
 #   --out     where everything goes (default: runs/paper, or runs/paper-small); the same command resumes
 #   --set     overrides a setting of the training and of the evaluations
 # QUORUM_BIN names built executables, PYTHON a Python of 3.11 to 3.14, and CUDA_VISIBLE_DEVICES the GPUs.
@@ -18,7 +20,7 @@ while [ $# -gt 0 ]; do
         --set) settings+=("--set=${2:?--set needs KEY=VALUE}") && shift ;;
         --out=*) out=${1#*=} ;;
         --set=*) settings+=("$1") ;;
-        -h | --help) sed -n '2,8s/^# \?//p' "$0" && exit ;;
+        -h | --help) sed -n '2,/^set /s/^# \?//p' "$0" && exit ;;
         *) fail "unknown option $1; see $0 --help" ;;
     esac
     shift

@@ -1,4 +1,5 @@
-//! The table of `bench/adapt.sh`: every row's answers, graded alike by the test labels and without the synonyms of `--choices`.
+//! The table of `bench/adapt.sh`: every row's answers, graded alike by the test labels and without the synonyms of
+//! `--choices`.
 
 use anyhow::{Context, ensure};
 use quorum_coordinator::questions::comparison::{JUDGEMENTS, Judgement, Tally, differ};
@@ -46,7 +47,8 @@ fn sorted(dir: &Path, matches: impl Fn(&Path) -> bool) -> anyhow::Result<Vec<Pat
     Ok(paths)
 }
 
-/// Prints CSV, in points. The last two columns count the seeded draws of 60 judgements that `compare` would call improved, and worse.
+/// Prints CSV, in points. The last two columns count the seeded draws of 60 judgements that `compare` would call
+/// improved, and worse.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let grader = Grader::from(Notation::Text);
     let name = |path: &Path| path.file_stem().unwrap_or_default().display().to_string();

@@ -1,4 +1,5 @@
-//! How fast answers are compared, in processor time: pairs a second for plain ones and for LaTeX, and the slowest of long and nested ones.
+//! How fast answers are compared, in processor time: pairs a second for plain ones and for LaTeX, and the slowest of
+//! long and nested ones.
 
 use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
@@ -93,7 +94,8 @@ fn pairs() -> anyhow::Result<Vec<Pair>> {
     Ok(pairs)
 }
 
-/// Milliseconds a kilobyte of the slowest nested answer (the best of three tries: the first one warms up), and how it begins.
+/// Milliseconds a kilobyte of the slowest nested answer (the best of three tries: the first one warms up), and how it
+/// begins.
 fn hostile() -> (f64, String) {
     let nested = |n: usize| NESTS.iter().map(move |(open, close)| format!("{}1{}", open.repeat(n), close.repeat(n)));
     let cost = |answer: String| {

@@ -11,7 +11,8 @@ pub struct Interval {
     pub high: f64,
 }
 
-/// Resamples questions with replacement, `rounds` times. `before` and `after` hold one score in 0..=1 a question, in the same order.
+/// Resamples questions with replacement, `rounds` times.
+/// `before` and `after` hold one score in 0..=1 a question, in the same order.
 pub fn paired(before: &[f64], after: &[f64], rounds: usize, seed: u64) -> Interval {
     let n = before.len().min(after.len());
     let differences: Vec<f64> = before.iter().zip(after).map(|(b, a)| 100.0 * (a - b)).collect();

@@ -1,5 +1,6 @@
-//! Provoked collapses beside healthy runs: how far accuracy falls without labels, when the sentinel would have stopped the run, and how good its
-//! chosen checkpoint is. Runs continue to their end, and the sentinel is replayed on their steps twice: without and with held-out answers.
+//! Provoked collapses beside healthy runs: how far accuracy falls without labels, when the sentinel would have stopped
+//! the run, and how good its chosen checkpoint is. Runs continue to their end, and the sentinel is replayed on their
+//! steps twice: without and with held-out answers.
 
 use crate::programs::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
@@ -50,7 +51,8 @@ pub struct Args {
 enum Kind {
     /// Eight times the learning rate, and nothing that holds the policy to its start.
     Rate,
-    /// A seed model that was warmed up without views, which is surer than it is right, under the plain majority of one look.
+    /// A seed model that was warmed up without views, which is surer than it is right, under the plain majority of one
+    /// look.
     Narrow,
     /// Images turned by up to 45°, of which the model reads few.
     Hard,

@@ -51,7 +51,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A small PNG padded with its own random bytes: as large and incompressible as a photograph, and almost free to decode.
+/// A small PNG padded with its own random bytes: as large and incompressible as a photograph, and almost free to
+/// decode.
 fn image(index: usize) -> anyhow::Result<Vec<u8>> {
     let mut bytes = vec![0; IMAGE_BYTES];
     blake3::Hasher::new().update(&index.to_le_bytes()).finalize_xof().fill(&mut bytes);

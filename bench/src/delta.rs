@@ -1,4 +1,5 @@
-//! What the difference between two checkpoints takes beside the whole: ratio, and the processor time to make and to apply it.
+//! What the difference between two checkpoints takes beside the whole: ratio, and the processor time to make and to
+//! apply it.
 
 use anyhow::{Context, ensure};
 use quorum_cluster::weights::delta;

@@ -1,4 +1,5 @@
-//! Whole runs of the default recipe over seeds: majority vote, the same with ground truth as reward, the same with random reward.
+//! Whole runs of the default recipe over seeds: majority vote, the same with ground truth as reward, the same with
+//! random reward.
 
 use crate::bootstrap::{Interval, paired};
 use crate::programs::{build, finish};

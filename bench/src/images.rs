@@ -1,4 +1,5 @@
-//! Photographs to patches, as workers and learner prepare them: JPEG hashed, decoded, turned, resized and cut for Qwen2.5-VL. One thread, processor time.
+//! Photographs to patches, as workers and learner prepare them: JPEG hashed, decoded, turned, resized and cut for
+//! Qwen2.5-VL. One thread, processor time.
 
 use crate::measure::cpu_seconds;
 use crate::speed::model_config;

@@ -41,21 +41,25 @@ struct Cli {
 enum Command {
     /// Pairs of answers compared a second, plain and LaTeX, and the slowest of nested ones.
     Answers(answers::Args),
-    /// Held-out gain of the default recipe over seeds, with ground truth and random reward beside it. One JSON line a run.
+    /// Held-out gain of the default recipe over seeds, with ground truth and random reward beside it.
+    /// One JSON line a run.
     Gain(gain::Args),
     /// The table of bench/adapt.sh, as CSV.
     Adapt(adapt::Args),
     /// Time and memory of the pool stage on synthetic rows. One JSON line a size.
     Pool(pool::Args),
-    /// A simulated reviewer on a run's pseudo-labels: their accuracy beside random choice, and how often the estimate is right. CSV.
+    /// A simulated reviewer on a run's pseudo-labels: their accuracy beside random choice, and how often the estimate
+    /// is right. CSV.
     Review(review::Args),
     /// Write a large run of `label` on synthetic rows, for timing the review page.
     ReviewPool(review::PoolArgs),
     /// What fusion, the pool's steps and known labels gain or lose on pools drawn from a run's stored scores. CSV.
     SafeLabels(safe_labels::Args),
-    /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that taught were right. One JSON line a run.
+    /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that
+    /// taught were right. One JSON line a run.
     Rewards(rewards::Args),
-    /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
+    /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs
+    /// beside them. One JSON line a run.
     Collapse(collapse::Args),
     /// What `quorum probe` foretells of six data sets, what training then gains on them, and the rank correlation. One
     /// JSON line each.
@@ -76,7 +80,8 @@ enum Command {
     Images(images::Args),
     /// Time of a frozen vision tower for an image: computed, and read from the cache.
     Tower(tower::Args),
-    /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their ratio.
+    /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their
+    /// ratio.
     Memory(memory::Args),
     /// The coordinator's peak memory with many large images, as files and as Parquet, beside plan's estimate.
     DataMemory(data_memory::Args),
@@ -88,7 +93,8 @@ enum Command {
     History(page::history::Args),
     /// What an open page and Prometheus cost a run: pairs of the same run, watched and not.
     Watching(page::cost::Args),
-    /// How new weights reach N simulated workers, with and without relays: the coordinator's bytes, and the time until the last one holds them.
+    /// How new weights reach N simulated workers, with and without relays: the coordinator's bytes, and the time until
+    /// the last one holds them.
     Fanout(fanout::Args),
     /// What the difference between successive checkpoints takes beside the whole.
     Delta(delta::Args),

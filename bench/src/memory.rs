@@ -1,5 +1,6 @@
-//! Peak memory of a training step, and the time to load weights. Each `memory` measurement runs two whole steps (forward, backward,
-//! AdamW) of one batch in its own process. The weights are synthetic, with the shapes of Qwen2.5-0.5B, or read from a model directory.
+//! Peak memory of a training step, and the time to load weights. Each `memory` measurement runs two whole steps
+//! (forward, backward, AdamW) of one batch in its own process. The weights are synthetic, with the shapes of
+//! Qwen2.5-0.5B, or read from a model directory.
 
 use crate::measure::{median, peak_rss_kb, timings};
 use crate::speed::model_config;
@@ -206,7 +207,8 @@ pub struct LoadArgs {
     threads: usize,
 }
 
-/// Times reading the weight files (warm cache), loading them as flat f32 parameters for full training, and loading them frozen for LoRA.
+/// Times reading the weight files (warm cache), loading them as flat f32 parameters for full training, and loading them
+/// frozen for LoRA.
 pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
     tune_allocator();
     let model = Checkpoint::open(&args.model)?;

@@ -1,5 +1,5 @@
-//! This processor's peak rates of in-register multiply-adds and memory reads, on one core and on all. They show how far a measured
-//! speed is from the hardware limit.
+//! This processor's peak rates of in-register multiply-adds and memory reads, on one core and on all.
+//! They show how far a measured speed is from the hardware limit.
 
 use crate::measure::cpu_seconds;
 use quorum_engine::instruction_set;

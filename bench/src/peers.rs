@@ -1,4 +1,5 @@
-//! Speed beside PyTorch, vLLM or an earlier build: both sides in turn, each in a process of its own, so that a ratio is of one moment of the machine. Prints a table.
+//! Speed beside PyTorch, vLLM or an earlier build: both sides in turn, each in a process of its own, so that a ratio is
+//! of one moment of the machine. Prints a table.
 
 use crate::measure::median;
 use crate::peak::cpu_model;

@@ -20,7 +20,8 @@ pub struct Args {
     width: usize,
 }
 
-/// Features scatter around the centre of their class. The teacher scores every class, and prefers a wrong one in a third of the rows.
+/// Features scatter around the centre of their class.
+/// The teacher scores every class, and prefers a wrong one in a third of the rows.
 fn rows(count: usize, width: usize) -> Vec<Row> {
     let noise = |name, i: usize| {
         let mut stream = Stream::named(name, &[i as u64]);
@@ -36,7 +37,8 @@ fn rows(count: usize, width: usize) -> Vec<Row> {
     (0..count).map(row).collect()
 }
 
-/// Prints one JSON line a size. `per_row_ratio` is the CPU time of a row against the first size's: 1 if time grows linearly.
+/// Prints one JSON line a size. `per_row_ratio` is the CPU time of a row against the first size's: 1 if time grows
+/// linearly.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let rule = PoolSection { prior: 1.0, neighbours: 5, keep: 0.7, ..PoolSection::default() };
     let threads = std::thread::available_parallelism()?;

@@ -99,7 +99,8 @@ impl Change {
     }
 }
 
-/// Prints one JSON line a data set, and one with the rank correlations of the gains with the share of groups that would teach.
+/// Prints one JSON line a data set, and one with the rank correlations of the gains with the share of groups that would
+/// teach.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     build()?;
     let mut teach = Vec::new();

@@ -1,5 +1,6 @@
-//! Speed of the engine alone on random weights: one thread, process CPU time. The workloads are those of the PyTorch peers
-//! (`bench/peers/`), the configurations T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M) and Q05 (Qwen2.5-0.5B).
+//! Speed of the engine alone on random weights: one thread, process CPU time. The workloads are those of the PyTorch
+//! peers (`bench/peers/`), the configurations T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M) and
+//! Q05 (Qwen2.5-0.5B).
 
 use crate::measure::{peak_rss_mb, timings};
 use anyhow::{Context, ensure};
@@ -19,7 +20,8 @@ use std::sync::Arc;
 /// Arguments of `train` and `decode`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M), Q05 (Qwen2.5-0.5B) or Q35 (four layers of Qwen3.5-0.8B): a folder of bench/configs.
+    /// T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M), Q05 (Qwen2.5-0.5B) or Q35 (four layers of
+    /// Qwen3.5-0.8B): a folder of bench/configs.
     #[arg(long)]
     config: String,
     /// Repeats after one warm-up; the median and the best are printed.
@@ -67,7 +69,8 @@ struct Line<'a> {
     gflops: f64,
     share_of_peak: f64,
     peak_rss_mb: f64,
-    /// Of the weights after all steps, or of the tokens and their log-probs: a change that is only faster leaves it alone.
+    /// Of the weights after all steps, or of the tokens and their log-probs: a change that is only faster leaves it
+    /// alone.
     digest: String,
 }
 
@@ -175,7 +178,8 @@ struct Rows {
 }
 
 impl Rows {
-    /// Operations of the products, a multiply-add being two. The vision tower's attention is left out: windows are small.
+    /// Operations of the products, a multiply-add being two.
+    /// The vision tower's attention is left out: windows are small.
     fn operations(&self, config: &ModelConfig) -> f64 {
         let merged = config.vision.as_ref().map_or(1, |v| v.spatial_merge_size.pow(2));
         let vision = config.vision_name("");

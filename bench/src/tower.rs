@@ -26,8 +26,8 @@ pub struct Args {
     features: Option<PathBuf>,
 }
 
-/// Prints one JSON line of seconds an image: CPU time to decode and resize (`encode`), to compute (`cold`) and to read from the cache
-/// (`warm`), and the `wall` time to compute.
+/// Prints one JSON line of seconds an image: CPU time to decode and resize (`encode`), to compute (`cold`) and to read
+/// from the cache (`warm`), and the `wall` time to compute.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
     let model = Checkpoint::open(&args.model)?;

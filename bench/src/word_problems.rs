@@ -1,5 +1,5 @@
-//! Generated arithmetic word problems for a pretrained text model: unlabelled training questions, labelled validation and test questions.
-//! The three splits share no pair of numbers, so memorising a pair does not help on another split.
+//! Generated arithmetic word problems for a pretrained text model: unlabelled training questions, labelled validation
+//! and test questions. The three splits share no pair of numbers, so memorising a pair does not help on another split.
 
 use anyhow::Context;
 use quorum_core::seed::Stream;

@@ -1,4 +1,7 @@
-"""The vision towers of SmolVLM and SigLIP 2 in other runtimes, on one thread. Each is a function from an image to its features."""
+"""The vision towers of SmolVLM and SigLIP 2 in other runtimes, on one thread.
+
+Each is a function from an image to its features.
+"""
 
 import ctypes
 import subprocess

@@ -6,8 +6,10 @@
     pip install llama_cpp_python-0.3.38.tar.gz    # builds llama.cpp for this CPU
     python bench/towers/speed.py PHOTOS --llama-cpp llama_cpp_python-0.3.38.tar.gz > towers.csv
 
-Every runtime gets the same pixels, and they take turns on new photographs in each round. `seconds` is the median over the rounds of the
-wall time for an image; the machine must be idle. `speedup` is the median of the rounds' ratios to the first runtime. `peak_share` is the
+Every runtime gets the same pixels, and they take turns on new photographs in each round. `seconds` is the
+median over the rounds of the
+wall time for an image; the machine must be idle. `speedup` is the median of the rounds' ratios to the first
+runtime. `peak_share` is the
 share of one core's f32 peak. `cosine` is the mean over all tokens, against PyTorch.
 The peers are warmed up, while Quorum starts a new process in each round.
 """
@@ -38,7 +40,10 @@ Measure = Callable[[list[Path]], tuple[float, Any]]
 
 
 def prepared(name: str, folder: Path) -> Path:
-    """The checkpoint, with a processor that leaves an image of the tower's size as it is. SmolVLM's would enlarge it first."""
+    """The checkpoint, with a processor that leaves an image of the tower's size as it is.
+
+    SmolVLM's would enlarge it first.
+    """
     source, config = Path(snapshot_download(name, ignore_patterns=["onnx/*"])), "preprocessor_config.json"
     if not (folder / config).exists():
         folder.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,5 @@
-"""`coordinator label` with SigLIP 2 against the same work in transformers, as whole processes in f32 with an empty cache.
+"""`coordinator label` with SigLIP 2 against the same work in transformers, as whole processes in f32 with an
+empty cache.
 
 Usage: speed.py COORDINATOR SET. Writes SET/speed.csv, and checks that both give the same answers.
 """

@@ -50,7 +50,8 @@ impl Roles {
 pub struct Holder {
     /// All roles if client certificates are not required, or if this certificate names no role.
     pub roles: Roles,
-    /// Hash of the public key, not of the certificate, whose holder could turn its ECDSA signature into another valid one.
+    /// Hash of the public key, not of the certificate, whose holder could turn its ECDSA signature into another valid
+    /// one.
     pub key: Option<blake3::Hash>,
 }
 

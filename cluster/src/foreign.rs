@@ -23,8 +23,8 @@ pub fn printable(text: &str, most: usize) -> String {
     out
 }
 
-/// Sanitizes a whole output for stdout or stderr. Unlike [`printable`], which is for one field, it keeps newlines, tabs and
-/// the joiners that scripts and emoji need. It uses JSON escapes, so JSON output keeps its value.
+/// Sanitizes a whole output for stdout or stderr. Unlike [`printable`], which is for one field, it keeps newlines, tabs
+/// and the joiners that scripts and emoji need. It uses JSON escapes, so JSON output keeps its value.
 pub fn inert(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.replace("\r\n", "\n").chars() {

@@ -1,5 +1,5 @@
-//! `Host` header check for pages without a token. With DNS rebinding, an external site can reach the port, but the request
-//! still carries that site's name. IP addresses and `localhost` cannot be rebound.
+//! `Host` header check for pages without a token. With DNS rebinding, an external site can reach the port, but the
+//! request still carries that site's name. IP addresses and `localhost` cannot be rebound.
 
 use std::net::IpAddr;
 

@@ -2,7 +2,8 @@
 
 use reqwest::{Certificate, ClientBuilder};
 
-/// A client builder that trusts the system's root certificates and Mozilla's, so that it also works in an image without any.
+/// A client builder that trusts the system's root certificates and Mozilla's, so that it also works in an image without
+/// any.
 pub fn client() -> ClientBuilder {
     let bundled = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().filter_map(|der| Certificate::from_der(der).ok());
     builder().tls_certs_merge(bundled)

@@ -133,7 +133,8 @@ pub fn fail(error: &str) {
     flush();
 }
 
-/// Puts `error: ` before every line except indented continuation lines. A line that quotes another process may have it already.
+/// Puts `error: ` before every line except indented continuation lines.
+/// A line that quotes another process may have it already.
 fn marked(error: &str, coloured: bool) -> String {
     let mark = if coloured { "\x1b[1;31merror:\x1b[0m" } else { "error:" };
     let line = |text: &str| match text.starts_with([' ', '\t']) {

@@ -55,7 +55,8 @@ pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
     SIMULATED.get().map_or_else(|| endpoint.connect_lazy(), |network| network.channel(endpoint))
 }
 
-/// Runs `work` on a blocking thread. In a simulation it runs inline, because another thread would race with the simulation.
+/// Runs `work` on a blocking thread. In a simulation it runs inline, because another thread would race with the
+/// simulation.
 ///
 /// # Errors
 /// `work` panicked.

@@ -1,5 +1,5 @@
-//! Non-blocking line output, written by a dedicated thread. A stalled reader or a terminal stopped with Ctrl-S never blocks
-//! the process, and a closed pipe or full disk never ends it.
+//! Non-blocking line output, written by a dedicated thread. A stalled reader or a terminal stopped with Ctrl-S never
+//! blocks the process, and a closed pipe or full disk never ends it.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -74,7 +74,8 @@ impl Outlet {
     }
 }
 
-/// For `tracing-subscriber`, which writes whole lines and panics if it can write neither a line nor the resulting error.
+/// For `tracing-subscriber`, which writes whole lines and panics if it can write neither a line nor the resulting
+/// error.
 impl Write for &Outlet {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.put(bytes.to_vec());

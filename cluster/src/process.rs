@@ -40,7 +40,8 @@ impl Child {
         Self::start(command, false)
     }
 
-    /// Starts `command` in a new process group: Ctrl-C does not reach it, and killing it also kills the processes that it started.
+    /// Starts `command` in a new process group: Ctrl-C does not reach it, and killing it also kills the processes that
+    /// it started.
     ///
     /// # Errors
     /// It cannot be started.
@@ -143,7 +144,8 @@ pub fn poll_for<T>(timeout: Duration, mut check: impl FnMut() -> Option<T>) -> O
 /// Runs a program to its end and returns its standard output.
 ///
 /// # Errors
-/// It cannot be started, exceeds `timeout` or fails. The message is then its last line that begins with `error: `, or else its last line.
+/// It cannot be started, exceeds `timeout` or fails.
+/// The message is then its last line that begins with `error: `, or else its last line.
 pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
     dies_with_us(command, libc::SIGKILL);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -176,7 +178,8 @@ fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<String> 
     text
 }
 
-/// Kills the process group that a child leads. The child must not have been reaped, or its id may belong to another process.
+/// Kills the process group that a child leads.
+/// The child must not have been reaped, or its id may belong to another process.
 pub fn kill_group(leader: u32) {
     if let Ok(group) = i32::try_from(leader) {
         // SAFETY: takes no pointers.

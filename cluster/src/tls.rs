@@ -19,7 +19,8 @@ const QUEUE: usize = 64;
 /// this name.
 pub const MEMBER_NAME: &str = "quorum-member";
 
-/// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with `insecure`.
+/// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with
+/// `insecure`.
 pub fn may_listen(address: SocketAddr, tls: bool, token: bool, insecure: bool) -> bool {
     address.ip().is_loopback() || (tls && token) || insecure
 }
@@ -29,7 +30,8 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Makes ring the process's TLS provider, whichever others are linked in. Without a default, tonic's servers would crash. The first choice wins.
+/// Makes ring the process's TLS provider, whichever others are linked in.
+/// Without a default, tonic's servers would crash. The first choice wins.
 pub fn choose_provider() {
     let _ = provider().install_default();
 }

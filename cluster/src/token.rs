@@ -1,4 +1,5 @@
-//! The shared token of a cluster: read from a file, sent as `Authorization: Bearer …`, compared in constant time. The file may change at any time.
+//! The shared token of a cluster: read from a file, sent as `Authorization: Bearer …`, compared in constant time.
+//! The file may change at any time.
 
 use crate::member::ClientError;
 use crate::watched::{lines, watch};
@@ -28,7 +29,8 @@ impl Token {
         self.0.borrow().first().cloned()
     }
 
-    /// Whether an `authorization` header has an accepted token. Compares hashes, so timing reveals neither the first difference nor the length.
+    /// Whether an `authorization` header has an accepted token.
+    /// Compares hashes, so timing reveals neither the first difference nor the length.
     pub fn matches(&self, header: Option<&[u8]>) -> bool {
         let Some(given) = header.map(blake3::hash) else { return false };
         self.0.borrow().iter().any(|accepted| blake3::hash(accepted.as_bytes()) == given)

@@ -1,4 +1,5 @@
-//! Dumps all thread stacks and exits if the process's owner task stalls. That task checks the deadlines, so none fires while it hangs.
+//! Dumps all thread stacks and exits if the process's owner task stalls.
+//! That task checks the deadlines, so none fires while it hangs.
 
 use crate::{logging, os};
 use std::backtrace::Backtrace;
@@ -23,7 +24,8 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the watchdog. If `ticks` does not advance for `seconds`, it logs all stacks and `error`, and exits with status 1.
+    /// Starts the watchdog. If `ticks` does not advance for `seconds`, it logs all stacks and `error`, and exits with
+    /// status 1.
     ///
     /// # Errors
     /// The thread cannot be spawned.

@@ -1,4 +1,5 @@
-//! A small file that may change while the process runs. A dedicated thread polls it, so requests never wait for the file system.
+//! A small file that may change while the process runs.
+//! A dedicated thread polls it, so requests never wait for the file system.
 
 use crate::member::ClientError;
 use std::path::Path;

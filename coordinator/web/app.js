@@ -1,5 +1,6 @@
 'use strict';
-// The page: loads the history, listens for news, fills the tiles and the fleet. In a report the answers are embedded and nothing is fetched.
+// The page: loads the history, listens for news, fills the tiles and the fleet.
+// In a report the answers are embedded and nothing is fetched.
 {
   const h = Q.h, $ = (id) => document.getElementById(id);
   const embedded = window.QUORUM_REPORT || null;

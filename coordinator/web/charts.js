@@ -1,5 +1,6 @@
 'use strict';
-// The curves: one small chart a figure, drawn by uPlot, their cursors and zoom tied together; of several runs one over the other.
+// The curves: one small chart a figure, drawn by uPlot, their cursors and zoom tied together; of several runs one over
+// the other.
 const Q = window.Q = {};
 
 Q.h = (tag, attributes, ...children) => {

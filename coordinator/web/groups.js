@@ -1,5 +1,6 @@
 'use strict';
-// The group browser: what was asked, answered, voted and paid. What is open and looked for stands in the address, so that it can be handed on.
+// The group browser: what was asked, answered, voted and paid.
+// What is open and looked for stands in the address, so that it can be handed on.
 {
   const h = Q.h, $ = (id) => document.getElementById(id);
   const OUTCOMES = {

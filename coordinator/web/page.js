@@ -23,7 +23,8 @@ const Page = (() => {
     return reply.json();
   };
 
-  // Does one step at a time, and shows its error: a key that is pressed meanwhile would decide a row that nobody has seen.
+  // Does one step at a time, and shows its error: a key that is pressed meanwhile would decide a row that nobody has
+  // seen.
   async function alone(step) {
     if (busy) return;
     busy = true;

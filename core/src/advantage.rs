@@ -17,7 +17,8 @@ pub enum Baseline {
 #[derive(Debug, Clone, PartialEq)]
 pub struct AdvantageRule {
     pub baseline: Baseline,
-    /// Added to the unbiased (n − 1) standard deviation that advantages are divided by; `None` disables the division (Dr. GRPO).
+    /// Added to the unbiased (n − 1) standard deviation that advantages are divided by; `None` disables the division
+    /// (Dr. GRPO).
     pub epsilon: Option<f32>,
 }
 
@@ -27,7 +28,8 @@ impl Default for AdvantageRule {
     }
 }
 
-/// Returns one advantage per reward. They sum to about 0 (INV-6); a unanimous group, or a group of one, gives exactly 0.
+/// Returns one advantage per reward. They sum to about 0 (INV-6); a unanimous group, or a group of one, gives
+/// exactly 0.
 pub fn advantages(rewards: &[f32], rule: &AdvantageRule) -> Vec<f32> {
     let n = rewards.len();
     if n < 2 || rewards.iter().all(|r| *r == rewards[0]) {

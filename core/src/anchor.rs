@@ -1,5 +1,6 @@
-//! Anchors: training questions that the start model answers and the policy later answers again. Voting adds no new knowledge, so a policy that
-//! abandons the start model's clear majorities is drifting rather than improving, however well its own votes agree. Pure.
+//! Anchors: training questions that the start model answers and the policy later answers again. Voting adds no new
+//! knowledge, so a policy that abandons the start model's clear majorities is drifting rather than improving, however
+//! well its own votes agree. Pure.
 
 use crate::config::RunConfig;
 pub use crate::deprecated::anchor::*;

@@ -2,16 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What becomes of a token that the policy would have sampled with another probability than the sampler did: an engine of another arithmetic, or older weights.
+/// What becomes of a token that the policy would have sampled with another probability than the sampler did: an engine
+/// of another arithmetic, or older weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Correction {
     /// Nothing.
     None,
-    /// Its loss is multiplied by the ratio of both probabilities, which the cap bounds (truncated importance sampling, TIS).
+    /// Its loss is multiplied by the ratio of both probabilities, which the cap bounds (truncated importance sampling,
+    /// TIS).
     #[default]
     Truncated,
-    /// The same, but where the ratio is above the cap or below the floor, the token teaches nothing (MIS; with both bounds IcePop).
+    /// The same, but where the ratio is above the cap or below the floor, the token teaches nothing (MIS; with both
+    /// bounds IcePop).
     Masked,
 }
 

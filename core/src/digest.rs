@@ -1,4 +1,5 @@
-//! SHA-256 of bytes and of flat parameters, and the little-endian encoding in which weights are sent and stored. Prompt blobs use BLAKE3 instead.
+//! SHA-256 of bytes and of flat parameters, and the little-endian encoding in which weights are sent and stored.
+//! Prompt blobs use BLAKE3 instead.
 
 use crate::config::Precision;
 pub use crate::deprecated::digest::*;

@@ -1,4 +1,5 @@
-//! Atomic, durable writes: a file or directory appears complete or not at all, and survives a power cut once the call returns.
+//! Atomic, durable writes: a file or directory appears complete or not at all, and survives a power cut once the call
+//! returns.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -21,7 +22,8 @@ pub fn write_with<E: From<io::Error>>(path: &Path, fill: impl FnOnce(&mut File) 
     write_via(&temporary_beside(path)?, path, fill)
 }
 
-/// As [`write_with`], under a given temporary name. A sole writer that always uses the same one leaves at most one file behind when it is killed.
+/// As [`write_with`], under a given temporary name.
+/// A sole writer that always uses the same one leaves at most one file behind when it is killed.
 ///
 /// # Errors
 /// `fill` or the file system fails. The temporary file is removed.

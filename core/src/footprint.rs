@@ -22,7 +22,8 @@ pub const GPU_STRETCH: usize = 1 << 22;
 pub const PANEL: usize = 16;
 /// Depth of a block of a matrix product.
 pub const DEPTH: usize = 256;
-/// Number of left-matrix elements that a product copies at once and reuses for each panel, sized to stay in the L2 cache.
+/// Number of left-matrix elements that a product copies at once and reuses for each panel, sized to stay in the L2
+/// cache.
 pub const BLOCK: usize = 264 * DEPTH;
 /// Above this many parameters, workers and an engine's panels hold only one version.
 pub const LARGE_PARAMS: usize = 1 << 26;

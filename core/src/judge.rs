@@ -1,4 +1,5 @@
-//! The policy as judge of its own responses (self-rewarding language models, 2401.10020): builds the prompt and parses the score. Pure.
+//! The policy as judge of its own responses (self-rewarding language models, 2401.10020): builds the prompt and parses
+//! the score. Pure.
 
 use crate::answer::{ExtractRule, extract_by};
 use crate::config::JudgeSection;
@@ -33,8 +34,8 @@ pub fn prompt(rule: &JudgeSection, question: &str, response: &str) -> String {
     parts.join(response.replace(IMAGE, "(image)").trim())
 }
 
-/// Parses a judgement's score as a share of the maximum: the number after its last "score", or in its last box if `judge.prompt` asks for a box.
-/// Returns `None` if there is no number or it is out of range.
+/// Parses a judgement's score as a share of the maximum: the number after its last "score", or in its last box if
+/// `judge.prompt` asks for a box. Returns `None` if there is no number or it is out of range.
 pub fn score(rule: &JudgeSection, judgement: &str) -> Option<f32> {
     // Scores do not depend on `vote.rules`.
     let boxed = || extract_by(judgement, &ExtractRule::default(), 1)?.parse().ok();

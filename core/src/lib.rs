@@ -1,4 +1,5 @@
-//! Core logic without networking or processes: configuration, domain types, answers and votes, advantages and objectives, seeds and run health.
+//! Core logic without networking or processes: configuration, domain types, answers and votes, advantages and
+//! objectives, seeds and run health.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

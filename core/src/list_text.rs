@@ -1,4 +1,5 @@
-//! Parses lists and objects that were written out as text, such as the `repr` of Python and numpy that pandas puts into a CSV cell. Nothing is evaluated.
+//! Parses lists and objects that were written out as text, such as the `repr` of Python and numpy that pandas puts into
+//! a CSV cell. Nothing is evaluated.
 
 /// Deepest nesting.
 const DEPTH: usize = 32;
@@ -20,7 +21,8 @@ pub enum Literal {
 enum Syntax {
     /// Whatever `repr` writes. numpy leaves out the commas.
     Repr,
-    /// A list that a person may have typed: commas are required, and `\r`, `\x` and `\u` are not escapes, as in `\right`.
+    /// A list that a person may have typed: commas are required, and `\r`, `\x` and `\u` are not escapes, as in
+    /// `\right`.
     Strings,
 }
 

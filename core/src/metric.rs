@@ -1,4 +1,5 @@
-//! The metric catalogue: every name is declared once, typed by kind and number of labels. Recorders and exporters belong to the processes.
+//! The metric catalogue: every name is declared once, typed by kind and number of labels.
+//! Recorders and exporters belong to the processes.
 
 mod buckets;
 mod declare;
@@ -85,8 +86,8 @@ pub fn describe() {
     }
 }
 
-/// Sets this process's `quorum_build_info`. `features` lists the executable's features as (name, enabled); the revision is the value
-/// of QUORUM_REVISION when this crate was built.
+/// Sets this process's `quorum_build_info`. `features` lists the executable's features as (name, enabled); the revision
+/// is the value of QUORUM_REVISION when this crate was built.
 pub fn announce(features: &[(&str, bool)]) {
     let revision = option_env!("QUORUM_REVISION").unwrap_or("unknown");
     let built: Vec<&str> = std::iter::once("cpu").chain(features.iter().filter(|f| f.1).map(|f| f.0)).collect();

@@ -1,5 +1,6 @@
 //! Objectives on slices of log-probs, with their gradient with respect to each log-prob: clipped GRPO and SFT.
-//! Called once per sequence. The normaliser of the whole gradient batch is an input, so any split of a batch sums to the same loss.
+//! Called once per sequence. The normaliser of the whole gradient batch is an input, so any split of a batch sums to
+//! the same loss.
 
 pub use crate::correction::Correction;
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,8 @@ pub enum Clipping {
     /// The loss of a token whose ratio has left the bounds: it gives no gradient (PPO).
     #[default]
     Ratio,
-    /// The ratio alone, at 1 + ε_high; it is a constant weight of the log-prob, so that every token gives a gradient (CISPO).
+    /// The ratio alone, at 1 + ε_high; it is a constant weight of the log-prob, so that every token gives a gradient
+    /// (CISPO).
     Weight,
 }
 
@@ -114,7 +116,8 @@ pub struct Sequence<'a> {
     pub reference: Option<&'a [f32]>,
     /// Log-probs that the sampler reported; if `None`, they are assumed to equal `old`.
     pub sampler: Option<&'a [f32]>,
-    /// A teacher's log-probs of the same tokens. If given, a per-token advantage ([`lead`]) replaces the sequence's advantage.
+    /// A teacher's log-probs of the same tokens.
+    /// If given, a per-token advantage ([`lead`]) replaces the sequence's advantage.
     pub teacher: Option<&'a [f32]>,
     pub advantage: f32,
 }
@@ -225,8 +228,8 @@ pub fn k3_clamped(d: f64) -> (f64, f64) {
 /// Bound on the magnitude of a token's distillation advantage, in nats.
 const LEAD_LIMIT: f64 = 5.0;
 
-/// The teacher's log-prob of a token minus the sampling policy's, in nats, clamped to [−5, 5]. Its expectation under the policy is −KL(π‖teacher),
-/// so using it as the advantage turns the policy gradient into on-policy distillation.
+/// The teacher's log-prob of a token minus the sampling policy's, in nats, clamped to [−5, 5]. Its expectation under
+/// the policy is −KL(π‖teacher), so using it as the advantage turns the policy gradient into on-policy distillation.
 pub fn lead(teacher: f32, old: f32) -> f64 {
     (f64::from(teacher) - f64::from(old)).clamp(-LEAD_LIMIT, LEAD_LIMIT)
 }
@@ -234,8 +237,8 @@ pub fn lead(teacher: f32, old: f32) -> f64 {
 /// Log-ratios beyond ± this are clamped (and give no gradient): e^20 is already far outside every clip.
 const LOG_RATIO_LIMIT: f64 = 20.0;
 
-/// The clipped objective of one sequence (METHOD §1). Where the ratio is exactly 1, the policy gradient is exactly −A / normaliser
-/// (times 1/length for `Aggregation::Sequence`).
+/// The clipped objective of one sequence (METHOD §1). Where the ratio is exactly 1, the policy gradient is exactly −A /
+/// normaliser (times 1/length for `Aggregation::Sequence`).
 ///
 /// # Errors
 /// Slices of different lengths, or β > 0 without reference log-probs.
@@ -303,7 +306,8 @@ fn negative_entropy(logp: f32, old: f32) -> (f64, f64) {
     (ratio * logp, ratio * (logp + 1.0))
 }
 
-/// −Σ logp / normaliser: supervised fine-tuning on the given tokens. With `Aggregation::Sequence` also divided by the length.
+/// −Σ logp / normaliser: supervised fine-tuning on the given tokens.
+/// With `Aggregation::Sequence` also divided by the length.
 pub fn sft(logp: &[f32], aggregation: Aggregation, normaliser: f64) -> SequenceLoss {
     let n = logp.len();
     let divisor = normaliser * if aggregation == Aggregation::Sequence { n.max(1) as f64 } else { 1.0 };
@@ -348,7 +352,8 @@ fn log_ratios(s: &Sequence<'_>, level: RatioLevel) -> Vec<f64> {
     }
 }
 
-/// Derivative of a sequence's corrected KL with respect to its shared ratio, i.e. the mean k3. `None` for token-level ratios or other estimators.
+/// Derivative of a sequence's corrected KL with respect to its shared ratio, i.e. the mean k3.
+/// `None` for token-level ratios or other estimators.
 fn ratio_pull(s: &Sequence<'_>, rule: &GrpoRule, ratios: &[f64]) -> Option<f64> {
     if rule.ratio != RatioLevel::Sequence || rule.kl != KlEstimator::K3Corrected {
         return None;

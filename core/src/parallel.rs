@@ -38,7 +38,8 @@ pub fn parallel<R: Send, E: Send>(
     done.into_iter().map(|d| d.1).collect()
 }
 
-/// Maps `one` over `items` on all cores, preserving order. If a thread panics, every item of its chunk maps to `failed()`.
+/// Maps `one` over `items` on all cores, preserving order.
+/// If a thread panics, every item of its chunk maps to `failed()`.
 pub fn each<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync, failed: impl Fn() -> R) -> Vec<R> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = items.len().div_ceil(threads).max(1);

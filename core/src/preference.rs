@@ -1,4 +1,5 @@
-//! Direct preference optimisation (DPO, 2305.18290): of two responses to a prompt, the policy learns to favour the better one, measured against the start model.
+//! Direct preference optimisation (DPO, 2305.18290): of two responses to a prompt, the policy learns to favour the
+//! better one, measured against the start model.
 
 use crate::objective::{ObjectiveError, SequenceLoss, Stats, k3};
 use serde::{Deserialize, Serialize};
@@ -58,7 +59,8 @@ fn softplus(x: f64) -> f64 {
     x.max(0.0) + (-x.abs()).exp().ln_1p()
 }
 
-/// Returns both responses' gradients, with the pair's whole loss assigned to `better`. `pairs` is the number of pairs in the gradient batch.
+/// Returns both responses' gradients, with the pair's whole loss assigned to `better`.
+/// `pairs` is the number of pairs in the gradient batch.
 ///
 /// # Errors
 /// Log-probs of different lengths.

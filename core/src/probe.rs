@@ -1,7 +1,7 @@
 //! Forecasts how label-free training will do on a data set, from groups sampled before any training. Pure.
 //!
-//! It applies the rules of `health` as if the groups were a run's first step: *failing* there is hopeless here, and *watch* is doubtful. It adds
-//! these rules:
+//! It applies the rules of `health` as if the groups were a run's first step: *failing* there is hopeless here, and
+//! *watch* is doubtful. It adds these rules:
 //!
 //! | id | doubtful |
 //! |---|---|
@@ -54,7 +54,8 @@ pub struct Forecast {
     pub reasons: Vec<Reason>,
     pub advice: Vec<Advice>,
     pub groups: usize,
-    /// Histogram of groups by the share of responses in their largest cluster: below 10 %, below 20 %, …, 90 % and more.
+    /// Histogram of groups by the share of responses in their largest cluster: below 10 %, below 20 %, …, 90 % and
+    /// more.
     pub agreement: [u32; 10],
     /// Share of groups whose rewards differ.
     pub teach: f64,
@@ -63,7 +64,8 @@ pub struct Forecast {
     pub truncated: f64,
     /// Share of groups whose largest cluster is the answer that most groups give.
     pub common_answer: f64,
-    /// Mean number of distinct answers per group. A value near the group size means that answers are too free-form to match.
+    /// Mean number of distinct answers per group.
+    /// A value near the group size means that answers are too free-form to match.
     pub distinct: f64,
     /// Share of questions with the same majority when their images are blanked; `None` without images.
     pub blind: Option<f64>,

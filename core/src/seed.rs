@@ -1,4 +1,5 @@
-//! Counter-based random numbers: every draw is a pure function of a key and a counter, so order and batching cannot matter (D1).
+//! Counter-based random numbers: every draw is a pure function of a key and a counter, so order and batching cannot
+//! matter (D1).
 
 pub use crate::deprecated::seed::*;
 use crate::task::TaskKind;
@@ -83,7 +84,8 @@ impl Stream {
     }
 }
 
-/// Seed of a training step's augmentations. Worker and learner must draw the same ones, and a prompt gets new ones each time it recurs.
+/// Seed of a training step's augmentations. Worker and learner must draw the same ones, and a prompt gets new ones each
+/// time it recurs.
 pub fn augmentation_seed(run_seed: u64, step: u64) -> u64 {
     Stream::named("views of step", &[run_seed, step]).bits(0)
 }

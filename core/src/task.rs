@@ -19,11 +19,14 @@ pub enum TaskKind {
     EvalCool,
     /// A training question that the teacher votes on. The teacher is the current policy with the `[teacher]` settings.
     Teach,
-    /// A training question with its images replaced by grey ones, to see what the policy answers without them. Not rewarded or trained on.
+    /// A training question with its images replaced by grey ones, to see what the policy answers without them.
+    /// Not rewarded or trained on.
     Blind,
-    /// A training question that the start model answered, repeated to check whether the policy keeps that answer. Not rewarded or trained on.
+    /// A training question that the start model answered, repeated to check whether the policy keeps that answer.
+    /// Not rewarded or trained on.
     Anchor,
-    /// A question with choices that the start model answers freely, to show how it spells an answer. Not rewarded or trained on.
+    /// A question with choices that the start model answers freely, to show how it spells an answer.
+    /// Not rewarded or trained on.
     Spell,
 }
 
@@ -99,7 +102,8 @@ impl TaskKind {
         }
     }
 
-    /// Whether the task belongs to a step, which waits for it. `rollout.max_lag` lets older weights sample such tasks ahead of training.
+    /// Whether the task belongs to a step, which waits for it.
+    /// `rollout.max_lag` lets older weights sample such tasks ahead of training.
     pub fn is_of_step(self) -> bool {
         match self {
             Self::Train | Self::Blind | Self::Anchor => true,
@@ -107,7 +111,8 @@ impl TaskKind {
         }
     }
 
-    /// Whether the task takes held-out questions and grades the answers against labels. Other kinds take training questions.
+    /// Whether the task takes held-out questions and grades the answers against labels.
+    /// Other kinds take training questions.
     pub fn grades(self) -> bool {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
@@ -115,7 +120,8 @@ impl TaskKind {
         }
     }
 
-    /// The kind whose sampling settings apply. Self-training has no rollout settings, so it samples anchors with the teacher's.
+    /// The kind whose sampling settings apply.
+    /// Self-training has no rollout settings, so it samples anchors with the teacher's.
     fn settings_kind(self, config: &RunConfig) -> Self {
         if self == Self::Anchor && config.imitates() { Self::Teach } else { self }
     }

@@ -15,7 +15,8 @@ pub fn plural(n: u64, noun: &str) -> String {
     format!("{noun}{ending}")
 }
 
-/// Wraps `head` followed by `text` at `width` characters without splitting words. Lines after the first are indented by `indent` spaces.
+/// Wraps `head` followed by `text` at `width` characters without splitting words.
+/// Lines after the first are indented by `indent` spaces.
 pub fn hanging(head: &str, text: &str, indent: usize, width: usize) -> String {
     let mut out = head.to_owned();
     let mut used = head.chars().count();

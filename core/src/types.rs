@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How tokens are drawn. Log-probs always are those of the policy distribution (temperature, forbidden tokens), before top-p / top-k.
+/// How tokens are drawn. Log-probs always are those of the policy distribution (temperature, forbidden tokens), before
+/// top-p / top-k.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Sampling {
     /// Divides the logits; 0 means greedy (log-probs then at temperature 1).
@@ -44,8 +45,8 @@ pub struct Completion {
     pub finish: Finish,
     /// Decoded without special tokens.
     pub text: String,
-    /// The policy's own score, if the reward needs one: from 0 to 1 (`rollout.reward = "judge"`), or its certainty in nats
-    /// (`"self_certainty"`).
+    /// The policy's own score, if the reward needs one: from 0 to 1 (`rollout.reward = "judge"`), or its certainty in
+    /// nats (`"self_certainty"`).
     pub judged: Option<f32>,
     /// Spans sampled by versions newer than the group's (`rollout.partial`), ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

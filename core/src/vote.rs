@@ -1,4 +1,5 @@
-//! The majority vote over one group: cluster by equivalence, then count. A pure function of the answers; `reward` computes the rewards.
+//! The majority vote over one group: cluster by equivalence, then count.
+//! A pure function of the answers; `reward` computes the rewards.
 
 mod cluster;
 
@@ -47,8 +48,8 @@ pub struct VoteRule {
     pub band_low: f32,
     /// Drop groups whose agreement is above this.
     pub band_high: f32,
-    /// Also apply these filters to rewards that do not use the vote: "expected", "entropy", "self_certainty", "judge", "command"
-    /// and the baselines.
+    /// Also apply these filters to rewards that do not use the vote: "expected", "entropy", "self_certainty", "judge",
+    /// "command" and the baselines.
     pub gate_all: bool,
     /// Exponent of the "soft" reward, above 0. EvoLMM uses 0.7.
     pub soft_power: f32,
@@ -58,13 +59,14 @@ pub struct VoteRule {
     pub margin_lead: f32,
     /// How answers are compared. Try it with `quorum grade`.
     pub notation: Notation,
-    /// Version of the rules by which answers are extracted and compared, 1 or 2. A run keeps the version that it began with.
+    /// Version of the rules by which answers are extracted and compared, 1 or 2.
+    /// A run keeps the version that it began with.
     pub rules: u32,
-    /// Responses begin inside a thought, and have no answer until `</think>`. A run takes this from the model's chat template; set
-    /// it for `grade` and `vote`.
+    /// Responses begin inside a thought, and have no answer until `</think>`.
+    /// A run takes this from the model's chat template; set it for `grade` and `vote`.
     pub open_thought: bool,
-    /// Shell command that extracts answers instead of `vote.extract`. It reads one JSON line per group and replies `{"answers":
-    /// [...]}` within `rollout.reward_seconds` (docs/recipes.md).
+    /// Shell command that extracts answers instead of `vote.extract`. It reads one JSON line per group and replies
+    /// `{"answers": [...]}` within `rollout.reward_seconds` (docs/recipes.md).
     pub extract_command: String,
     /// Where an answer may stand if there is no `\boxed{…}`.
     pub extract: ExtractRule,
@@ -215,14 +217,16 @@ impl VoteRecord {
         self.clusters.get(rank).map_or(0, |c| c.samples.len() as u32)
     }
 
-    /// Whether the largest cluster leads the second by at least `deviations` standard deviations, assuming that both answers are equally likely.
+    /// Whether the largest cluster leads the second by at least `deviations` standard deviations, assuming that both
+    /// answers are equally likely.
     pub fn leads_by(&self, deviations: u32) -> bool {
         let first = u64::from(self.votes(0));
         let second = u64::from(self.votes(1));
         first.abs_diff(second).pow(2) >= u64::from(deviations).pow(2) * (first + second)
     }
 
-    /// Whether this vote's leading answer also leads in `other`. `None` if no answer leads here, or if `other` is empty (its prompt was given up).
+    /// Whether this vote's leading answer also leads in `other`.
+    /// `None` if no answer leads here, or if `other` is empty (its prompt was given up).
     pub fn stands_in(&self, other: &Self) -> Option<bool> {
         let leader = |vote: &Self| vote.leader().and(vote.clusters.first()).map(Cluster::answer);
         leader(self).filter(|_| other.pool() > 0).map(|ours| leader(other).is_some_and(|theirs| theirs.matches(&ours)))

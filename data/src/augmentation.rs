@@ -1,4 +1,5 @@
-//! Light image augmentations, so that a group can vote across them. The same (image, index, config, seed) gives the same pixels on every machine, so libm is never called.
+//! Light image augmentations, so that a group can vote across them.
+//! The same (image, index, config, seed) gives the same pixels on every machine, so libm is never called.
 
 use image::RgbImage;
 use quorum_core::config::AugmentationSection;
@@ -47,7 +48,8 @@ pub fn seed_of(run_seed: u64, row: u64) -> u64 {
     Stream::named("view seed", &[run_seed, row]).bits(0)
 }
 
-/// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform (bilinear, edges repeated), then contrast, brightness and noise.
+/// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform
+/// (bilinear, edges repeated), then contrast, brightness and noise.
 pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, seed: u64) -> RgbImage {
     if augmentation == 0 {
         return image.clone();

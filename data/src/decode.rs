@@ -1,5 +1,7 @@
-//! Encoded bytes to RGB, under limits that are checked before anything is allocated; they bound the work too, and no clock decides, so that every machine refuses the same images.
-//! The result matches Pillow with transformers: 16-bit grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF or XMP orientation applied.
+//! Encoded bytes to RGB, under limits that are checked before anything is allocated; they bound the work too, and no
+//! clock decides, so that every machine refuses the same images. The result matches Pillow with transformers: 16-bit
+//! grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF or XMP orientation
+//! applied.
 
 mod orientation;
 mod png;
@@ -45,7 +47,8 @@ pub enum DecodeError {
     Unreadable(String),
 }
 
-/// Scans of the largest allowed image that a JPEG may take; smaller ones may take more. Progressive files have about ten.
+/// Scans of the largest allowed image that a JPEG may take; smaller ones may take more.
+/// Progressive files have about ten.
 const MAX_SCANS: u64 = 16;
 
 /// Decodes a PNG, JPEG, WebP, GIF or BMP file; of an animation the first frame.
@@ -156,7 +159,8 @@ fn open<'a>(bytes: &'a [u8], limits: &Limits) -> Result<Box<dyn ImageDecoder + '
     Ok(Box::new(decoder))
 }
 
-/// The number of scans of a whole JPEG file. A file without its end marker is cut off, which the decoder would fill with grey.
+/// The number of scans of a whole JPEG file. A file without its end marker is cut off, which the decoder would fill
+/// with grey.
 fn jpeg_scans(bytes: &[u8]) -> Result<u64, DecodeError> {
     const START_OF_SCAN: u8 = 0xda;
     const END: u8 = 0xd9;

@@ -1,4 +1,5 @@
-//! Data sets: reading records, decoding images under limits, prompts, augmentations and the training order. Model-independent: nothing here resizes or tokenises.
+//! Data sets: reading records, decoding images under limits, prompts, augmentations and the training order.
+//! Model-independent: nothing here resizes or tokenises.
 
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

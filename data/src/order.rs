@@ -1,4 +1,5 @@
-//! The order of training: a seeded permutation an epoch, walked continuously over epochs. A pure function, so a resumed run needs only its step number.
+//! The order of training: a seeded permutation an epoch, walked continuously over epochs.
+//! A pure function, so a resumed run needs only its step number.
 
 use quorum_core::seed::Stream;
 use std::collections::HashSet;
@@ -9,11 +10,12 @@ pub fn order(seed: u64, epoch: u64, n: usize) -> Vec<usize> {
     Stream::named("data order", &[seed, epoch]).permutation(n)
 }
 
-/// Indices (into the usable records) of the prompts of `step`, counted from 0: `per_step` consecutive items of the endless sequence of epochs.
-/// A step may straddle two epochs; every record comes once an epoch. Empty if `n` is 0.
+/// Indices (into the usable records) of the prompts of `step`, counted from 0: `per_step` consecutive items of the
+/// endless sequence of epochs. A step may straddle two epochs; every record comes once an epoch. Empty if `n` is 0.
 ///
-/// A prompt that came twice in a step would get the same samples twice, and count twice. Unless `repeats` is set (as in older runs), such records
-/// are moved back within the later epoch, so that no step of up to `n` prompts has a duplicate. All other positions stay as shuffled.
+/// A prompt that came twice in a step would get the same samples twice, and count twice. Unless `repeats` is set (as in
+/// older runs), such records are moved back within the later epoch, so that no step of up to `n` prompts has a
+/// duplicate. All other positions stay as shuffled.
 pub fn prompts_of_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     let start = u128::from(step) * per_step as u128;
     prompts_at(seed, start..start + per_step as u128, per_step, n, repeats)
@@ -44,7 +46,8 @@ fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repe
     out
 }
 
-/// Indices of up to `count` prompts that follow `step` in the order, each once and none of them its own: fewer only where there are no others.
+/// Indices of up to `count` prompts that follow `step` in the order, each once and none of them its own: fewer only
+/// where there are no others.
 pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool, count: usize) -> Vec<usize> {
     let mut seen: HashSet<usize> = prompts_of_step(seed, step, per_step, n, repeats).into_iter().collect();
     let needed = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
@@ -94,8 +97,9 @@ impl Walk {
         (u128::from(epoch) * self.n as u128 % self.per_step as u128) as usize
     }
 
-    /// An epoch at or before `epoch` whose end is unchanged by swaps, whatever came before. With at least two steps of data, swaps always fit between
-    /// an epoch's head and tail, so this is the previous epoch. With less, it is the last epoch that starts on a step boundary.
+    /// An epoch at or before `epoch` whose end is unchanged by swaps, whatever came before. With at least two steps of
+    /// data, swaps always fit between an epoch's head and tail, so this is the previous epoch. With less, it is the
+    /// last epoch that starts on a step boundary.
     fn settled(&self, epoch: u64) -> u64 {
         if self.n / 2 >= self.per_step {
             return epoch.saturating_sub(1);
@@ -103,7 +107,8 @@ impl Walk {
         (0..=epoch).rev().find(|e| self.tail(*e) == 0).unwrap_or(0)
     }
 
-    /// Swaps each of the first `head` records that is in `before` with the next later record that is not. The last `tail` positions are used last.
+    /// Swaps each of the first `head` records that is in `before` with the next later record that is not.
+    /// The last `tail` positions are used last.
     fn part(&self, order: &mut [usize], before: &HashSet<usize>, head: usize, tail: usize) {
         let mut free = head..self.n - tail.min(self.n - head);
         let mut late = free.end..self.n;
@@ -169,7 +174,8 @@ mod tests {
         let per_step = 128;
         let drawn = |seed, step| prompts_of_step(seed, step, per_step, n, true);
         let walked = |seed, step| prompts_of_step(seed, step, per_step, n, false);
-        // Computed in Python (tests/golden/counter_rng.py): in the step between two epochs, seed 1 repeats nothing, seed 3 two records, seed 5 one.
+        // Computed in Python (tests/golden/counter_rng.py): in the step between two epochs, seed 1 repeats nothing,
+        // seed 3 two records, seed 5 one.
         assert_eq!(walked(1, 62), drawn(1, 62));
         for (seed, twice) in [(3, vec![2539, 4562]), (5, vec![7650])] {
             let old = drawn(seed, 62);

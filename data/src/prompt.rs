@@ -1,4 +1,5 @@
-//! From a question to the text the model sees: image placeholders and the suffix. The chat template is the model's business.
+//! From a question to the text the model sees: image placeholders and the suffix.
+//! The chat template is the model's business.
 
 use crate::fault::Fault;
 pub use quorum_core::config::ImagePlacement;
@@ -32,8 +33,9 @@ pub fn place_images(question: &str, images: usize, placement: ImagePlacement) ->
     }
 }
 
-/// Turns numbered markers (`<image1>`, `<image_1>`, `<image 1>`) into placeholders and orders the images to match, repeating any that is named twice.
-/// Images that are not named come first. Nothing changes if a number has no image, or the question has unnumbered placeholders.
+/// Turns numbered markers (`<image1>`, `<image_1>`, `<image 1>`) into placeholders and orders the images to match,
+/// repeating any that is named twice. Images that are not named come first. Nothing changes if a number has no image,
+/// or the question has unnumbered placeholders.
 pub fn number_images<T: Clone>(question: &str, images: Vec<T>) -> (String, Vec<T>) {
     let found = numbered(question);
     let fits = |(_, n): &(std::ops::Range<usize>, usize)| (1..=images.len()).contains(n);
@@ -73,7 +75,8 @@ pub fn prompt(question: &str, suffix: &str) -> String {
     format!("{question}{suffix}")
 }
 
-/// The user's turn for one augmentation: 0 leaves it unchanged, the others cycle through `data.paraphrases`. Leading image placeholders stay in front.
+/// The user's turn for one augmentation: 0 leaves it unchanged, the others cycle through `data.paraphrases`.
+/// Leading image placeholders stay in front.
 pub fn paraphrase<'a>(text: &'a str, augmentation: u32, paraphrases: &[String]) -> Cow<'a, str> {
     let turn = (augmentation as usize).checked_sub(1).and_then(|i| paraphrases.get(i % paraphrases.len().max(1)));
     let Some(template) = turn else { return Cow::Borrowed(text) };

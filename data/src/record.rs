@@ -11,7 +11,8 @@ use std::sync::Arc;
 /// One encoded image, shared without copying.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageBytes {
-    /// The file as it is, not decoded. Empty if [`crate::OpenOptions::lazy()`] left it on disk; [`ImageBytes::load`] works in both cases.
+    /// The file as it is, not decoded. Empty if [`crate::OpenOptions::lazy()`] left it on disk; [`ImageBytes::load`]
+    /// works in both cases.
     pub bytes: Arc<[u8]>,
     /// Name in its data set, for messages and for the HF `path` column.
     pub path: Option<String>,

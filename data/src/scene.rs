@@ -1,4 +1,5 @@
-//! A prompt's augmented images and question text for one step. Workers and the learner share this code, so a sample is trained on the input it was drawn from.
+//! A prompt's augmented images and question text for one step.
+//! Workers and the learner share this code, so a sample is trained on the input it was drawn from.
 
 use crate::augmentation::{self, AugmentationConfig};
 use crate::decode::{DecodeError, Limits, decode};

@@ -1,4 +1,5 @@
-//! Plain tables as parquet: columns of numbers and texts, written portion by portion so that a long one is never held whole.
+//! Plain tables as parquet: columns of numbers and texts, written portion by portion so that a long one is never held
+//! whole.
 
 use crate::error::DataError;
 use crate::schema::ColumnType;

@@ -1,4 +1,5 @@
-//! `data.template`: how a question is shown. Column names in braces and nothing else; the chat template is the model's business.
+//! `data.template`: how a question is shown. Column names in braces and nothing else; the chat template is the model's
+//! business.
 
 use quorum_core::answer::options::{letter, lettered};
 use quorum_core::list_text;
@@ -37,7 +38,8 @@ pub struct LoneBrace {
 pub const QUESTION: &str = "question";
 
 impl Template {
-    /// Whether each brace that is not doubled has its partner: one without is most likely a column's name that was not closed.
+    /// Whether each brace that is not doubled has its partner: one without is most likely a column's name that was not
+    /// closed.
     ///
     /// # Errors
     /// Quotes the brace that is alone.
@@ -58,8 +60,8 @@ impl Template {
         open.first().map_or(Ok(()), |from| alone(from, "is never closed"))
     }
 
-    /// Parses a template. `{name}` is a column if `is_column` accepts it, or if it is a valid column name and not a LaTeX argument (`\boxed{x}`);
-    /// so is `{?name}`. `{{` and `}}` are braces; any other brace stands for itself.
+    /// Parses a template. `{name}` is a column if `is_column` accepts it, or if it is a valid column name and not a
+    /// LaTeX argument (`\boxed{x}`); so is `{?name}`. `{{` and `}}` are braces; any other brace stands for itself.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Self {
         Self(text.split('\n').map(|line| parse_line(line, &is_column)).collect())
     }
@@ -98,8 +100,8 @@ impl Template {
         self.0.iter().flatten().any(|p| matches!(p, Part::Column(column) if column == name))
     }
 
-    /// The text; `cell` gives the value of a column, `None` if it is empty. A line whose columns are all empty is left out,
-    /// and so is a line with `{?name}` that the question already contains.
+    /// The text; `cell` gives the value of a column, `None` if it is empty. A line whose columns are all empty is left
+    /// out, and so is a line with `{?name}` that the question already contains.
     pub fn render(&self, cell: impl Fn(&str) -> Option<Shown>) -> String {
         let mut lines = Vec::new();
         for line in &self.0 {

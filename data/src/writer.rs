@@ -1,4 +1,5 @@
-//! Writes records as parquet in the Hugging Face layout (`images: list<struct<bytes, path>>`, …), readable by `datasets` and pyarrow. Byte-deterministic.
+//! Writes records as parquet in the Hugging Face layout (`images: list<struct<bytes, path>>`, …), readable by
+//! `datasets` and pyarrow. Byte-deterministic.
 
 use crate::dataset::SHOWN_CHOICES;
 use crate::error::DataError;
@@ -31,7 +32,8 @@ const TEXT_COLUMNS: [TextColumn; 6] = [
     (SHOWN_CHOICES, |r| (!r.choices.is_empty()).then(|| serde_json::json!(r.choices).to_string())),
 ];
 
-/// Writes `records` to `path` (columns id, problem, answer, response, system and shown_choices as far as present, and images).
+/// Writes `records` to `path` (columns id, problem, answer, response, system and shown_choices as far as present, and
+/// images).
 ///
 /// # Errors
 /// `DataError::Write` names the file and the reason.
@@ -114,7 +116,8 @@ fn write_text(
     write_column::<ByteArrayType>(group, &values, &levels, None)
 }
 
-/// One leaf of the image list. Definition levels: 1 = empty list, 3 = element without this leaf, 4 = value. Repetition: 0 opens a row, 1 continues it.
+/// One leaf of the image list. Definition levels: 1 = empty list, 3 = element without this leaf, 4 = value.
+/// Repetition: 0 opens a row, 1 continues it.
 fn write_images(
     group: &mut Group<'_>,
     rows: &[Record],

@@ -1,10 +1,12 @@
 # A whole run in containers: coordinator, learner, two workers, Prometheus; Grafana with `--profile grafana`.
 #   docker compose -f deploy/compose/compose.yaml up --build
-# Settings of the run go into QUORUM_SETTINGS, e.g. QUORUM_SETTINGS='run.steps=20;run.seed=3'. Everything between containers is TLS with
-# client certificates and a token, which the step `init` makes once; nothing is published beyond this machine's loopback.
-# A directory of your own, QUORUM_DATA, is /data in the containers: QUORUM_SETTINGS='model.path=/data/model;data.train=/data/train.parquet'.
-# vLLM samples on this machine's GPUs, in place of the workers, with the line below. QUORUM_ENGINE_MODEL is what it loads first, the run's model;
-# QUORUM_ENGINE_ARGS are further arguments, e.g. '--tensor-parallel-size 2' for two GPUs, and what docs/gpu.md asks for.
+# Settings of the run go into QUORUM_SETTINGS, e.g. QUORUM_SETTINGS='run.steps=20;run.seed=3'. Everything between
+# containers is TLS with client certificates and a token, which the step `init` makes once; nothing is published beyond
+# this machine's loopback. A directory of your own, QUORUM_DATA, is /data in the containers:
+# QUORUM_SETTINGS='model.path=/data/model;data.train=/data/train.parquet'.
+# vLLM samples on this machine's GPUs, in place of the workers, with the line below. QUORUM_ENGINE_MODEL is what it
+# loads first, the run's model; QUORUM_ENGINE_ARGS are further arguments, e.g. '--tensor-parallel-size 2' for two GPUs,
+# and what docs/gpu.md asks for.
 #   docker compose -f deploy/compose/compose.yaml --profile vllm up coordinator learner engine worker-vllm prometheus
 name: quorum
 

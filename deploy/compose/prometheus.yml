@@ -1,4 +1,5 @@
-# Scrapes the coordinator, and by its service discovery every worker and learner that has joined. All pages are HTTPS and want the token.
+# Scrapes the coordinator, and by its service discovery every worker and learner that has joined.
+# All pages are HTTPS and want the token.
 global:
   scrape_interval: 5s
   evaluation_interval: 15s

@@ -34,7 +34,8 @@ VOLUME /var/lib/quorum
 ENV QUORUM_SET=run.dir=/var/lib/quorum/run
 USER 10001:10001
 EXPOSE 7070 7071 7072
-# A process is healthy if the coordinator answers it and, where QUORUM_ID names a worker or learner, knows it as a member.
+# A process is healthy if the coordinator answers it and, where QUORUM_ID names a worker or learner, knows it as a
+# member.
 HEALTHCHECK --interval=10s --timeout=6s --start-period=30s --retries=3 CMD ["coordinator", "status"]
 CMD ["coordinator", "--help"]
 

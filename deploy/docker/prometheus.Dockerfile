@@ -1,4 +1,5 @@
-# Prometheus from Debian's package, for places that cannot pull the published image: docker build -f deploy/docker/prometheus.Dockerfile -t prometheus .
+# Prometheus from Debian's package, for places that cannot pull the published image: docker build -f
+# deploy/docker/prometheus.Dockerfile -t prometheus .
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 RUN apt-get update -q \

@@ -1,5 +1,5 @@
-# Prometheus on another machine than the coordinator: HTTPS and the token. Beside it lie ca.pem and token of `coordinator certs DIR` (DIR/member).
-# Replace HOST by a name that was given to `coordinator certs --host`.
+# Prometheus on another machine than the coordinator: HTTPS and the token. Beside it lie ca.pem and token of
+# `coordinator certs DIR` (DIR/member). Replace HOST by a name that was given to `coordinator certs --host`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,4 +1,5 @@
-# Prometheus beside a coordinator on one machine. The coordinator names every other process at /sd; they may come and go.
+# Prometheus beside a coordinator on one machine.
+# The coordinator names every other process at /sd; they may come and go.
 global:
   scrape_interval: 5s
   evaluation_interval: 15s

@@ -1,12 +1,14 @@
-// Attention of ragged packs, forward and backward, without ever holding a matrix of scores: tiles of TILE rows by TILE keys, accumulation in f32.
+// Attention of ragged packs, forward and backward, without ever holding a matrix of scores: tiles of TILE rows by TILE
+// keys, accumulation in f32.
 //
 // q and outputs are [n, heads, size], k and v [n, kv_heads, size]; query head h reads kv head h / (heads / kv_heads).
-// spans [n, 6] says who sees whom: row i sees the keys of [0]..[1] (its pack's prefix) and [2]..[3] (its own run), and the key i is seen by
-// rows of [4]..[5] at most. size ≤ LONGEST. Every sum has one fixed order: no atomics.
+// spans [n, 6] says who sees whom: row i sees the keys of [0]..[1] (its pack's prefix) and [2]..[3] (its own run), and
+// the key i is seen by rows of [4]..[5] at most. size ≤ LONGEST. Every sum has one fixed order: no atomics.
 #include "common.cuh"
 
 constexpr int TILE = 32, THREADS = 128, ACROSS = 16, DOWN = THREADS / ACROSS;
-constexpr int ROWS = TILE / DOWN, KEYS = TILE / ACROSS;  // of the tile of scores, each thread's part
+// of the tile of scores, each thread's part
+constexpr int ROWS = TILE / DOWN, KEYS = TILE / ACROSS;
 constexpr int LONGEST = 128, PARTS = LONGEST / ACROSS;   // of a row of values, each thread's part: elements lane, lane + ACROSS, …
 constexpr int STRIDE = LONGEST + 1;                      // odd, so that the rows of a tile start in different banks
 constexpr int SCORES = TILE + 1;
@@ -86,7 +88,8 @@ __device__ void put(const float sum[ROWS][PARTS], T* x, u32 start, u32 n, u32 he
         }
 }
 
-// Block (tile of rows, head). `logsum` [heads, n] gets log Σ exp(score); −∞ for a row that sees nothing, whose output is 0.
+// Block (tile of rows, head). `logsum` [heads, n] gets log Σ exp(score); −∞ for a row that sees nothing, whose output
+// is 0.
 template <typename T>
 __device__ void attend(const T* q, const T* k, const T* v, const u32* spans, T* out, float* logsum, Shape shape, float scale) {
     DYNAMIC_SHARED(memory);
@@ -149,7 +152,8 @@ __device__ void attend(const T* q, const T* k, const T* v, const u32* spans, T* 
         logsum[(index_t)head * shape.n + start + threadIdx.x] = greatest[threadIdx.x] + logf(total[threadIdx.x]);
 }
 
-// delta [heads, n] = Σ over a row of out · d_out. One warp's worth of rows a block would do; one thread a row and head is simple and enough.
+// delta [heads, n] = Σ over a row of out · d_out.
+// One warp's worth of rows a block would do; one thread a row and head is simple and enough.
 template <typename T>
 __device__ void attend_delta(const T* out, const T* d_out, float* delta, Shape shape) {
     index_t i = (index_t)blockIdx.x * BLOCK + threadIdx.x;
@@ -159,7 +163,8 @@ __device__ void attend_delta(const T* out, const T* d_out, float* delta, Shape s
     delta[i % shape.heads * shape.n + i / shape.heads] = sum;
 }
 
-// Probabilities p and score gradients ds = p · (d_out·v − delta) · scale of a tile, into shared memory. Barriers: none; the caller's.
+// Probabilities p and score gradients ds = p · (d_out·v − delta) · scale of a tile, into shared memory.
+// Barriers: none; the caller's.
 __device__ __forceinline__ void gradients(float* p, float* ds, const float* queries, const float* keys, const float* d_rows, const float* values,
                                           const Spans* rows, const float* logsum, const float* delta, u32 from, u32 size, float scale) {
     u32 down = threadIdx.x / ACROSS * ROWS, across = threadIdx.x % ACROSS;

@@ -1,5 +1,6 @@
 // What all kernels share: element types, reductions over a block, the names they are exported under.
-// QUORUM_HOST compiles the same kernels as C++ for a machine without a GPU (check/): arithmetic and barriers are the same, speed and races are not.
+// QUORUM_HOST compiles the same kernels as C++ for a machine without a GPU (check/): arithmetic and barriers are the
+// same, speed and races are not.
 #pragma once
 #ifdef QUORUM_HOST
 #include "check/host.h"

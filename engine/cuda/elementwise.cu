@@ -1,7 +1,8 @@
 // Rotary embedding and SwiGLU. One thread an output pair or element.
 #include "common.cuh"
 
-// Rotates (x[i], x[i + pairs]) of each head of x [n, heads, 2·pairs] by the angle of table row n; `sign` −1 turns back (the gradient).
+// Rotates (x[i], x[i + pairs]) of each head of x [n, heads, 2·pairs] by the angle of table row n; `sign` −1 turns back
+// (the gradient).
 template <typename T>
 __device__ void rotate(const T* x, const float* cosine, const float* sine, T* y, u32 rows, u32 heads, u32 pairs, float sign) {
     index_t i = (index_t)blockIdx.x * BLOCK + threadIdx.x;

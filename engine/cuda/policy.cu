@@ -1,7 +1,9 @@
-// The policy distribution of rows of logits, and the gradient of the logits of chosen tokens' log-probabilities. One block a row.
+// The policy distribution of rows of logits, and the gradient of the logits of chosen tokens' log-probabilities.
+// One block a row.
 #include "common.cuh"
 
-// z = logits / temperature + bias, p = exp(z − max), and of each row max, Σ p, entropy in nats. `bias` [vocab] is used if `biased` ≠ 0.
+// z = logits / temperature + bias, p = exp(z − max), and of each row max, Σ p, entropy in nats.
+// `bias` [vocab] is used if `biased` ≠ 0.
 template <typename T>
 __device__ void policy_rows(const T* __restrict__ logits, const float* __restrict__ bias, float* __restrict__ z, float* __restrict__ p,
                             float* greatest, float* total, float* entropy, u32 vocab, float scale, u32 biased) {

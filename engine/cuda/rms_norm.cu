@@ -1,4 +1,5 @@
-// Root-mean-square norm over rows: y = x · r · w, r = 1 / sqrt(mean(x²) + eps). Forward and input gradient take one block a row.
+// Root-mean-square norm over rows: y = x · r · w, r = 1 / sqrt(mean(x²) + eps).
+// Forward and input gradient take one block a row.
 #include "common.cuh"
 
 template <typename T>
@@ -32,8 +33,8 @@ __device__ void rms_norm_dx(const T* x, const T* w, const T* dy, T* dx, float* i
 
 constexpr int WIDE = 32, DEEP = BLOCK / WIDE;
 
-// dw [parts, columns] = Σ over the rows of each part of dy · x · r, added in one fixed order: a block takes WIDE columns and every parts-th run of DEEP rows,
-// thread (c, d) row d of each run.
+// dw [parts, columns] = Σ over the rows of each part of dy · x · r, added in one fixed order: a block takes WIDE
+// columns and every parts-th run of DEEP rows, thread (c, d) row d of each run.
 template <typename T>
 __device__ void rms_norm_dw(const T* x, const T* dy, const float* inverse, float* dw, u32 rows, u32 columns, u32 parts) {
     __shared__ float scratch[DEEP][WIDE];

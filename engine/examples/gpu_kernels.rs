@@ -1,4 +1,5 @@
-//! Checks and times our CUDA kernels against candle's operations on a GPU: `gpu_kernels [small|3b]`. One line a result; exit status 1 if one is off.
+//! Checks and times our CUDA kernels against candle's operations on a GPU: `gpu_kernels [small|3b]`.
+//! One line a result; exit status 1 if one is off.
 
 use quorum_engine::candle::fused::check::{Shape, compare};
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
-//! Tokens a second of decoding and training on random weights: `gpu_speed CONFIG_JSON DEVICE [seconds] [train|decode]`. Wall clock, one JSON line a workload.
-//! The PyTorch side of the same workloads is `bench/peers/torch_gpu_speed.py`.
+//! Tokens a second of decoding and training on random weights: `gpu_speed CONFIG_JSON DEVICE [seconds] [train|decode]`.
+//! Wall clock, one JSON line a workload. The PyTorch side of the same workloads is `bench/peers/torch_gpu_speed.py`.
 
 use quorum_core::config::Precision;
 use quorum_core::seed::SampleKey;
@@ -24,7 +24,8 @@ fn prompt(vocab: usize, tokens: usize, salt: usize) -> EncodedPrompt {
     EncodedPrompt { next_position: tokens as i32, ids, positions, images: Vec::new() }
 }
 
-/// Weights of about the size of a trained model's, by eight threads: what `random_weights` does would take a minute for three billion.
+/// Weights of about the size of a trained model's, by eight threads: what `random_weights` does would take a minute for
+/// three billion.
 fn weights(layout: &Layout) -> Vec<f32> {
     let mut params = vec![0.0f32; layout.total()];
     let part = params.len().div_ceil(8).max(1);

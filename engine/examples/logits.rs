@@ -1,5 +1,6 @@
-//! Writes ids, patches and the logits of every position of one prompt: `logits MODEL_DIR OUT.safetensors TEXT [IMAGE…]`.
-//! `bench/peers/check_export.py` compares them with transformers'. Meant for short prompts: logits are \[tokens, vocab\].
+//! Writes ids, patches and the logits of every position of one prompt:
+//! `logits MODEL_DIR OUT.safetensors TEXT [IMAGE…]`. `bench/peers/check_export.py` compares them with transformers'.
+//! Meant for short prompts: logits are \[tokens, vocab\].
 
 use quorum_engine::Engine;
 use quorum_model::Checkpoint;

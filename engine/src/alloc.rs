@@ -1,7 +1,8 @@
 //! Allocator settings that keep large buffers mapped between calls, and on few pages.
 
-/// Raises glibc's mmap and trim thresholds to 1 GiB where it lets us, so that big buffers are not unmapped and faulted in again (a large part of the CPU
-/// time of tensor programs otherwise). Call once at the start of a binary; does nothing on other C libraries.
+/// Raises glibc's mmap and trim thresholds to 1 GiB where it lets us, so that big buffers are not unmapped and faulted
+/// in again (a large part of the CPU time of tensor programs otherwise). Call once at the start of a binary; does
+/// nothing on other C libraries.
 pub fn tune_allocator() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: mallopt only changes allocator parameters; these two are documented and any value is valid.
@@ -14,7 +15,8 @@ pub fn tune_allocator() {
     }
 }
 
-/// Asks for huge pages under memory that is not written yet: a matrix product would miss the TLB once a row. Only advice; the kernel may have none.
+/// Asks for huge pages under memory that is not written yet: a matrix product would miss the TLB once a row.
+/// Only advice; the kernel may have none.
 pub(crate) fn advise_huge_pages<T>(memory: &[T]) {
     const HUGE: usize = 2 << 20;
     let at = memory.as_ptr().cast::<u8>();

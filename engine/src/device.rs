@@ -1,4 +1,5 @@
-//! Where an engine computes: our own kernels on the CPU, or candle on the CPU or on a CUDA device. Names, and what this executable can do.
+//! Where an engine computes: our own kernels on the CPU, or candle on the CPU or on a CUDA device.
+//! Names, and what this executable can do.
 
 use crate::error::EngineError;
 use crate::kernels::isa::instruction_set;
@@ -8,7 +9,8 @@ use std::str::FromStr;
 /// The environment variable in which `learner --ranks-per-node` gives each rank its number on the machine.
 pub const LOCAL_RANK: &str = "QUORUM_LOCAL_RANK";
 
-/// A compute device as `--device` names it: `cpu`, `candle-cpu` or `cuda:N`. Plain `cuda` is this rank's device on its machine.
+/// A compute device as `--device` names it: `cpu`, `candle-cpu` or `cuda:N`.
+/// Plain `cuda` is this rank's device on its machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Device {
     /// Our own kernels: exact, whatever the batch and the threads.
@@ -101,7 +103,8 @@ impl Device {
         EngineError::Unavailable { device: self.to_string(), reason }
     }
 
-    /// Holds candle's thread pools to `threads`. Their workers spin: several processes on few cores would starve one another.
+    /// Holds candle's thread pools to `threads`.
+    /// Their workers spin: several processes on few cores would starve one another.
     ///
     /// # Safety
     /// Changes the environment: call it before the process starts its second thread.
@@ -115,8 +118,8 @@ impl Device {
     }
 }
 
-/// A CUDA device whose work all goes to one stream, whichever thread queues it: candle's own choice is a stream for each thread, and
-/// threads of one engine come and go.
+/// A CUDA device whose work all goes to one stream, whichever thread queues it: candle's own choice is a stream for
+/// each thread, and threads of one engine come and go.
 #[cfg(feature = "candle")]
 fn on_one_stream(ordinal: usize) -> candle_core::Result<candle_core::Device> {
     let device = candle_core::Device::new_cuda_with_stream(ordinal)?;
@@ -128,7 +131,8 @@ fn on_one_stream(ordinal: usize) -> candle_core::Result<candle_core::Device> {
     Ok(device)
 }
 
-/// The devices of one engine: one, or several of a kind that hold a part of the model each (`cuda:0+cuda:1`). Never empty.
+/// The devices of one engine: one, or several of a kind that hold a part of the model each (`cuda:0+cuda:1`).
+/// Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Devices(Vec<Device>);
 
@@ -213,7 +217,8 @@ impl FromStr for Devices {
 }
 
 impl Devices {
-    /// Parses `text` for rank `local` of a machine. With `cuda+cuda`, rank 0 has GPUs 0 and 1, rank 1 has 2 and 3, and so on.
+    /// Parses `text` for rank `local` of a machine.
+    /// With `cuda+cuda`, rank 0 has GPUs 0 and 1, rank 1 has 2 and 3, and so on.
     fn of_rank(text: &str, local: usize) -> Result<Self, String> {
         let first = local.saturating_mul(text.split('+').count());
         let one = |(i, name): (usize, &str)| match name {

@@ -1,4 +1,5 @@
-//! The engine: shapes and caches behind a cheap handle; entry points for scoring. Generation and training have their own files.
+//! The engine: shapes and caches behind a cheap handle; entry points for scoring.
+//! Generation and training have their own files.
 
 #[cfg(feature = "candle")]
 use crate::candle::Call;
@@ -51,7 +52,8 @@ impl Engine {
         Self::loader(config, Partition::full(layout), false, threads)?.finish()
     }
 
-    /// Begins an engine with frozen weights, which the loader takes over tensor by tensor; with `bf16` their matrices are held as bf16.
+    /// Begins an engine with frozen weights, which the loader takes over tensor by tensor; with `bf16` their matrices
+    /// are held as bf16.
     ///
     /// # Errors
     /// As for [`Engine::new`].
@@ -59,11 +61,12 @@ impl Engine {
         Self::loader_on(Device::Cpu, config, parts, bf16, threads)
     }
 
-    /// [`Engine::loader`] for another device, or for several that hold a part of the model each. A new backend changes the arithmetic, not the
-    /// interface: see `docs/gpu.md` for what differs.
+    /// [`Engine::loader`] for another device, or for several that hold a part of the model each.
+    /// A new backend changes the arithmetic, not the interface: see `docs/gpu.md` for what differs.
     ///
     /// # Errors
-    /// As for [`Engine::new`], or a device that this executable or this machine does not have, or a number of them that does not fit the model.
+    /// As for [`Engine::new`], or a device that this executable or this machine does not have, or a number of them that
+    /// does not fit the model.
     pub fn loader_on(
         devices: impl Into<Devices>,
         config: &ModelConfig,
@@ -98,7 +101,8 @@ impl Engine {
         }
     }
 
-    /// Bytes of the weights that each of its devices holds: the frozen ones, and `weights` as they are held for computing. Empty on `cpu`.
+    /// Bytes of the weights that each of its devices holds: the frozen ones, and `weights` as they are held for
+    /// computing. Empty on `cpu`.
     ///
     /// # Errors
     /// `weights` has the wrong length, or a device fails.
@@ -144,7 +148,8 @@ impl Engine {
         matches!(self.backend, Backend::Cpu)
     }
 
-    /// [`Engine::generate`] token by token, with the same bits, for callers who bring new prompts while others are decoded.
+    /// [`Engine::generate`] token by token, with the same bits, for callers who bring new prompts while others are
+    /// decoded.
     ///
     /// # Errors
     /// `weights` has the wrong length, or the device only supports whole batches.
@@ -166,7 +171,8 @@ impl Engine {
         Ok((policies.collect::<Result<_, _>>()?, last))
     }
 
-    /// Log-prob, entropy and self-certainty of given completions: the training forward, no gradient. Bit for bit what [`Engine::generate`] reports.
+    /// Log-prob, entropy and self-certainty of given completions: the training forward, no gradient.
+    /// Bit for bit what [`Engine::generate`] reports.
     ///
     /// # Errors
     /// A prompt or completion that does not fit the model, or logits that are not finite.
@@ -275,7 +281,8 @@ impl Loader {
         Ok(Self { plan, parts, filler, tower, threads, devices })
     }
 
-    /// Keeps the outputs of the vision tower in `cache`, if the tower is frozen. Call it before the first [`Loader::put`].
+    /// Keeps the outputs of the vision tower in `cache`, if the tower is frozen.
+    /// Call it before the first [`Loader::put`].
     pub fn with_cache(mut self, cache: Option<FeatureCache>) -> Self {
         if let Some(tower) = &mut self.tower {
             tower.cache = cache;

@@ -1,7 +1,9 @@
-//! The arithmetic of Quorum: forward, backward, sampling and the optimiser, on flat f32 buffers. No clock, and no I/O except a frozen tower's cache.
+//! The arithmetic of Quorum: forward, backward, sampling and the optimiser, on flat f32 buffers.
+//! No clock, and no I/O except a frozen tower's cache.
 //!
-//! On the CPU ([`Device::Cpu`]) every output element of every kernel is a fixed chain of operations, independent of batch, threads and instruction set, so rollout
-//! log-probs equal the training forward's bit for bit (D1–D3 of the architecture).
+//! On the CPU ([`Device::Cpu`]) every output element of every kernel is a fixed chain of operations, independent of
+//! batch, threads and instruction set, so rollout log-probs equal the training forward's bit for bit (D1–D3 of the
+//! architecture).
 
 // Kernels take slices, shapes and strides.
 #![allow(clippy::too_many_arguments)]

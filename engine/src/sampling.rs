@@ -118,7 +118,8 @@ fn passing(weights: impl Iterator<Item = f64>, mut sum: f64, goal: f64) -> (usiz
     found
 }
 
-/// Packs a positive weight and its index into one sort key. Greater keys are filtered out last: larger weights, then lower indices.
+/// Packs a positive weight and its index into one sort key.
+/// Greater keys are filtered out last: larger weights, then lower indices.
 fn ranked(index: usize, weight: f32) -> u64 {
     u64::from(weight.to_bits()) << 32 | u64::from(!(index as u32))
 }
@@ -127,7 +128,8 @@ fn weight_of(rank: u64) -> f64 {
     f64::from(f32::from_bits((rank >> 32) as u32))
 }
 
-/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties with the k-th weight stay). Nothing is sorted.
+/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties with the k-th weight stay).
+/// Nothing is sorted.
 fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
     let DrawScratch { weights, ranks, .. } = scratch;
     if (top_k == 0 || top_k >= weights.len()) && top_p >= 1.0 {
@@ -148,7 +150,8 @@ fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
     }
 }
 
-/// The lowest rank that stays when the lightest are taken away until they would weigh more than 1 − `top_p` of all. The highest stays.
+/// The lowest rank that stays when the lightest are taken away until they would weigh more than 1 − `top_p` of all.
+/// The highest stays.
 fn least_of_nucleus(mut ranks: &mut [u64], top_p: f32) -> u64 {
     let sum = |ranks: &[u64]| ranks.iter().map(|&rank| weight_of(rank)).sum::<f64>();
     let mut budget = (1.0 - f64::from(top_p)) * sum(ranks);

@@ -9,8 +9,8 @@ use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use std::ops::Range;
 
-/// Runs jobs `0..n` on a thread each, which is faster than sharing every product. The last ones, which are fewer than the threads, get the
-/// spare threads too. Results are in job order.
+/// Runs jobs `0..n` on a thread each, which is faster than sharing every product.
+/// The last ones, which are fewer than the threads, get the spare threads too. Results are in job order.
 pub fn side_by_side<R: Send>(
     threads: usize,
     n: usize,
@@ -88,7 +88,8 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// The hidden width from which on a product is worth several threads, and the fewest rows that then are worth reading the weights for.
+    /// The hidden width from which on a product is worth several threads, and the fewest rows that then are worth
+    /// reading the weights for.
     const WIDE: usize = 512;
     const LEAST: usize = 8;
     /// Weights that stay in the last cache, and the most rows whose keys and values do beside them.

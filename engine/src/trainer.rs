@@ -1,4 +1,5 @@
-//! Gradients of packs over a fixed number of lanes, then one fused AdamW step. Nothing here depends on threads or arrival (D3).
+//! Gradients of packs over a fixed number of lanes, then one fused AdamW step.
+//! Nothing here depends on threads or arrival (D3).
 
 use crate::alloc::advise_huge_pages;
 #[cfg(feature = "candle")]
@@ -47,8 +48,8 @@ impl Trainer {
         Self::sharded(engine, lanes, optim, 0..n)
     }
 
-    /// The trainer of one rank of a group. `lanes` counts this rank's lanes, and moments exist only for the range `owned` (clamped to the parameters).
-    /// The caller sums the ranks' gradients and steps with [`Trainer::update`].
+    /// The trainer of one rank of a group. `lanes` counts this rank's lanes, and moments exist only for the range
+    /// `owned` (clamped to the parameters). The caller sums the ranks' gradients and steps with [`Trainer::update`].
     pub fn sharded(engine: Engine, lanes: usize, optim: AdamW, owned: Range<usize>) -> Self {
         let n = engine.layout().total();
         let owned = owned.start.min(n)..owned.end.clamp(owned.start.min(n), n);
@@ -67,7 +68,8 @@ impl Trainer {
         self
     }
 
-    /// Sets whether the exact backend computes the common prefixes of a pack's completions once (the default). The gradient's last bits depend on it.
+    /// Sets whether the exact backend computes the common prefixes of a pack's completions once (the default).
+    /// The gradient's last bits depend on it.
     pub fn with_shared_prefixes(mut self, on: bool) -> Self {
         self.sharing = if on { Sharing::Stems } else { Sharing::Prompt };
         self
@@ -82,8 +84,8 @@ impl Trainer {
     /// (pack i → lane i % lanes). Returns the scores in pack order.
     ///
     /// # Errors
-    /// A pack that does not fit the model, an objective of the wrong shape, or numbers that are not finite. All accumulated
-    /// gradients are dropped then, because a part of a batch is of no use.
+    /// A pack that does not fit the model, an objective of the wrong shape, or numbers that are not finite.
+    /// All accumulated gradients are dropped then, because a part of a batch is of no use.
     pub fn accumulate(
         &mut self,
         weights: &[f32],
@@ -177,7 +179,8 @@ impl Trainer {
     /// A gradient that is not finite changes neither weights nor moments (`finite: false`) and is dropped.
     ///
     /// # Errors
-    /// `weights` has the wrong length, the learning rate is negative or not finite, or the trainer owns only part of the parameters.
+    /// `weights` has the wrong length, the learning rate is negative or not finite, or the trainer owns only part of
+    /// the parameters.
     pub fn step(&mut self, weights: &mut [f32], learning_rate: f32) -> Result<StepStats, EngineError> {
         self.fold();
         let mut gradient = self.lanes.first_mut().map(std::mem::take).unwrap_or_default();
@@ -194,8 +197,8 @@ impl Trainer {
         result
     }
 
-    /// The step on the stretch this trainer owns: clips `gradient` (of that stretch; zeroed) by the norm of the whole, and moves the same
-    /// stretch of `weights`. A norm that is not finite changes nothing (`finite: false`).
+    /// The step on the stretch this trainer owns: clips `gradient` (of that stretch; zeroed) by the norm of the whole,
+    /// and moves the same stretch of `weights`. A norm that is not finite changes nothing (`finite: false`).
     ///
     /// # Errors
     /// A buffer has the wrong length, or the learning rate is negative or not finite.
@@ -262,7 +265,8 @@ impl Trainer {
     }
 }
 
-/// Adds lanes `1..used` to the first, in order, and zeroes them. Unused lanes hold only zeros, so adding 0.0 once gives the same bits as adding them all.
+/// Adds lanes `1..used` to the first, in order, and zeroes them.
+/// Unused lanes hold only zeros, so adding 0.0 once gives the same bits as adding them all.
 fn fold(lanes: &mut [Buffer], used: usize, threads: usize) {
     let idle = used < lanes.len();
     let Some((first, rest)) = lanes.split_first_mut() else { return };

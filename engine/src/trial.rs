@@ -6,7 +6,8 @@ use crate::kernels::threads::with_threads;
 /// Elements of the weights that the products cycle through. They exceed a core's cache, as a model's do.
 const WEIGHTS: usize = 1 << 24;
 
-/// Multiplies `[rows, inner]` by `[inner, columns]` on up to `threads` threads. Calls `go_on` after each product, and stops when it returns false.
+/// Multiplies `[rows, inner]` by `[inner, columns]` on up to `threads` threads.
+/// Calls `go_on` after each product, and stops when it returns false.
 pub fn multiply([rows, inner, columns]: [usize; 3], threads: usize, mut go_on: impl FnMut() -> bool) {
     let size = (inner * padded(columns)).max(1);
     let left = vec![0.5; rows * inner];

@@ -65,7 +65,8 @@ pub struct PackScores {
     pub logprobs: Vec<Vec<f32>>,
     /// Entropy (nats) of the policy distribution at each completion token.
     pub entropy: Vec<Vec<f32>>,
-    /// Self-certainty (nats) there: the KL divergence of the policy distribution from the uniform one, Σ −log(N · p) / N over the N tokens that are allowed.
+    /// Self-certainty (nats) there: the KL divergence of the policy distribution from the uniform one, Σ −log(N · p) /
+    /// N over the N tokens that are allowed.
     pub certainty: Vec<Vec<f32>>,
 }
 

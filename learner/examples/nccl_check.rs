@@ -1,5 +1,6 @@
-//! The NCCL group on a machine with a GPU: `nccl_check DEVICE`. A group of one rank, with results and times, then a group of two whose other
-//! rank never comes, which must be an error at the deadline. Exit status 1 if either is not as it should be.
+//! The NCCL group on a machine with a GPU: `nccl_check DEVICE`. A group of one rank, with results and times, then a
+//! group of two whose other rank never comes, which must be an error at the deadline. Exit status 1 if either is not as
+//! it should be.
 
 use quorum_fabric::nccl::{Communicator, Way, broadcast, new_id};
 use quorum_learner::collective::{Collective, CollectiveError, Nccl, Timeout, shares};

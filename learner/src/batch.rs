@@ -1,4 +1,5 @@
-//! Turns the coordinator's batch for one step into sequences with advantages, ordered by prompt index, augmentation, then sample.
+//! Turns the coordinator's batch for one step into sequences with advantages, ordered by prompt index, augmentation,
+//! then sample.
 
 use crate::error::LearnerError;
 use crate::share::{Share, balance};
@@ -61,7 +62,8 @@ pub enum Usage {
     Train,
     /// All advantages are 0, so only the KL term contributes a gradient.
     Flat,
-    /// Not trained on, for example because the vote gives no reward signal, the prompt was quarantined or all samples are masked.
+    /// Not trained on, for example because the vote gives no reward signal, the prompt was quarantined or all samples
+    /// are masked.
     Dropped,
 }
 
@@ -85,7 +87,8 @@ impl Sequence {
     }
 }
 
-/// Sequences that share a prompt and an augmentation and fit in one pass. The engine runs the prompt once for all of them.
+/// Sequences that share a prompt and an augmentation and fit in one pass.
+/// The engine runs the prompt once for all of them.
 #[derive(Debug, Clone)]
 pub struct TrainPack {
     /// Position of the prompt in the step.
@@ -148,7 +151,8 @@ fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Resul
     Ok(gated && !vote_drops(group)? && record(group)?.agreement < rollback::gate(config, rollbacks))
 }
 
-/// Returns a group's training sequences. Advantages are computed over the trained samples, including masked ones, which are then left out.
+/// Returns a group's training sequences. Advantages are computed over the trained samples, including masked ones, which
+/// are then left out.
 fn sequences(
     group: v1::GroupMsg,
     head: &v1::BatchHead,
@@ -210,14 +214,16 @@ fn sequences(
         true => Usage::Flat,
         false => Usage::Train,
     };
-    // Scaled after `usage` is set, so that a group of weight 0 still counts in the mean and the KL term, like one of small weight.
+    // Scaled after `usage` is set, so that a group of weight 0 still counts in the mean and the KL term, like one of
+    // small weight.
     if head.same_blind.contains(&group.slot) {
         out.iter_mut().for_each(|s| s.advantage *= config.objective.blind_weight);
     }
     Ok((usage, out))
 }
 
-/// Whether the vote behind a group's rewards (its own or the teacher's) has an agreement below `objective.negative_below`.
+/// Whether the vote behind a group's rewards (its own or the teacher's) has an agreement below
+/// `objective.negative_below`.
 fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) -> Result<bool, WireError> {
     let below = config.objective.negative_below;
     Ok(match config.teacher.votes() {
@@ -226,9 +232,10 @@ fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) ->
     })
 }
 
-/// Picks the DPO pair: the highest-reward (advantage 1, first) and lowest-reward (advantage −1) responses of the augmentation with the
-/// largest reward gap. Ties go to the likeliest response, so sample order does not matter. With `between`, the pair is picked across
-/// all augmentations, and both responses are treated as responses to the unaugmented prompt.
+/// Picks the DPO pair: the highest-reward (advantage 1, first) and lowest-reward (advantage −1) responses of the
+/// augmentation with the largest reward gap. Ties go to the likeliest response, so sample order does not matter. With
+/// `between`, the pair is picked across all augmentations, and both responses are treated as responses to the
+/// unaugmented prompt.
 fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequence>) {
     let mut best: Option<(f32, &Completion, &Completion)> = None;
     let augmentations: BTreeSet<u32> = judged.iter().map(|(c, _)| if between { 0 } else { c.view }).collect();
@@ -282,7 +289,8 @@ pub struct Outline {
     pub prompts: usize,
     /// Prompt index and length of every sequence that counts in the loss mean, whether or not it is computed.
     pub counted: Vec<(usize, usize)>,
-    /// Estimated tokens of each pack, if packs are balanced across ranks by size. `None` if ranks are assigned whole lanes.
+    /// Estimated tokens of each pack, if packs are balanced across ranks by size.
+    /// `None` if ranks are assigned whole lanes.
     pub tokens: Option<Vec<usize>>,
 }
 
@@ -318,7 +326,8 @@ pub struct Part {
     pub own: Range<usize>,
 }
 
-/// Splits a step's `n` prompts into gradient batches: part k covers prompts `k·n/parts..(k+1)·n/parts`. Parts without packs are omitted.
+/// Splits a step's `n` prompts into gradient batches: part k covers prompts `k·n/parts..(k+1)·n/parts`.
+/// Parts without packs are omitted.
 pub fn gradient_batches(outline: &Outline, parts: u32, share: Share) -> Vec<Part> {
     let parts = parts.max(1) as usize;
     let cut = |k: usize| k * outline.prompts / parts;

@@ -1,5 +1,5 @@
-//! New weights to the workers of the learner's fabric, over NCCL: a group a version, of those that wait for it. It runs beside the loop; whatever becomes
-//! of it, the coordinator has the version and serves it as a stream of chunks.
+//! New weights to the workers of the learner's fabric, over NCCL: a group a version, of those that wait for it. It runs
+//! beside the loop; whatever becomes of it, the coordinator has the version and serves it as a stream of chunks.
 
 use quorum_cluster::member::Session;
 use quorum_core::config::Precision;
@@ -32,8 +32,8 @@ impl Broadcaster {
         Self { fabric, device, id: None, under_way: None, stop: CancellationToken::new() }
     }
 
-    /// Begins a round for the published `version`, if workers wait for one. Needs a Tokio runtime; returns once the coordinator has answered, and the
-    /// weights travel in the background.
+    /// Begins a round for the published `version`, if workers wait for one.
+    /// Needs a Tokio runtime; returns once the coordinator has answered, and the weights travel in the background.
     pub async fn begin(&mut self, session: &Session, weights: &Arc<Vec<f32>>, version: u64) {
         if self.under_way.as_ref().is_some_and(|task| !task.is_finished()) {
             tracing::info!(version, "the broadcast before is still under way: the stream of chunks serves");

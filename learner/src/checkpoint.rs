@@ -1,5 +1,6 @@
-//! Checkpoints: written whole or not at all, verified before use. Which of them count is the ledger's business, and so is pruning.
-//! One rank writes its moments into one file; of several each writes its own (`sharded`). Either can be loaded by any number of ranks.
+//! Checkpoints: written whole or not at all, verified before use. Which of them count is the ledger's business, and so
+//! is pruning. One rank writes its moments into one file; of several each writes its own (`sharded`). Either can be
+//! loaded by any number of ranks.
 
 pub(crate) mod distributed;
 mod draft;
@@ -109,7 +110,8 @@ pub fn name_of(step: u64) -> String {
     format!("step-{step:06}")
 }
 
-/// Loads a checkpoint, verifying every byte and checking the manifest against the ledger's digest. Loads only the range `owned` of the moments.
+/// Loads a checkpoint, verifying every byte and checking the manifest against the ledger's digest.
+/// Loads only the range `owned` of the moments.
 ///
 /// # Errors
 /// `Damaged` names what is missing or differs. Never panics, whatever the files contain.

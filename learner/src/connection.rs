@@ -1,4 +1,5 @@
-//! The learner's side of the wire: waits that end with an answer, a deadline or a stop, so that the training loop can stay plain code.
+//! The learner's side of the wire: waits that end with an answer, a deadline or a stop, so that the training loop can
+//! stay plain code.
 
 use crate::collective::Interrupt;
 use crate::encode::Blobs;
@@ -122,7 +123,8 @@ impl Connection {
         }
     }
 
-    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason for stopping.
+    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason
+    /// for stopping.
     pub fn cause(&self, error: LearnerError) -> LearnerError {
         match error {
             LearnerError::Group { .. } => self.check().err().unwrap_or(error),

@@ -1,4 +1,5 @@
-//! Turns a batch into this rank's packs: decodes images, reproduces the worker's augmentations and encodes each prompt once per augmentation.
+//! Turns a batch into this rank's packs: decodes images, reproduces the worker's augmentations and encodes each prompt
+//! once per augmentation.
 
 use crate::batch::{Batch, Item, Outline, PackName, TrainPack, Usage};
 use crate::error::LearnerError;
@@ -64,7 +65,8 @@ pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunCo
     packs.iter().map(of).collect()
 }
 
-/// Encodes the packs `own` of a batch on `threads` threads and returns them in order. The thread count does not affect the result.
+/// Encodes the packs `own` of a batch on `threads` threads and returns them in order.
+/// The thread count does not affect the result.
 ///
 /// # Errors
 /// Names the index of the prompt whose image or text cannot be encoded.

@@ -1,4 +1,5 @@
-//! Exchanges a gradient batch's losses between ranks, and reports groups whose worker log-probs differ from the learner's.
+//! Exchanges a gradient batch's losses between ranks, and reports groups whose worker log-probs differ from the
+//! learner's.
 
 use crate::batch::{Packs, Part};
 use crate::error::LearnerError;
@@ -9,7 +10,8 @@ use quorum_proto::v1;
 use std::time::Instant;
 
 impl Learner<'_> {
-    /// The losses of all ranks, added up in the order of one rank. `None` if those of some rank are. Ends the step if log-probs differ that must not.
+    /// The losses of all ranks, added up in the order of one rank.
+    /// `None` if those of some rank are. Ends the step if log-probs differ that must not.
     pub(crate) fn exchange(
         &mut self,
         packs: &Packs,
@@ -58,8 +60,8 @@ impl Learner<'_> {
         Ok(Some(BatchLosses { mismatched: found.beyond.len() as u64, ..BatchLosses::of(&all) }))
     }
 
-    /// Reports groups whose log-probs should have matched exactly but do not; the coordinator drops them and ends the run. Every rank
-    /// finds the same groups, and exits once rank 0 has sent the report.
+    /// Reports groups whose log-probs should have matched exactly but do not; the coordinator drops them and ends the
+    /// run. Every rank finds the same groups, and exits once rank 0 has sent the report.
     fn refuse(&mut self, worst: mismatch::Differing, broken: &[mismatch::Differing]) -> LearnerError {
         let group =
             |d: &mismatch::Differing| v1::RefusedGroup { slot: d.slot as u32, nats: d.nats, reason: String::new() };

@@ -39,7 +39,8 @@ impl Group {
     /// Meets the other ranks of the run, if it has several.
     ///
     /// # Errors
-    /// Ranks do not come in time (they are named), the run has another number of ranks, or this build has no transport between ranks.
+    /// Ranks do not come in time (they are named), the run has another number of ranks, or this build has no transport
+    /// between ranks.
     pub fn form(connection: &Connection, options: &Options) -> Result<Self, LearnerError> {
         let config = connection.session.config.clone();
         let world_rank = options.world_rank()?;
@@ -102,7 +103,8 @@ impl Group {
         self.collective.as_mut()
     }
 
-    /// Shares this rank's result of `what` with all ranks. If every rank succeeded, returns their payloads in rank order.
+    /// Shares this rank's result of `what` with all ranks.
+    /// If every rank succeeded, returns their payloads in rank order.
     ///
     /// # Errors
     /// Names the first rank that failed and its reason. All ranks that did not fail themselves get the same error.

@@ -1,4 +1,5 @@
-//! The training loop: receive a batch, update the weights, publish them and commit the step. The other modules implement each stage.
+//! The training loop: receive a batch, update the weights, publish them and commit the step.
+//! The other modules implement each stage.
 
 use crate::batch::Batch;
 use crate::error::LearnerError;

@@ -27,8 +27,8 @@ use std::time::{Duration, Instant};
 
 /// Deadline of a commit.
 pub(crate) const COMMIT: Duration = Duration::from_secs(60);
-/// Publishing and committing are retried for as long as the coordinator answers heartbeats. Its disk may be full, and it is the
-/// coordinator that decides when that has lasted too long.
+/// Publishing and committing are retried for as long as the coordinator answers heartbeats.
+/// Its disk may be full, and it is the coordinator that decides when that has lasted too long.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Everything a learner holds between steps.
@@ -75,7 +75,8 @@ impl Learner<'_> {
         Ok(())
     }
 
-    /// The groups of the present step; `None` at the end of the run. Those that cannot be trained on are sampled again first.
+    /// The groups of the present step; `None` at the end of the run.
+    /// Those that cannot be trained on are sampled again first.
     ///
     /// # Errors
     /// As `Connection::next_batch`, or messages that form no batch.
@@ -112,7 +113,8 @@ impl Learner<'_> {
         Ok(Packs { packs, sampled_by: mismatch::sampled_by(batch, self.own_kernels()), outline, parts })
     }
 
-    /// Log-probs of the reference policy: under the start weights with β > 0, of the teacher where one judges the tokens; else none.
+    /// Log-probs of the reference policy: under the start weights with β > 0, of the teacher where one judges the
+    /// tokens; else none.
     ///
     /// # Errors
     /// As the engine's.
@@ -122,7 +124,8 @@ impl Learner<'_> {
         (objective.keeps_reference() || objective.distils()).then(|| self.score(packs, Reader::Reference)).transpose()
     }
 
-    /// π_old of all packs, before the first update moves the weights. None with one gradient batch: there π_old is the training forward's own.
+    /// π_old of all packs, before the first update moves the weights.
+    /// None with one gradient batch: there π_old is the training forward's own.
     ///
     /// # Errors
     /// As the engine's.
@@ -141,8 +144,8 @@ impl Learner<'_> {
         Ok(scores)
     }
 
-    /// Forward and backward of this rank's packs of one gradient batch, and the losses of all ranks. `None`: numbers of some rank were not finite
-    /// and the gradient was dropped on all.
+    /// Forward and backward of this rank's packs of one gradient batch, and the losses of all ranks.
+    /// `None`: numbers of some rank were not finite and the gradient was dropped on all.
     ///
     /// # Errors
     /// Any other failure of the engine, here or on another rank; also a stop, which may come between gradient batches.
@@ -278,7 +281,8 @@ impl Learner<'_> {
         Ok(())
     }
 
-    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason for stopping.
+    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason
+    /// for stopping.
     pub fn cause(&self, error: LearnerError) -> LearnerError {
         self.connection.cause(error)
     }

@@ -1,4 +1,5 @@
-//! The learner: receives batches, maximises the objective, publishes policy versions, commits steps. Start reading at `grpo_loop`.
+//! The learner: receives batches, maximises the objective, publishes policy versions, commits steps.
+//! Start reading at `grpo_loop`.
 
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -1,4 +1,5 @@
-//! Per-pack losses of a gradient batch. Ranks exchange them so that each sums them in the order that a single rank would.
+//! Per-pack losses of a gradient batch. Ranks exchange them so that each sums them in the order that a single rank
+//! would.
 
 use crate::mismatch::{self, BUCKETS, Spread};
 use quorum_core::objective::Stats;

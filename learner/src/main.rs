@@ -158,7 +158,8 @@ fn serve(
     }
 }
 
-/// A rank that cannot go on takes its group with it, so that no other waits for it. Those that can join again do so, the others' processes end.
+/// A rank that cannot go on takes its group with it, so that no other waits for it.
+/// Those that can join again do so, the others' processes end.
 fn part(group: &mut Group, error: &LearnerError, session: &Session, runtime: &Handle) {
     if group.share().world == 1 {
         return;

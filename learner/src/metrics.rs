@@ -40,8 +40,8 @@ pub struct StepRecord {
 }
 
 impl StepRecord {
-    /// Counts the batch; `rate` is the learning rate of the step, `reference` whether there is a policy to keep close to, `lag` how many steps
-    /// older the policy is that sampled.
+    /// Counts the batch; `rate` is the learning rate of the step, `reference` whether there is a policy to keep close
+    /// to, `lag` how many steps older the policy is that sampled.
     pub fn of(batch: &Batch, rate: f32, reference: bool, lag: u64) -> Self {
         let mut record =
             Self { rate, reference, gated: (batch.rollbacks > 0).then_some(batch.gated), ..Self::default() };
@@ -93,7 +93,8 @@ impl StepRecord {
         metric::LEARNER_NONFINITE.with(["gradient"]).increment(1);
     }
 
-    /// The learner's metrics for `metrics.jsonl`. A metric is NaN if it is undefined because no token was trained or no gradient batch counted.
+    /// The learner's metrics for `metrics.jsonl`.
+    /// A metric is NaN if it is undefined because no token was trained or no gradient batch counted.
     pub fn metrics(&self) -> HashMap<String, f64> {
         let stats = &self.sums.stats;
         let per = |sum: f64, n: u64| if n == 0 { f64::NAN } else { sum / n as f64 };

@@ -1,11 +1,12 @@
-//! Compares workers' log-probs with the learner's. They must be bit-identical if both use Quorum's own kernels with the same instruction
-//! set. Otherwise they differ by rounding, which is checked against a bound. Pure.
+//! Compares workers' log-probs with the learner's. They must be bit-identical if both use Quorum's own kernels with the
+//! same instruction set. Otherwise they differ by rounding, which is checked against a bound. Pure.
 
 use crate::batch::{Batch, SampledBy, TrainPack};
 use std::collections::BTreeMap;
 
-/// Returns the worker of each group, by prompt index. `own` is the learner's instruction set if it computes on `cpu`, else empty.
-/// A replayed step is checked against its committed digest instead, so its log-probs need not match exactly.
+/// Returns the worker of each group, by prompt index. `own` is the learner's instruction set if it computes on `cpu`,
+/// else empty. A replayed step is checked against its committed digest instead, so its log-probs need not match
+/// exactly.
 pub fn sampled_by(batch: &Batch, own: &str) -> Vec<SampledBy> {
     let of = |item: &crate::batch::Item| SampledBy {
         worker: item.worker.clone(),
@@ -28,7 +29,8 @@ pub struct Differing {
 /// What a gradient batch's comparison found.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Found {
-    /// Groups that must match exactly but do not, ordered by prompt index. If there are any, the step cannot be trained.
+    /// Groups that must match exactly but do not, ordered by prompt index.
+    /// If there are any, the step cannot be trained.
     pub broken: Vec<Differing>,
     /// Other groups whose difference exceeds the bound, ordered by prompt index.
     pub beyond: Vec<Differing>,

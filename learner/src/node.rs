@@ -1,4 +1,5 @@
-//! `learner --ranks-per-node N`: one process that starts a machine's ranks, passes a stop signal on to them, and ends all if one fails.
+//! `learner --ranks-per-node N`: one process that starts a machine's ranks, passes a stop signal on to them, and ends
+//! all if one fails.
 
 use crate::options::Options;
 use anyhow::{Context, ensure};

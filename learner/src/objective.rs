@@ -1,4 +1,5 @@
-//! Connects core's pure objectives to the engine's trainer: routes log-probs, normalises a gradient batch's loss and computes per-pack losses.
+//! Connects core's pure objectives to the engine's trainer: routes log-probs, normalises a gradient batch's loss and
+//! computes per-pack losses.
 
 use crate::batch::{Outline, Part, TrainPack};
 use crate::losses::{PackLosses, SequencePart};
@@ -8,7 +9,8 @@ use quorum_core::objective::{self, Aggregation, GrpoRule, ObjectiveError, Sequen
 use quorum_core::preference::{DpoRule, Judged, dpo};
 use quorum_engine::PackScores;
 
-/// Log-probs of a step, indexed `[pack][sequence][token]`, in nats. An empty pack marks a gradient batch with non-finite values.
+/// Log-probs of a step, indexed `[pack][sequence][token]`, in nats.
+/// An empty pack marks a gradient batch with non-finite values.
 pub type LogProbs = Vec<Vec<Vec<f32>>>;
 
 /// The objective of a run.
@@ -32,7 +34,8 @@ impl Rule {
         }
     }
 
-    /// The divisor of a gradient batch's loss. Flat groups count even when they are not computed: skipping a zero must not change the mean.
+    /// The divisor of a gradient batch's loss.
+    /// Flat groups count even when they are not computed: skipping a zero must not change the mean.
     pub fn normaliser(&self, outline: &Outline, part: &Part, length_limit: usize) -> f64 {
         let aggregation = match self {
             // Each pair counts once.
@@ -105,7 +108,8 @@ impl GradientBatch<'_> {
         [self.old, self.reference].into_iter().flatten().flatten().all(|pack| !pack.is_empty())
     }
 
-    /// Returns dL/dlogp of pack `i`. If the loss cannot be computed the result is empty, which the trainer rejects as a shape error.
+    /// Returns dL/dlogp of pack `i`. If the loss cannot be computed the result is empty, which the trainer rejects as a
+    /// shape error.
     pub fn gradient(&self, i: usize, scores: &PackScores) -> Vec<Vec<f32>> {
         self.losses(i, scores).map(|losses| losses.into_iter().map(|l| l.grad).collect()).unwrap_or_default()
     }

@@ -22,7 +22,8 @@ pub struct Options {
     /// Number of ranks. Default: from mpirun or srun, otherwise 1.
     #[arg(long, help_heading = "Distributed training")]
     pub world: Option<u32>,
-    /// Start N ranks on this machine. With --device cuda, each has its own GPU. Each serves its metrics on the next port.
+    /// Start N ranks on this machine. With --device cuda, each has its own GPU.
+    /// Each serves its metrics on the next port.
     #[arg(long, value_name = "N", conflicts_with = "rank", value_parser = clap::value_parser!(u32).range(1..=1024))]
     #[arg(help_heading = "Distributed training")]
     pub ranks_per_node: Option<u32>,
@@ -41,10 +42,12 @@ pub struct Options {
     /// Timeout for a collective operation.
     #[arg(long, value_name = "SECONDS", default_value_t = 300.0, help_heading = "Distributed training")]
     pub group_seconds: f64,
-    /// Device: cpu, candle-cpu, cuda:N, or cuda for the local rank's GPU. With cuda:0+cuda:1, the model is split across both.
+    /// Device: cpu, candle-cpu, cuda:N, or cuda for the local rank's GPU.
+    /// With cuda:0+cuda:1, the model is split across both.
     #[arg(long, value_name = "DEVICE", default_value = "cpu")]
     pub device: Devices,
-    /// The run's learner.backend, for the checks before joining. With torch, GPUs and several ranks need no special build.
+    /// The run's learner.backend, for the checks before joining.
+    /// With torch, GPUs and several ranks need no special build.
     #[arg(long, value_name = "NAME", value_parser = ["native", "torch"], default_value = "native")]
     pub backend: String,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
@@ -86,8 +89,8 @@ impl Options {
         WorldRank::of(self.rank, self.world, |name| std::env::var(name).ok())
     }
 
-    /// `--id`, with the rank where there are several (they share their command line); else the rank and the process: two learners
-    /// started by hand must not pass for one.
+    /// `--id`, with the rank where there are several (they share their command line); else the rank and the process:
+    /// two learners started by hand must not pass for one.
     pub fn caller_id(&self, world_rank: WorldRank) -> String {
         match &self.id {
             Some(id) if world_rank.world > 1 => format!("{id}-{}", world_rank.rank),

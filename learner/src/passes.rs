@@ -1,4 +1,5 @@
-//! How the responses of one prompt are split into passes of bounded length. The gradient of a group is the sum over its passes, the prompt's part included.
+//! How the responses of one prompt are split into passes of bounded length.
+//! The gradient of a group is the sum over its passes, the prompt's part included.
 
 use crate::batch::Sequence;
 use quorum_core::config::{ObjectiveKind, RunConfig};
@@ -10,8 +11,8 @@ pub fn of_item(sequences: &[Sequence], config: &RunConfig) -> Vec<u32> {
     passes(sequences, if together { 0 } else { config.train.micro_batch_tokens })
 }
 
-/// Returns each sequence's pass, counted from 0 within its augmentation. Passes are filled in sample order up to `limit` tokens
-/// (0 = no limit). A sequence longer than the limit gets its own pass.
+/// Returns each sequence's pass, counted from 0 within its augmentation. Passes are filled in sample order up to
+/// `limit` tokens (0 = no limit). A sequence longer than the limit gets its own pass.
 fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
     let limit = if limit == 0 { usize::MAX } else { limit as usize };
     // The current pass and its token count, by augmentation.

@@ -1,4 +1,5 @@
-//! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8); and its commit.
+//! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8); and its
+//! commit.
 
 use crate::error::LearnerError;
 use crate::learner::{COMMIT, RETRY_TIMEOUT};

@@ -1,4 +1,5 @@
-//! Log-probs under other weights than those that learn: the reference policy (the start weights, or a teacher's), and π_old at the start of a step.
+//! Log-probs under other weights than those that learn: the reference policy (the start weights, or a teacher's), and
+//! π_old at the start of a step.
 
 use crate::batch::{Packs, TrainPack};
 use crate::objective::LogProbs;
@@ -41,7 +42,8 @@ pub fn logprobs(
     Ok(scores.into_iter().map(|s: PackScores| s.logprobs).collect())
 }
 
-/// Scores all packs of a step. Those of a gradient batch whose numbers are not finite stay empty: it is left out, and the step goes on.
+/// Scores all packs of a step. Those of a gradient batch whose numbers are not finite stay empty: it is left out, and
+/// the step goes on.
 ///
 /// # Errors
 /// As the engine's.

@@ -22,7 +22,8 @@ pub(crate) enum Background {
 }
 
 impl Learner<'_> {
-    /// Writes a checkpoint if one is due, waiting for free space if the disk is full. `None` if none is due or it is written in the background.
+    /// Writes a checkpoint if one is due, waiting for free space if the disk is full.
+    /// `None` if none is due or it is written in the background.
     ///
     /// # Errors
     /// Names the file that could not be written.
@@ -57,7 +58,8 @@ impl Learner<'_> {
         }
     }
 
-    /// Has the checkpoint that was begun finished beside the loop. Rank 0 then names it by repeating its step's `commit`.
+    /// Has the checkpoint that was begun finished beside the loop.
+    /// Rank 0 then names it by repeating its step's `commit`.
     pub(crate) fn finish_in_background(&mut self, commit: Option<v1::CommitRequest>) {
         let Some(Background::Begun(finish, start)) = self.background.take() else { return };
         let session = self.connection.session.clone();
@@ -86,7 +88,8 @@ impl Learner<'_> {
         self.group.any("the last checkpoint", result.is_err())
     }
 
-    /// Repeats `write` while the disk of any rank is full. It must fail on all ranks or on none. `what` takes `size` bytes for each trained weight.
+    /// Repeats `write` while the disk of any rank is full.
+    /// It must fail on all ranks or on none. `what` takes `size` bytes for each trained weight.
     pub(crate) fn retry_if_disk_full<T>(
         &mut self,
         what: &str,

@@ -20,7 +20,8 @@ pub fn learning_rate(optim: &OptimSection, steps: u64, step: u64) -> f32 {
     (f64::from(optim.learning_rate) * factor) as f32
 }
 
-/// Share of the way that a teacher moves towards the policy after `step` (counted from 0) of `steps` (Co-rewarding II, 2508.00410).
+/// Share of the way that a teacher moves towards the policy after `step` (counted from 0) of `steps` (Co-rewarding II,
+/// 2508.00410).
 pub fn teacher_rate(teacher: &TeacherSection, steps: u64, step: u64) -> f32 {
     let last = if teacher.final_rate == 0.0 { teacher.rate } else { teacher.final_rate };
     (f64::from(last) + f64::from(teacher.rate - last) * half_cosine(step as f64 / steps.max(1) as f64)) as f32

@@ -1,4 +1,5 @@
-//! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one rank, or an equal part of the tokens.
+//! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one
+//! rank, or an equal part of the tokens.
 
 /// A rank's position in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,8 @@ impl Share {
         self.owner(i) == self.rank
     }
 
-    /// Lanes of this rank: number k of them is lane `k·world + rank` of the group. Its packs go round them as the packs of all ranks go round all lanes.
+    /// Lanes of this rank: number k of them is lane `k·world + rank` of the group.
+    /// Its packs go round them as the packs of all ranks go round all lanes.
     pub fn own_lanes(&self) -> usize {
         self.lanes.saturating_sub(self.rank).div_ceil(self.world)
     }

@@ -1,4 +1,5 @@
-//! Which way leads to the other ranks, and which rank this is: from the command line, else from what mpirun or srun put into the environment.
+//! Which way leads to the other ranks, and which rank this is: from the command line, else from what mpirun or srun put
+//! into the environment.
 
 use crate::collective::{Collective, Timeout};
 pub use crate::deprecated::transport::*;
@@ -65,7 +66,8 @@ impl Transport {
         }
     }
 
-    /// Returns the requested transport if this build has it. `Auto` prefers NCCL on GPUs and MPI otherwise, among those that are built.
+    /// Returns the requested transport if this build has it.
+    /// `Auto` prefers NCCL on GPUs and MPI otherwise, among those that are built.
     ///
     /// # Errors
     /// No suitable transport is built in; the error gives the build command.

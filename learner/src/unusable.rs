@@ -1,4 +1,5 @@
-//! Groups that cannot be trained on, found before any arithmetic. The coordinator checks what workers send; this is what a learner needs to be true.
+//! Groups that cannot be trained on, found before any arithmetic.
+//! The coordinator checks what workers send; this is what a learner needs to be true.
 
 use crate::error::LearnerError;
 use crate::learner::Learner;
@@ -28,7 +29,8 @@ impl Learner<'_> {
     pub(crate) fn usable_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         for _ in 0..MAX_ATTEMPTS {
             let Some((head, items)) = self.connection.next_batch(self.step)? else { return Ok(None) };
-            // Replayed steps were already trained on, and supervised responses come from the data, so neither can be resampled.
+            // Replayed steps were already trained on, and supervised responses come from the data, so neither can be
+            // resampled.
             let sampled = self.config.objective.kind.samples() && head.expected_digest.is_empty();
             let vocabulary = self.model.config.text.vocab_size;
             let forbidden = &self.policy.forbidden;

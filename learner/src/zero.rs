@@ -1,5 +1,5 @@
-//! The sharded optimiser step (ZeRO stages 1 and 2). Each rank owns a shard of the flat parameters: it sums that shard's gradient, holds
-//! its moments and updates its weights, then gathers the other shards from their owners.
+//! The sharded optimiser step (ZeRO stages 1 and 2). Each rank owns a shard of the flat parameters: it sums that
+//! shard's gradient, holds its moments and updates its weights, then gathers the other shards from their owners.
 
 use crate::collective::{Collective, CollectiveError, shares};
 use crate::share::Share;
@@ -27,7 +27,8 @@ pub struct Zero {
     reduction: Reduction,
     /// The stretch of each rank.
     ranges: Vec<Range<usize>>,
-    /// Gradient of this rank's shard, summed over all lanes. Empty with a single rank, which uses the trainer's own buffer.
+    /// Gradient of this rank's shard, summed over all lanes.
+    /// Empty with a single rank, which uses the trainer's own buffer.
     gradient: Vec<f32>,
     /// Time spent with the other ranks since it was last taken.
     spent: Duration,
@@ -56,7 +57,8 @@ impl Zero {
         std::mem::take(&mut self.spent)
     }
 
-    /// One step on the gradient batch of `packs` packs (of all ranks) that the trainers hold. The result is the same on every rank.
+    /// One step on the gradient batch of `packs` packs (of all ranks) that the trainers hold.
+    /// The result is the same on every rank.
     ///
     /// # Errors
     /// A rank is lost or late, or the engine's.
@@ -142,7 +144,8 @@ impl Zero {
         Ok(())
     }
 
-    /// Norm of the whole gradient. In fixed order the owners go on with each other's sum, one after another, which has the bits of one pass.
+    /// Norm of the whole gradient. In fixed order the owners go on with each other's sum, one after another, which has
+    /// the bits of one pass.
     fn norm(&self, ranks: &mut dyn Collective) -> Result<f64, CollectiveError> {
         let torn =
             || CollectiveError::Arguments { operation: "gradient norm", reason: "a sum has another size".into() };

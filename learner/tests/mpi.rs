@@ -1,4 +1,5 @@
-//! Ranks over MPI, as `mpirun` starts them: this program runs itself under it. Sums equal those of one rank, and a rank that is late or killed ends the others.
+//! Ranks over MPI, as `mpirun` starts them: this program runs itself under it.
+//! Sums equal those of one rank, and a rank that is late or killed ends the others.
 
 #![allow(clippy::unwrap_used)]
 

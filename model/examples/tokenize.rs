@@ -1,5 +1,6 @@
-//! Ids of texts, for comparison with another tokenizer: `tokenize DIR < texts.jsonl`. Each input line is a JSON string (plain text) or a JSON
-//! list of messages (rendered with the chat template); each output line is `{"ids": …, "decoded": …}`.
+//! Ids of texts, for comparison with another tokenizer: `tokenize DIR < texts.jsonl`. Each input line is a JSON string
+//! (plain text) or a JSON list of messages (rendered with the chat template); each output line is
+//! `{"ids": …, "decoded": …}`.
 
 use quorum_model::Checkpoint;
 use serde_json::{Value, json};

@@ -11,7 +11,8 @@ use crate::weights::save_safetensors;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The whole model's weights after training: trained tensors replace the originals, and adapters are added (W + scale · B·A).
+/// The whole model's weights after training: trained tensors replace the originals, and adapters are added (W + scale ·
+/// B·A).
 ///
 /// # Errors
 /// As for [`Checkpoint::load_weights`], or `trainable` has the wrong length.
@@ -23,7 +24,8 @@ pub fn merged(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Resul
     Ok(params)
 }
 
-/// The same for Quorum's own engine alone: the projector's adapter stays beside the tower, whose cached outputs thus still serve.
+/// The same for Quorum's own engine alone: the projector's adapter stays beside the tower, whose cached outputs thus
+/// still serve.
 ///
 /// # Errors
 /// As for [`merged`].
@@ -88,11 +90,12 @@ fn add(w: &mut [f32], lora: &Lora, a: &[f32], b: &[f32]) {
     }
 }
 
-/// Writes `adapter_config.json`, `adapter_model.safetensors` (f32) and `extra` files; the directory appears whole or not at all.
-/// `base` is where the adapter's user finds the model it belongs to.
+/// Writes `adapter_config.json`, `adapter_model.safetensors` (f32) and `extra` files; the directory appears whole or
+/// not at all. `base` is where the adapter's user finds the model it belongs to.
 ///
 /// # Errors
-/// A run without adapters, weights of the wrong length, values that are not finite, or a directory that cannot be written.
+/// A run without adapters, weights of the wrong length, values that are not finite, or a directory that cannot be
+/// written.
 pub fn save_adapter(
     dir: &Path,
     model: &Checkpoint,
@@ -122,7 +125,8 @@ pub fn save_adapter(
     })
 }
 
-/// The layout of the language model's adapters (the first trainable parameters) under PEFT's names, and their `adapter_config.json`.
+/// The layout of the language model's adapters (the first trainable parameters) under PEFT's names, and their
+/// `adapter_config.json`.
 ///
 /// # Errors
 /// A run without adapters.

@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const CONFIG: &str = "config.json";
-/// [`ModelConfig::listed`] among the side files, for workers. It is made when a directory is opened, and never exported.
+/// [`ModelConfig::listed`] among the side files, for workers.
+/// It is made when a directory is opened, and never exported.
 const LISTED: &str = "quorum_tensors.json";
 const TIED: &str = "tie_word_embeddings";
 /// Files that travel with the weights. A fixed list, because directories also hold things that are no part of a model.
@@ -127,7 +128,8 @@ impl Checkpoint {
         Ok(this)
     }
 
-    /// The same model with another value of a key in config.json, so that whoever gets the side files or an export has the same.
+    /// The same model with another value of a key in config.json, so that whoever gets the side files or an export has
+    /// the same.
     pub(crate) fn with_config(self, key: &str, value: Value) -> Result<Self, ModelError> {
         let mut files = self.side_files;
         let mut map = parse_object(CONFIG, files.get(CONFIG).map(Vec::as_slice).unwrap_or_default())?;
@@ -168,7 +170,8 @@ impl Checkpoint {
         Ok(Self { config, layout, processor, dir: None, side_files, notes, pruned: None })
     }
 
-    /// What is worth knowing about the side files and stops nothing, one line each. Of the weights: [`StoredWeights::notes`].
+    /// What is worth knowing about the side files and stops nothing, one line each.
+    /// Of the weights: [`StoredWeights::notes`].
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
@@ -182,7 +185,8 @@ impl Checkpoint {
     /// The same checkpoint with the choices of a run: those for the chat template, and the sizes of images.
     ///
     /// # Errors
-    /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder. Runs of earlier `data.rules` go on without it.
+    /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder.
+    /// Runs of earlier `data.rules` go on without it.
     pub fn configured(self, config: &RunConfig) -> Result<Self, ModelError> {
         if let Some(dir) = self.dir.as_deref().filter(|_| config.data.rules >= 3)
             && let Some(inner) = hints::inner_adapters(dir).iter().find(|inner| !hints::is_checkpoint(inner))
@@ -218,17 +222,19 @@ impl Checkpoint {
     /// Reads the weights into a flat buffer in [`Self::layout`] order.
     ///
     /// # Errors
-    /// Names the file and the tensors that are missing, unexpected, duplicate, misshapen or not finite; or the damage to the file.
+    /// Names the file and the tensors that are missing, unexpected, duplicate, misshapen or not finite; or the damage
+    /// to the file.
     pub fn load_weights(&self) -> Result<Vec<f32>, ModelError> {
         self.stored()?.load(&self.layout)
     }
 
-    /// Writes a model directory that the Python ecosystem loads unchanged: weights under hub names, and [`Self::configured_files`]
-    /// with the saved type in config.json.
-    /// The directory appears whole or not at all; it must not exist, or be empty.
+    /// Writes a model directory that the Python ecosystem loads unchanged: weights under hub names, and
+    /// [`Self::configured_files`] with the saved type in config.json. The directory appears whole or not at all; it
+    /// must not exist, or be empty.
     ///
     /// # Errors
-    /// `weights` does not fit the layout, a value is not finite or does not fit the type, or the directory cannot be written.
+    /// `weights` does not fit the layout, a value is not finite or does not fit the type, or the directory cannot be
+    /// written.
     pub fn save(&self, dir: &Path, weights: &[f32], dtype: SaveDtype) -> Result<(), ModelError> {
         self.save_with(dir, weights, &SaveOptions { dtype, ..SaveOptions::default() })
     }

@@ -143,7 +143,8 @@ pub struct VisionConfig {
     pub window_size: usize,
     /// Blocks with full attention (all of them unless the tower has windows); the others attend inside windows.
     pub full_attention_blocks: Vec<usize>,
-    /// Blocks after which a merger's output is added to decoder layers 0, 1, …, in this order. Qwen3-VL; otherwise empty.
+    /// Blocks after which a merger's output is added to decoder layers 0, 1, …, in this order.
+    /// Qwen3-VL; otherwise empty.
     pub deepstack_blocks: Vec<usize>,
     /// Rows of the learned position table, a square number; 0 without one.
     pub num_position_embeddings: usize,

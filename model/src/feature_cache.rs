@@ -1,7 +1,9 @@
-//! A disk cache of a vision tower's outputs, shared by the processes of a machine. Whatever goes wrong with it is a miss, never an error.
+//! A disk cache of a vision tower's outputs, shared by the processes of a machine.
+//! Whatever goes wrong with it is a miss, never an error.
 //!
-//! An entry is a file named by its key: a checksum of key and values, then the values as little-endian f32. Nothing is synced or renamed, as a torn
-//! entry fails its checksum. Writers take turns by a lock on the file `size`, which holds the bytes in use.
+//! An entry is a file named by its key: a checksum of key and values, then the values as little-endian f32. Nothing is
+//! synced or renamed, as a torn entry fails its checksum. Writers take turns by a lock on the file `size`, which holds
+//! the bytes in use.
 
 use quorum_core::config::CacheSection;
 use std::fs::{self, DirBuilder, File, TryLockError};

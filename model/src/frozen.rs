@@ -1,5 +1,5 @@
-//! The frozen parameters as one byte stream, identical on every machine: tensors in layout order, matrices in bf16 or f32, vectors in f32,
-//! little-endian. It is read from the model's own files piece by piece and never held whole.
+//! The frozen parameters as one byte stream, identical on every machine: tensors in layout order, matrices in bf16 or
+//! f32, vectors in f32, little-endian. It is read from the model's own files piece by piece and never held whole.
 
 use crate::error::ModelError;
 use crate::layout::{Entry, Layout};
@@ -34,7 +34,8 @@ pub struct FrozenSource {
 }
 
 impl FrozenSource {
-    /// Matrices are held as bf16 where all of them are stored so (nothing is lost), or where the policy computes in bf16.
+    /// Matrices are held as bf16 where all of them are stored so (nothing is lost), or where the policy computes in
+    /// bf16.
     pub fn new(stored: StoredWeights, partition: &Partition) -> Self {
         let layout = partition.frozen.clone();
         let matrices = layout.entries().iter().filter(|e| e.shape.len() > 1);

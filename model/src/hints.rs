@@ -1,4 +1,5 @@
-//! What a path that is no model directory probably is, and what to do about it. Only names are looked at; the messages end in a remedy.
+//! What a path that is no model directory probably is, and what to do about it.
+//! Only names are looked at; the messages end in a remedy.
 
 use std::path::{Path, PathBuf};
 

@@ -32,7 +32,8 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// All tensors of a model: vision tower (if any), embedding, decoder layers, final norm, and `lm_head` if it is not tied.
+    /// All tensors of a model: vision tower (if any), embedding, decoder layers, final norm, and `lm_head` if it is not
+    /// tied.
     ///
     /// The order makes the operands of fused GEMMs contiguous: q, k, v weights (then their biases), gate and up.
     pub fn of(config: &ModelConfig) -> Self {

@@ -1,4 +1,5 @@
-//! What a checkpoint is, without arithmetic: shapes, parameter layout, tokenizer, chat template, image geometry, weights in and out.
+//! What a checkpoint is, without arithmetic: shapes, parameter layout, tokenizer, chat template, image geometry,
+//! weights in and out.
 
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

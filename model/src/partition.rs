@@ -1,5 +1,6 @@
-//! Splits a model's tensors into two flat buffers: *trainable* (what gradients, optimiser, checkpoints and broadcasts cover) and *frozen* (the rest).
-//! Every tensor is in exactly one of them. Low-rank adapters are trainable tensors. A pure function of model and configuration.
+//! Splits a model's tensors into two flat buffers: *trainable* (what gradients, optimiser, checkpoints and broadcasts
+//! cover) and *frozen* (the rest). Every tensor is in exactly one of them. Low-rank adapters are trainable tensors. A
+//! pure function of model and configuration.
 
 use crate::config::ModelConfig;
 use crate::error::ModelError;
@@ -44,7 +45,8 @@ pub struct Partition {
 
 const A: &str = ".lora_A.weight";
 const B: &str = ".lora_B.weight";
-/// What the projector's adapter is called. It turns the projector's output x into x + scale · B·A·x, so it needs nothing but the cached x.
+/// What the projector's adapter is called. It turns the projector's output x into x + scale · B·A·x, so it needs
+/// nothing but the cached x.
 const PROJECTOR: &str = "projector";
 
 /// Names and shapes of its A and B.
@@ -129,8 +131,8 @@ impl Partition {
         Some((a, b, self.lora.as_ref().filter(|_| part == Part::Trainable).map_or(1.0, |lora| lora.projector_scale)))
     }
 
-    /// Fresh adapters: A uniform in ±1/√in (Kaiming-uniform with a = √5, as PEFT's), B zero, so that the policy starts as the model is.
-    /// The draw of a tensor depends on the seed, its name and its shape alone.
+    /// Fresh adapters: A uniform in ±1/√in (Kaiming-uniform with a = √5, as PEFT's), B zero, so that the policy starts
+    /// as the model is. The draw of a tensor depends on the seed, its name and its shape alone.
     pub fn fresh_adapters(&self, seed: u64) -> Vec<f32> {
         let mut params = vec![0.0; self.trainable.total()];
         for e in self.trainable.entries().iter().filter(|e| e.name.ends_with(A)) {

@@ -1,4 +1,5 @@
-//! Rotary positions of a prompt: sequential, or on three axes (temporal, height, width) for text with images spliced in (the reference's `get_rope_index`).
+//! Rotary positions of a prompt: sequential, or on three axes (temporal, height, width) for text with images spliced in
+//! (the reference's `get_rope_index`).
 
 use crate::error::ModelError;
 
@@ -19,8 +20,8 @@ impl Positions {
 
 /// Positions of `ids`, in which the images' pad tokens are already expanded.
 ///
-/// Text advances all axes together. An image of grid `[t, h, w]` patches takes `t · h/merge · w/merge` pads whose positions are
-/// its cell's coordinates past the position before it; text goes on after the largest of them.
+/// Text advances all axes together. An image of grid `[t, h, w]` patches takes `t · h/merge · w/merge` pads whose
+/// positions are its cell's coordinates past the position before it; text goes on after the largest of them.
 ///
 /// # Errors
 /// The pads do not match the grids.

@@ -1,4 +1,5 @@
-//! Text and images → model input: chat template, tokenizer, image patches, image-token expansion and positions together.
+//! Text and images → model input: chat template, tokenizer, image patches, image-token expansion and positions
+//! together.
 
 mod bounds;
 mod contrastive;
@@ -140,7 +141,8 @@ impl Processor {
         self.render(&self.conversation(system, text, images)?)
     }
 
-    /// Jinja statements that make the configured system prompt and thinking mode the defaults of a template that follows them.
+    /// Jinja statements that make the configured system prompt and thinking mode the defaults of a template that
+    /// follows them.
     pub(crate) fn template_defaults(&self) -> String {
         let system = self.options.system.as_deref().map(|text| {
             let turn = json!({"role": "system", "content": self.plain(text)});
@@ -180,10 +182,12 @@ impl Processor {
         Ok(Value::from(messages))
     }
 
-    /// Any conversation in the form chat templates take: a JSON list of `{role, content}`; the generation prompt is added.
+    /// Any conversation in the form chat templates take: a JSON list of `{role, content}`; the generation prompt is
+    /// added.
     ///
     /// # Errors
-    /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is too long.
+    /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is
+    /// too long.
     pub fn encode_messages(&self, messages: &Value, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
         let ids = self.conversation_ids(messages)?;
         if let Some(tokens) = self.own_tokens {
@@ -265,7 +269,8 @@ impl Processor {
         self.tokenizer.stop()
     }
 
-    /// Ids never sampled, ascending: image, video, vision marks, turn start, pad and bos unless they stop, and ids without a token.
+    /// Ids never sampled, ascending: image, video, vision marks, turn start, pad and bos unless they stop, and ids
+    /// without a token.
     pub fn forbidden_tokens(&self) -> Vec<u32> {
         self.tokenizer.forbidden().to_vec()
     }
@@ -281,8 +286,9 @@ impl Processor {
     }
 }
 
-/// The file with the image processor's settings, chosen as in transformers: processor_config.json where it has an `image_processor`,
-/// else preprocessor_config.json; without that, a processor_config.json that has the settings at its top.
+/// The file with the image processor's settings, chosen as in transformers: processor_config.json where it has an
+/// `image_processor`, else preprocessor_config.json; without that, a processor_config.json that has the settings at its
+/// top.
 pub(crate) fn image_settings(files: &BTreeMap<String, Vec<u8>>) -> Result<(&'static str, &[u8]), ModelError> {
     let [nested, flat] = ["processor_config.json", "preprocessor_config.json"].map(|f| (f, files.get(f)));
     if let (file, Some(bytes)) = nested {

@@ -38,7 +38,8 @@ impl<'a> Projection<'a> {
         self.weight.name.rsplit_once('.').map_or("", |(module, _)| module)
     }
 
-    /// If `entry` is its weight or bias, multiplies the `values` by I + scale · B·A, each sum in f64. A is `[rank, width]`, B `[width, rank]`.
+    /// If `entry` is its weight or bias, multiplies the `values` by I + scale · B·A, each sum in f64.
+    /// A is `[rank, width]`, B `[width, rank]`.
     pub(crate) fn merge(&self, entry: &Entry, values: &mut [f32], (a, b): (&[f32], &[f32]), rank: usize, scale: f32) {
         if entry != self.weight && Some(entry) != self.bias {
             return;

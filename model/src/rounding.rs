@@ -5,8 +5,9 @@ pub use crate::deprecated::rounding::*;
 use crate::error::ModelError;
 use half::bf16;
 
-/// The share of the update from `base` to `trained` that survives, from 0 to 1; 1 if nothing changed. Each weight counts with the square of its
-/// change, and with the part of that change that its rounded value makes. The base is read piece by piece.
+/// The share of the update from `base` to `trained` that survives, from 0 to 1; 1 if nothing changed. Each weight
+/// counts with the square of its change, and with the part of that change that its rounded value makes. The base is
+/// read piece by piece.
 ///
 /// # Errors
 /// As for [`Checkpoint::stored`].

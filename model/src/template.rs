@@ -1,5 +1,5 @@
-//! Chat templates, rendered with the settings of transformers' `apply_chat_template`. No clock: a template that asks for the date
-//! (`strftime_now`) gets an error, since a prompt must be the same on every machine and day.
+//! Chat templates, rendered with the settings of transformers' `apply_chat_template`. No clock: a template that asks
+//! for the date (`strftime_now`) gets an error, since a prompt must be the same on every machine and day.
 
 mod generation;
 mod json;
@@ -13,8 +13,8 @@ use minijinja::{Environment, Error, ErrorKind, Output, State, Value};
 use serde_json::{Map, Value as Json};
 
 const NAME: &str = "chat";
-/// Work one rendering may do: an instruction costs 1, and so do 64 bytes it makes, so this bounds memory (256 MB) too. Real templates take
-/// some thousands a conversation.
+/// Work one rendering may do: an instruction costs 1, and so do 64 bytes it makes, so this bounds memory (256 MB) too.
+/// Real templates take some thousands a conversation.
 const FUEL: u64 = 4_000_000;
 /// Bytes one rendering may give.
 const MAX_OUTPUT: usize = 16 << 20;
@@ -48,10 +48,12 @@ impl ChatTemplate {
         Ok(Self { environment })
     }
 
-    /// Renders `messages` (a JSON list of `{role, content}`); `variables` are further names the template sees, such as `tools` or `bos_token`.
+    /// Renders `messages` (a JSON list of `{role, content}`); `variables` are further names the template sees, such as
+    /// `tools` or `bos_token`.
     ///
     /// # Errors
-    /// The template raised an exception, used something undefined, did not come to an end, or wrote more than any model can read.
+    /// The template raised an exception, used something undefined, did not come to an end, or wrote more than any model
+    /// can read.
     pub fn render(
         &self,
         messages: &Json,

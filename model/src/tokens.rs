@@ -39,10 +39,12 @@ impl std::fmt::Debug for TextTokenizer {
 }
 
 impl TextTokenizer {
-    /// Reads tokenizer.json and, where present, tokenizer_config.json, special_tokens_map.json and generation_config.json.
+    /// Reads tokenizer.json and, where present, tokenizer_config.json, special_tokens_map.json and
+    /// generation_config.json.
     ///
     /// # Errors
-    /// A damaged file, a vocabulary larger than the model's (tokens added to it may be: they cannot be used), or no stop token.
+    /// A damaged file, a vocabulary larger than the model's (tokens added to it may be: they cannot be used), or no
+    /// stop token.
     pub(crate) fn from_files(files: &BTreeMap<String, Vec<u8>>, config: &ModelConfig) -> Result<Self, ModelError> {
         let bytes = files.get("tokenizer.json").ok_or_else(|| ModelError::MissingFile {
             place: "checkpoint".to_owned(),
@@ -113,8 +115,8 @@ impl TextTokenizer {
         Ok(encoding.get_offsets().iter().map(|&(start, end)| start..end).collect())
     }
 
-    /// Ids of a conversation that `render` turns into text. Special tokens spelled out in the messages stay ordinary text; those that
-    /// `render` itself writes are special.
+    /// Ids of a conversation that `render` turns into text.
+    /// Special tokens spelled out in the messages stay ordinary text; those that `render` itself writes are special.
     ///
     /// # Errors
     /// `render` fails, or the tokenizer cannot represent the text.
@@ -163,7 +165,8 @@ impl TextTokenizer {
     }
 }
 
-/// One line on added tokens for which the model has no row, as after `add_special_tokens` without `resize_token_embeddings`.
+/// One line on added tokens for which the model has no row, as after `add_special_tokens` without
+/// `resize_token_embeddings`.
 fn beyond(tokenizer: &Tokenizer, vocab_size: usize) -> Vec<String> {
     let added = tokenizer.get_added_tokens_decoder();
     let mut names: Vec<(u32, &str)> =

@@ -1,4 +1,5 @@
-//! The wire contract `quorum.v1`, and what its messages mean. The code is generated: `QUORUM_REGENERATE=1 cargo test -p quorum-proto`.
+//! The wire contract `quorum.v1`, and what its messages mean.
+//! The code is generated: `QUORUM_REGENERATE=1 cargo test -p quorum-proto`.
 
 mod deprecated;
 pub mod wire;

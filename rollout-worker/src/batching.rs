@@ -1,5 +1,6 @@
-//! The engine thread's loop. With continuous batching, a lease is answered when its last response ends, and new jobs join the
-//! running batch. With partial rollouts, jobs with newer weights join too, and the whole batch continues with those weights.
+//! The engine thread's loop. With continuous batching, a lease is answered when its last response ends, and new jobs
+//! join the running batch. With partial rollouts, jobs with newer weights join too, and the whole batch continues with
+//! those weights.
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::error::PromptError;
@@ -17,15 +18,18 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::mpsc::Receiver;
 
-/// Responses up to this many tokens end at about the same time, so the extra calls and commits of continuous batching outweigh its gain.
+/// Responses up to this many tokens end at about the same time, so the extra calls and commits of continuous batching
+/// outweigh its gain.
 const SHORT: u32 = 64;
 
-/// With responses of up to this many tokens, a CPU spends its time on the images and prompts, which gain nothing from a large batch.
+/// With responses of up to this many tokens, a CPU spends its time on the images and prompts, which gain nothing from a
+/// large batch.
 const FEW_WORDS: u32 = 16;
 /// Such a batch is answered in parts of about this many seconds, so that the run can show its progress.
 const PART_SECONDS: f64 = 4.0;
 
-/// A lease being decoded by the built-in engine. Its images are dropped, because the KV cache has all that decoding needs.
+/// A lease being decoded by the built-in engine.
+/// Its images are dropped, because the KV cache has all that decoding needs.
 struct Decoding {
     task: Task,
     kind: TaskKind,
@@ -38,7 +42,8 @@ struct Decoding {
 }
 
 impl Generator {
-    /// Chooses the batching mode. Rewards that reread responses, scores and features all need the batch's memory, so they use whole batches.
+    /// Chooses the batching mode. Rewards that reread responses, scores and features all need the batch's memory, so
+    /// they use whole batches.
     pub(crate) fn batching(&self) -> Batching {
         let reads_again = matches!(self.config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty);
         let long = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) > SHORT;
@@ -61,7 +66,8 @@ impl Generator {
         self.batching() == Batching::Partial && tasks.into_iter().all(partial)
     }
 
-    /// For partial rollouts, returns the newest version that may sample all these tasks: the one that their earliest step trains.
+    /// For partial rollouts, returns the newest version that may sample all these tasks: the one that their earliest
+    /// step trains.
     fn newest(&self, tasks: &[Task]) -> Option<u64> {
         tasks.iter().map(|task| task.leased.grant.step).min().filter(|_| self.are_partial(tasks))
     }
@@ -108,7 +114,8 @@ impl Generator {
         }
     }
 
-    /// Runs one batch to completion. It isolates a prompt that breaks the batch, so it is also the fallback after an error.
+    /// Runs one batch to completion. It isolates a prompt that breaks the batch, so it is also the fallback after an
+    /// error.
     fn whole(&self, weights: &Arc<PolicyVersion>, mut tasks: Vec<Task>) {
         tasks.iter_mut().for_each(Task::begin);
         let work: Vec<_> = tasks.iter().map(|task| task.leased.clone()).collect();
@@ -116,7 +123,8 @@ impl Generator {
         tasks.into_iter().zip(answers).for_each(|(task, answer)| task.answer(answer));
     }
 
-    /// Decodes with the job's weights until the batch is empty or a newer job can take it over. Returns any job received but not admitted.
+    /// Decodes with the job's weights until the batch is empty or a newer job can take it over.
+    /// Returns any job received but not admitted.
     fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
         let Job { weights, tasks } = job;
         let alone = |batch: &mut Vec<Decoding>| {
@@ -224,7 +232,8 @@ impl Generator {
         tasks.into_iter().zip(prepared).filter_map(sort).unzip()
     }
 
-    /// Votes on the samples of all augmentations and answers the task. `began` is the version that sampled their first tokens.
+    /// Votes on the samples of all augmentations and answers the task.
+    /// `began` is the version that sampled their first tokens.
     fn conclude(&self, task: Task, (kind, began): (TaskKind, u64), answers: impl Iterator<Item = Answer>) {
         let answers = answers.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
         let group = answers.and_then(|answers| self.group(&task.leased.grant, (kind, began), answers.concat()));

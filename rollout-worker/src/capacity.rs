@@ -6,7 +6,8 @@ use tokio::sync::watch;
 
 /// Units held by a prompt whose responses are all still running.
 const WHOLE: u64 = 1 << 10;
-/// Leases are requested once 1/`PART` of the capacity is free. One call per prompt would cost the coordinator more than it gains.
+/// Leases are requested once 1/`PART` of the capacity is free.
+/// One call per prompt would cost the coordinator more than it gains.
 const PART: u32 = 8;
 
 /// The capacity of one engine.

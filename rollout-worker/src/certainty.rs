@@ -1,4 +1,5 @@
-//! `rollout.reward = "self_certainty"`: the policy's confidence at each token of a response, from a second forward pass.
+//! `rollout.reward = "self_certainty"`: the policy's confidence at each token of a response, from a second forward
+//! pass.
 
 use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared};

@@ -1,4 +1,5 @@
-//! Runs the engine on its own thread behind a bounded channel, so that long computations never delay heartbeats or RPCs.
+//! Runs the engine on its own thread behind a bounded channel, so that long computations never delay heartbeats or
+//! RPCs.
 
 use crate::capacity::Share;
 use crate::error::WorkerError;
@@ -77,7 +78,8 @@ pub enum Batching {
     Whole,
     /// Whenever finished responses free capacity.
     Continuous,
-    /// Like `Continuous`, but also prompts of later steps, whose weights then continue the running responses (`rollout.partial`).
+    /// Like `Continuous`, but also prompts of later steps, whose weights then continue the running responses
+    /// (`rollout.partial`).
     Partial,
 }
 

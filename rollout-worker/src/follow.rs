@@ -1,5 +1,5 @@
-//! Receives the learner's weight broadcasts: waits for a round, receives the version on a blocking thread and verifies it.
-//! If a broadcast fails, the worker falls back to the chunk stream.
+//! Receives the learner's weight broadcasts: waits for a round, receives the version on a blocking thread and verifies
+//! it. If a broadcast fails, the worker falls back to the chunk stream.
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::relay::RelayCache;

@@ -1,4 +1,5 @@
-//! From leased prompts to groups: decode images → augment → encode → one engine batch → answers → vote. Synchronous and without I/O.
+//! From leased prompts to groups: decode images → augment → encode → one engine batch → answers → vote.
+//! Synchronous and without I/O.
 
 use crate::contrastive::Captions;
 use crate::error::PromptError;
@@ -107,7 +108,8 @@ impl Generator {
         Self { sampler, checkpoint, config, forbidden, stop, captions: Captions::default() }
     }
 
-    /// Returns one answer per lease, in order. A prompt that breaks the batch is found by running the prompts one by one.
+    /// Returns one answer per lease, in order.
+    /// A prompt that breaks the batch is found by running the prompts one by one.
     pub fn answer(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -253,7 +255,8 @@ impl Generator {
         Ok(Prepared { kind, scene, sampling, augmentations })
     }
 
-    /// Builds a group: completions in sample order, and their vote. The coordinator adds rewards. `began` is the version before the first span.
+    /// Builds a group: completions in sample order, and their vote.
+    /// The coordinator adds rewards. `began` is the version before the first span.
     pub(crate) fn group(
         &self,
         grant: &v1::LeaseGrant,

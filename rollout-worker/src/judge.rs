@@ -27,7 +27,8 @@ struct Doubt<'a> {
 }
 
 impl Generator {
-    /// Records the policy's score for each response. The built-in engine has memory planned for one group at a time; a server takes all at once.
+    /// Records the policy's score for each response.
+    /// The built-in engine has memory planned for one group at a time; a server takes all at once.
     pub(crate) fn judge(
         &self,
         weights: &Arc<PolicyVersion>,

@@ -1,4 +1,5 @@
-//! The rollout worker: lease → generate → vote → submit, following the policy's versions. It does no training and has no ledger.
+//! The rollout worker: lease → generate → vote → submit, following the policy's versions.
+//! It does no training and has no ledger.
 
 // The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

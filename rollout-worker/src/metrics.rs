@@ -21,7 +21,8 @@ pub async fn start(page: &PageOptions) -> Result<String, WorkerError> {
     start_metrics(page).await.map_err(|source| WorkerError::Start { what: "the metrics endpoint", source })
 }
 
-/// Sets the worker label, starts the engine gauges and initializes counters to zero. Otherwise rates would miss a counter's first event.
+/// Sets the worker label, starts the engine gauges and initializes counters to zero.
+/// Otherwise rates would miss a counter's first event.
 pub fn of_worker(name: &str) {
     let _ = NAME.set(name.to_owned());
     metric::announce(&[("candle", cfg!(feature = "candle")), ("cuda", cfg!(feature = "cuda"))]);

@@ -1,4 +1,5 @@
-//! The run's model without its trainable weights: side files fetched by content hash, and the frozen weights, fetched once.
+//! The run's model without its trainable weights: side files fetched by content hash, and the frozen weights, fetched
+//! once.
 
 use crate::error::WorkerError;
 use crate::options::Options;
@@ -16,7 +17,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Concurrent batches of `cluster.prompts_per_lease` per server, which returns a prompt's responses only when the last one has ended.
+/// Concurrent batches of `cluster.prompts_per_lease` per server, which returns a prompt's responses only when the last
+/// one has ended.
 const BATCHES: usize = 2;
 
 /// The most responses that one server is asked for at once.

@@ -16,11 +16,12 @@ use std::path::PathBuf;
 pub struct Options {
     #[command(flatten)]
     pub member: MemberFlags,
-    /// Comma-separated devices, with one engine each: cpu, candle-cpu or cuda:N. With cuda:0+cuda:1, one model is split across
-    /// both.
+    /// Comma-separated devices, with one engine each: cpu, candle-cpu or cuda:N.
+    /// With cuda:0+cuda:1, one model is split across both.
     #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu")]
     pub device: Vec<Devices>,
-    /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT. Put their API key in QUORUM_ENGINE_KEY.
+    /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT.
+    /// Put their API key in QUORUM_ENGINE_KEY.
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = engine_url)]
     #[arg(help_heading = "Inference servers")]
     pub engine_url: Vec<String>,
@@ -31,11 +32,12 @@ pub struct Options {
     #[arg(long, value_name = "cuda:N", requires = "engine_url", value_parser = cuda_device)]
     #[arg(help_heading = "Inference servers")]
     pub engine_nccl: Option<usize>,
-    /// Directory for passing weights to the servers, which must see it at the same path. Default: the temporary directory.
+    /// Directory for passing weights to the servers, which must see it at the same path.
+    /// Default: the temporary directory.
     #[arg(long, value_name = "DIR", requires = "engine_url", help_heading = "Inference servers")]
     pub engine_dir: Option<PathBuf>,
-    /// Command that starts and restarts a server, e.g. 'vllm serve MODEL_DIR'; give it once, or once per server. {port} is
-    /// replaced by its port, and n in braces by its index.
+    /// Command that starts and restarts a server, e.g. 'vllm serve MODEL_DIR'; give it once, or once per server.
+    /// {port} is replaced by its port, and n in braces by its index.
     #[arg(long, value_name = "COMMAND", requires = "engine_url", help_heading = "Inference servers")]
     pub engine_launch: Vec<String>,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
@@ -54,12 +56,12 @@ pub struct Options {
     /// Name of this worker, stable over reconnects.
     #[arg(long, value_name = "NAME", env = "QUORUM_ID")]
     pub id: Option<String>,
-    /// Address for relaying weights to other workers, or "off". Default: a free port if the coordinator is local, otherwise off.
-    /// A non-loopback address needs --tls-cert, --tls-key and --token-file, or --insecure.
+    /// Address for relaying weights to other workers, or "off". Default: a free port if the coordinator is local,
+    /// otherwise off. A non-loopback address needs --tls-cert, --tls-key and --token-file, or --insecure.
     #[arg(long, value_name = "HOST:PORT", env = "QUORUM_RELAY", help_heading = "Connection")]
     pub relay: Option<String>,
-    /// Directory for relaying weights over 64 MB while they download. Without it, updates are relayed only once complete, and
-    /// frozen weights of that size not at all.
+    /// Directory for relaying weights over 64 MB while they download.
+    /// Without it, updates are relayed only once complete, and frozen weights of that size not at all.
     #[arg(long, value_name = "DIR", help_heading = "Connection")]
     pub relay_dir: Option<PathBuf>,
     /// After the run ends, check for the coordinator's next run every 30 s instead of exiting.

@@ -93,7 +93,8 @@ impl Generator {
         Ok(scores)
     }
 
-    /// Returns the mean image token embedding. Empty without images, or with a server, which does not expose embeddings.
+    /// Returns the mean image token embedding.
+    /// Empty without images, or with a server, which does not expose embeddings.
     fn features(&self, weights: &PolicyVersion, prompt: &EncodedPrompt) -> Result<Vec<f32>, EngineError> {
         let (Sampler::Own(engine), false) = (&self.sampler, prompt.images.is_empty()) else { return Ok(Vec::new()) };
         let tokens = engine.image_features(&weights.slab, &Vec::from_iter(&prompt.images))?;

@@ -32,9 +32,11 @@ use tokio_util::sync::CancellationToken;
 /// Long-poll time for a lease, and the extra time that the call may take.
 const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(10);
-/// Top-ups stop once a lease has used this fraction of its deadline, because long responses decode faster in a shrinking batch.
+/// Top-ups stop once a lease has used this fraction of its deadline, because long responses decode faster in a
+/// shrinking batch.
 const HURRY: f64 = 1.0 / 3.0;
-/// Lease polls per heartbeat interval for a partial-rollout engine that got no prompts. They come with the learner's next version.
+/// Lease polls per heartbeat interval for a partial-rollout engine that got no prompts.
+/// They come with the learner's next version.
 const ASKS: f64 = 4.0;
 
 pub(crate) struct Serving {
@@ -112,7 +114,8 @@ impl Serving {
         ended
     }
 
-    /// Leases work for idle engines until the run completes or a drain is requested, then waits for pending batches and submissions.
+    /// Leases work for idle engines until the run completes or a drain is requested, then waits for pending batches and
+    /// submissions.
     async fn rounds(&self, stop: &Stop) -> Result<End, WorkerError> {
         let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
         let closing = stop.drain.child_token();
@@ -135,7 +138,8 @@ impl Serving {
             }
                             Some((engine, done)) = busy.next() => match done {
                                 Ok(()) => idle.push(engine),
-                                // Let the other engines finish and submit. The remaining leases are released with the session.
+                                // Let the other engines finish and submit.
+                                // The remaining leases are released with the session.
                                 Err(lost @ WorkerError::Lost(_)) => {
                                     closing.cancel();
                                     end = Some(Err(lost));
@@ -184,7 +188,8 @@ impl Serving {
         self.session.config.cluster.prompts_per_lease
     }
 
-    /// Leases up to `capacity` prompts. A top-up does not wait, and is limited to the given version unless `partial` is set.
+    /// Leases up to `capacity` prompts. A top-up does not wait, and is limited to the given version unless `partial` is
+    /// set.
     async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
         let session = &self.session;
         let asleep = self.asleep.load(Ordering::Relaxed);
@@ -204,8 +209,9 @@ impl Serving {
             .await
     }
 
-    /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run together. An engine
-    /// that got a full batch is topped up until `closing`. Topping up one that got less would hold up the others.
+    /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run
+    /// together. An engine that got a full batch is topped up until `closing`. Topping up one that got less would hold
+    /// up the others.
     async fn round(
         &self,
         engine: &EngineHandle,
@@ -228,7 +234,8 @@ impl Serving {
         Ok(())
     }
 
-    /// Samples leases, oldest version first. With `closing`, also leases more as capacity frees up, until it is cancelled.
+    /// Samples leases, oldest version first. With `closing`, also leases more as capacity frees up, until it is
+    /// cancelled.
     async fn batches(
         &self,
         engine: &EngineHandle,
@@ -276,7 +283,8 @@ impl Serving {
         }
     }
 
-    /// After `pause`, leases prompts for the capacity freed by finished responses. An empty engine leases as an idle one instead.
+    /// After `pause`, leases prompts for the capacity freed by finished responses.
+    /// An empty engine leases as an idle one instead.
     async fn top_up(
         &self,
         capacity: &Capacity,
@@ -297,7 +305,8 @@ impl Serving {
         Ok(TopUp { more, again })
     }
 
-    /// Returns the weights for a lease; `None` if the coordinator no longer has them. Teacher leases are never mixed with others.
+    /// Returns the weights for a lease; `None` if the coordinator no longer has them.
+    /// Teacher leases are never mixed with others.
     async fn weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
         let version = lease.version;
         let author = Author::of(lease, &self.session.config);
@@ -358,7 +367,8 @@ impl Serving {
         Ok(())
     }
 
-    /// Sends answers in the background, so that the next lease need not wait for them. Their leases count as held until then.
+    /// Sends answers in the background, so that the next lease need not wait for them.
+    /// Their leases count as held until then.
     fn submit(&self, answers: Vec<(v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
         let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
         let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);

@@ -1,4 +1,5 @@
-//! Holds the newest two versions of the policy or its teacher. Each is fully fetched and verified before use (INV-8), and relayed.
+//! Holds the newest two versions of the policy or its teacher.
+//! Each is fully fetched and verified before use (INV-8), and relayed.
 
 use crate::arrivals::Arrivals;
 use crate::error::WorkerError;
@@ -19,7 +20,8 @@ use tokio::time::Instant;
 const BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const SLOWEST: f64 = 50e6;
 
-/// The model and version that sample a lease. Sorted in eviction order: a policy goes last, as it may be the base of the next delta.
+/// The model and version that sample a lease.
+/// Sorted in eviction order: a policy goes last, as it may be the base of the next delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Author {
     Teacher(u64),
@@ -79,7 +81,8 @@ impl WeightStore {
         self.of(session, Author::Policy(version)).await
     }
 
-    /// Like `get`, for the policy or the teacher. With `files`, the weights go to the servers' directory instead of memory.
+    /// Like `get`, for the policy or the teacher.
+    /// With `files`, the weights go to the servers' directory instead of memory.
     pub(crate) async fn get_for(
         &mut self,
         session: &Session,
@@ -99,7 +102,8 @@ impl WeightStore {
         Ok(weights)
     }
 
-    /// Returns the weights if they are held. Otherwise evicts before the fetch, so that three versions are never held at once.
+    /// Returns the weights if they are held. Otherwise evicts before the fetch, so that three versions are never held
+    /// at once.
     fn get_or_evict(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
         if session.reply.sample_only {
             let digest = session.reply.frozen_digest.clone();

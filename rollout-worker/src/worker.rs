@@ -1,4 +1,5 @@
-//! The worker's outer loop: joins and serves sessions until the run ends, the coordinator is lost, or a drain is requested.
+//! The worker's outer loop: joins and serves sessions until the run ends, the coordinator is lost, or a drain is
+//! requested.
 
 use crate::engines::{EngineSource, Loaded};
 use crate::error::WorkerError;

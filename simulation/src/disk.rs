@@ -41,7 +41,8 @@ pub fn register() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Simulates a power loss: none, some or all unsynced sectors revert to their old contents. Returns the number reverted.
+/// Simulates a power loss: none, some or all unsynced sectors revert to their old contents.
+/// Returns the number reverted.
 pub fn lose_power() -> std::io::Result<u64> {
     let lost: Vec<Unsynced> = world(|w| {
         let percent = w.dice.pick(&[0, 5, 50, 100]);
@@ -74,7 +75,8 @@ unsafe extern "C" fn open(
     granted: *mut c_int,
 ) -> c_int {
     let Some(open) = usual().and_then(|vfs| vfs.xOpen) else { return ffi::SQLITE_CANTOPEN };
-    // SAFETY: SQLite's arguments, handed on to the VFS that ours is a copy of. A file that was opened has methods; ours are never freed.
+    // SAFETY: SQLite's arguments, handed on to the VFS that ours is a copy of.
+    // A file that was opened has methods; ours are never freed.
     unsafe {
         let code = open(vfs, name, file, flags, granted);
         if code == ffi::SQLITE_OK && !name.is_null() {

@@ -4,8 +4,8 @@ use quorum_core::seed::Stream;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Overrides the C library's `getrandom`, which the standard library supports. It determines the order of hash maps and of tokio's
-/// `select!` and wake-ups. tokio also has process-wide counters, so each seed runs in its own process.
+/// Overrides the C library's `getrandom`, which the standard library supports. It determines the order of hash maps and
+/// of tokio's `select!` and wake-ups. tokio also has process-wide counters, so each seed runs in its own process.
 ///
 /// # Safety
 /// `buffer` must be valid for writing `length` bytes.

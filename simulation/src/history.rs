@@ -1,4 +1,5 @@
-//! Checks the replies that members receive against the invariants of ARCHITECTURE.md, as they happen. Never reads the coordinator's state.
+//! Checks the replies that members receive against the invariants of ARCHITECTURE.md, as they happen.
+//! Never reads the coordinator's state.
 
 use crate::arithmetic::NO_ANSWER;
 use anyhow::ensure;

@@ -1,4 +1,5 @@
-//! The hosts' logs: printed in simulated time, and parsed for the replies that workers received, which are not observable otherwise.
+//! The hosts' logs: printed in simulated time, and parsed for the replies that workers received, which are not
+//! observable otherwise.
 
 use crate::world::world;
 use std::fmt;

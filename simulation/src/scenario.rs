@@ -105,7 +105,8 @@ impl Scenario {
             10 => Fault::FullDisk,
             _ => Fault::Rogue,
         };
-        // Most faults end before any member is declared lost; some outlast the heartbeat, keepalive and transfer timeouts.
+        // Most faults end before any member is declared lost; some outlast the heartbeat, keepalive and transfer
+        // timeouts.
         let longest = dice.pick(&[1_000, 4_000, 4_000, 15_000, 15_000, 90_000]);
         (fault, dice.millis(100..longest))
     }

@@ -1,6 +1,7 @@
-/* Preloaded into the processes of a run, this makes a failpoint of every call that changes its directory, logs aside. A point is "PROGRAM CALL FILE", the
- * file without digits. FAIL_DIR is the directory; each point passed is appended to FAIL_TRACE. The process that comes to FAIL_POINT for the FAIL_NTH time
- * dies by SIGKILL, in a write after half of the bytes, unless FAIL_MARK says that another one has. */
+/* Preloaded into the processes of a run, this makes a failpoint of every call that changes its directory, logs aside.
+ * A point is "PROGRAM CALL FILE", the file without digits. FAIL_DIR is the directory; each point passed is appended
+ * to FAIL_TRACE. The process that comes to FAIL_POINT for the FAIL_NTH time dies by SIGKILL, in a write after half of
+ * the bytes, unless FAIL_MARK says that another one has. */
 #define _GNU_SOURCE
 #include <ctype.h>
 #include <dlfcn.h>

@@ -21,7 +21,8 @@ export async function serve(...words) {
   return { child, url, printed: once(child, 'close').then(() => printed) };
 }
 
-// Runs `test` with a page, the list of its console's complaints, and a function that saves a screenshot in `shots`, if that is given.
+// Runs `test` with a page, the list of its console's complaints, and a function that saves a screenshot in `shots`, if
+// that is given.
 export async function inBrowser(shots, test) {
   const args = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM || '/usr/bin/chromium', args });

@@ -1,5 +1,5 @@
-// Judges a comparison in headless Chromium, as a user would. From the repository's root, with a finished run in DIR/run:
-// node compare.mjs DIR [SHOTS_DIR]
+// Judges a comparison in headless Chromium, as a user would.
+// From the repository's root, with a finished run in DIR/run: node compare.mjs DIR [SHOTS_DIR]
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';

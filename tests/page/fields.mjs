@@ -1,4 +1,5 @@
-// Reviews the fields of `label --schema` in headless Chromium. From the repository's root: node fields.mjs DIR [SHOTS_DIR]
+// Reviews the fields of `label --schema` in headless Chromium.
+// From the repository's root: node fields.mjs DIR [SHOTS_DIR]
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';

@@ -1,5 +1,5 @@
-// How long the page takes in headless Chromium: one JSON object with milliseconds since the navigation began, and kilobytes.
-// node ready.mjs URL
+// How long the page takes in headless Chromium: one JSON object with milliseconds since the navigation began, and
+// kilobytes. node ready.mjs URL
 import { chromium } from 'playwright-core';
 
 const flags = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];

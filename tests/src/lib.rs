@@ -1,4 +1,5 @@
-//! Test harness that runs the real executables in scratch directories. Every wait has a deadline and reports what it waited for.
+//! Test harness that runs the real executables in scratch directories.
+//! Every wait has a deadline and reports what it waited for.
 
 pub mod chat;
 
@@ -127,7 +128,8 @@ impl Cluster {
         Self::start(dir, &["--resume", dir.to_str().expect("utf-8"), "--workers", &workers.to_string()])
     }
 
-    /// Starts two workers, kills one of them, then the learner, then the coordinator, each after another step; resumes; the report.
+    /// Starts two workers, kills one of them, then the learner, then the coordinator, each after another step; resumes;
+    /// the report.
     pub fn killed_three_ways(dir: &Path, sets: &[&str], within: Duration) -> Value {
         let mut cluster = Self::fresh(dir, 2, sets);
         cluster.wait_for_steps(1, within);

@@ -102,7 +102,8 @@ def test_ema_teachers(tmp_path, teacher):
 
 @pytest.mark.parametrize("adapters", [False, True])
 def test_bf16(tmp_path, adapters):
-    # The native learner rounds only the weights. The responses come from the start model, so rounding cannot change them.
+    # The native learner rounds only the weights.
+    # The responses come from the start model, so rounding cannot change them.
     settings = [*METHODS["self-training"], "train.precision=bf16", *(LORA if adapters else [])]
     run = compare(tmp_path, settings, ranks=[2], tolerance=3e-2)
     masters = load_file(next(run.dir.glob("checkpoints/*/model-00001-*")))

@@ -1,4 +1,5 @@
-//! Repository chores that no process of a run needs: making the bundled data, tokenizer and model, and checking configuration files.
+//! Repository chores that no process of a run needs: making the bundled data, tokenizer and model, and checking
+//! configuration files.
 
 mod bundle;
 mod configs;

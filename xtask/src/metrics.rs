@@ -1,4 +1,5 @@
-//! `check-metrics`: dashboards, alerts, their runbook and the table of docs/metrics.md name the metrics that there are, and all of them.
+//! `check-metrics`: dashboards, alerts, their runbook and the table of docs/metrics.md name the metrics that there are,
+//! and all of them.
 
 use anyhow::{Context, Result, bail};
 use quorum_core::metric::{ALL, Declared, Kind};
@@ -111,7 +112,8 @@ fn names_in(text: &str) -> impl Iterator<Item = String> + '_ {
         .map(str::to_owned)
 }
 
-/// Returns the metric of a series. Histograms are queried with the suffixes `_bucket`, `_sum` and `_count`, other metrics by name.
+/// Returns the metric of a series. Histograms are queried with the suffixes `_bucket`, `_sum` and `_count`, other
+/// metrics by name.
 fn metric_of(series: &str) -> Option<&'static Declared> {
     let base = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| series.strip_suffix(suffix));
     ALL.iter().find(|m| match m.kind {

@@ -1,4 +1,5 @@
-//! `new-model`: a complete Hugging Face checkpoint directory of a small Qwen2.5-VL with fresh weights, for 56 × 56 images (4 image tokens).
+//! `new-model`: a complete Hugging Face checkpoint directory of a small Qwen2.5-VL with fresh weights, for 56 × 56
+//! images (4 image tokens).
 
 use crate::tokenizer::chat_template;
 use anyhow::{Context, Result, ensure};

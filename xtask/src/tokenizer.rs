@@ -1,4 +1,5 @@
-//! `train-tokenizer`: a byte-level BPE of Qwen's structure, trained on the texts of data sets. The same texts give the same files.
+//! `train-tokenizer`: a byte-level BPE of Qwen's structure, trained on the texts of data sets.
+//! The same texts give the same files.
 
 use anyhow::{Context, Result, anyhow, ensure};
 use quorum_data::dataset::{Dataset, ImageCheck, OpenOptions};

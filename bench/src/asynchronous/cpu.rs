@@ -1,4 +1,5 @@
-//! The same lengths through the real engine with random weights: batch after batch, and with a new response for each that ends.
+//! The same lengths through the real engine with random weights: batch after batch, and with a new response for each
+//! that ends.
 
 use super::lengths;
 use crate::measure::cpu_seconds;

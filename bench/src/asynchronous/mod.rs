@@ -1,6 +1,7 @@
-//! `async`: what `rollout.max_lag = 1`, continuous batching and partial rollouts gain where response lengths have a long tail. The coordinator is a real process and the
-//! workers are the real ones, with their leases, credit and submissions; engines and learner only let the time pass that a GPU is assumed to take.
-//! With `--cpu` the real engine decodes such lengths instead.
+//! `async`: what `rollout.max_lag = 1`, continuous batching and partial rollouts gain where response lengths have a
+//! long tail. The coordinator is a real process and the workers are the real ones, with their leases, credit and
+//! submissions; engines and learner only let the time pass that a GPU is assumed to take. With `--cpu` the real engine
+//! decodes such lengths instead.
 
 mod cpu;
 mod engine;

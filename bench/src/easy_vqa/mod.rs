@@ -1,5 +1,6 @@
-//! `easy-vqa`: converts the easy-VQA benchmark (4,000 + 1,000 images, 48 k questions, 13 answers, MIT) into Quorum's parts. The same package and parameters give the same bytes.
-//! The official test part is converted as it is; warm-up, unlabelled and validation parts are made of the official training part and share no image.
+//! `easy-vqa`: converts the easy-VQA benchmark (4,000 + 1,000 images, 48 k questions, 13 answers, MIT) into Quorum's
+//! parts. The same package and parameters give the same bytes. The official test part is converted as it is; warm-up,
+//! unlabelled and validation parts are made of the official training part and share no image.
 
 mod question;
 

@@ -1,4 +1,5 @@
-//! What an easy-VQA question asks, and the answer a shape and a colour give it. Used to word reasons and annotators' mistakes, never to answer test questions.
+//! What an easy-VQA question asks, and the answer a shape and a colour give it.
+//! Used to word reasons and annotators' mistakes, never to answer test questions.
 
 pub const SHAPES: [&str; 3] = ["rectangle", "circle", "triangle"];
 pub const COLORS: [&str; 8] = ["red", "green", "blue", "black", "gray", "teal", "brown", "yellow"];
@@ -54,7 +55,8 @@ impl QuestionKind {
     }
 }
 
-/// The one fact that all questions and answers about an image agree with; `None` if they leave a choice, or contradict each other.
+/// The one fact that all questions and answers about an image agree with; `None` if they leave a choice, or contradict
+/// each other.
 pub fn fact_behind<'a>(about: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Option<Fact> {
     let all = SHAPES.iter().flat_map(|shape| COLORS.iter().map(move |color| Fact { shape, color }));
     let mut fitting = all.filter(|fact| {

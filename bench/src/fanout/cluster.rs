@@ -1,4 +1,5 @@
-//! A real coordinator service and simulated workers in one process: everything but engine and learner is what a run uses.
+//! A real coordinator service and simulated workers in one process: everything but engine and learner is what a run
+//! uses.
 
 use super::proxy::{Fault, Proxy};
 use anyhow::Context;
@@ -37,8 +38,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Serves weights of `elements` values from the scratch directory `dir`; `sets` are configuration overrides. If `rate` is given, in
-    /// bytes per second, responses go through a simulated network card of that speed.
+    /// Serves weights of `elements` values from the scratch directory `dir`; `sets` are configuration overrides.
+    /// If `rate` is given, in bytes per second, responses go through a simulated network card of that speed.
     pub async fn start(dir: &Path, elements: usize, sets: &[String], rate: Option<f64>) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/data/validation.parquet");

@@ -1,4 +1,5 @@
-//! How long it takes until the last of N workers holds a version, and what the coordinator sends for it, with and without relays.
+//! How long it takes until the last of N workers holds a version, and what the coordinator sends for it, with and
+//! without relays.
 
 #[cfg(test)]
 #[cfg(feature = "nccl")]
@@ -35,7 +36,8 @@ pub struct Args {
     /// Versions that are spread; the first warms connections and does not count.
     #[arg(long, default_value_t = 5)]
     versions: u64,
-    /// Speed of the network card that stands before the coordinator and before each relay, megabits a second; 0 = loopback as it is.
+    /// Speed of the network card that stands before the coordinator and before each relay, megabits a second; 0 =
+    /// loopback as it is.
     #[arg(long, default_value_t = 0.0)]
     mbit: f64,
 }

@@ -1,4 +1,5 @@
-//! A TCP proxy that stands for a network card of limited speed, or for a network that damages, cuts or swallows what a server answers.
+//! A TCP proxy that stands for a network card of limited speed, or for a network that damages, cuts or swallows what a
+//! server answers.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};

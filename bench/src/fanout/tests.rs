@@ -1,4 +1,5 @@
-//! Relays that fail in every way: what a worker ends up with is what the coordinator published, within the deadlines, and who failed is known.
+//! Relays that fail in every way: what a worker ends up with is what the coordinator published, within the deadlines,
+//! and who failed is known.
 
 use super::cluster::{Cluster, join};
 use super::proxy::Fault;
@@ -98,7 +99,8 @@ async fn a_hanging_relay_costs_its_deadline_and_a_cut_one_nothing() {
 async fn a_killed_relay_is_replaced_in_the_middle_of_a_stream() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = cluster(dir.path(), VALUES, &["cluster.relay_fanout=1", "cluster.relay_seconds=5"]).await;
-    // The first relay takes two seconds, so that the second one is still receiving when the third reads along and loses it.
+    // The first relay takes two seconds, so that the second one is still receiving when the third reads along and loses
+    // it.
     let mut first = cluster.join("first", Some(Fault::Pace(1.6e6))).await.unwrap();
     let mut second = cluster.join("second", Some(Fault::Pace(1e12))).await.unwrap();
     let mut third = cluster.join("third", None).await.unwrap();

@@ -1,5 +1,6 @@
-//! The CPU cost of monitoring: alternates between a run with the dashboard open and Prometheus scraping every second, and the same run unobserved.
-//! Counts the user and system time of the run's processes, not that of the browser or Prometheus.
+//! The CPU cost of monitoring: alternates between a run with the dashboard open and Prometheus scraping every second,
+//! and the same run unobserved. Counts the user and system time of the run's processes, not that of the browser or
+//! Prometheus.
 
 use super::{get, request, steps_path};
 use crate::swarm::process::Coordinator;

@@ -200,7 +200,8 @@ fn round(args: &Args, program: &Path) -> anyhow::Result<Map<String, Value>> {
     found.insert("start_ms".into(), ms(began).into());
     let steps = steps_path(&address)?;
     let last = format!("/api/v1/groups/{}/0", args.steps);
-    // In the page's request order. The first request loads the metrics of all steps, and the first group request finds the groups that share a question.
+    // In the page's request order. The first request loads the metrics of all steps, and the first group request finds
+    // the groups that share a question.
     let mut all = 0.0;
     for (name, path) in [("run", "/api/v1/run"), ("steps", &steps), ("groups", "/api/v1/groups"), ("group", &last)] {
         let began = Instant::now();

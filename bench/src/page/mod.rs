@@ -1,4 +1,5 @@
-//! What the live page costs: the time to show a long history, and the processor time it takes from a run that is watched.
+//! What the live page costs: the time to show a long history, and the processor time it takes from a run that is
+//! watched.
 
 pub mod cost;
 pub mod history;

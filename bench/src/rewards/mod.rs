@@ -1,4 +1,5 @@
-//! Compares rewards, gates and teachers on the bundled task over seeds: the accuracy gained, and how often the rewarded answers were right.
+//! Compares rewards, gates and teachers on the bundled task over seeds: the accuracy gained, and how often the rewarded
+//! answers were right.
 
 mod table;
 
@@ -17,7 +18,8 @@ pub struct Args {
     /// RL seeds 1..=N.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
-    /// NAME:KEY=VALUE;KEY=VALUE, one run a seed each, in place of the list of this benchmark. With --config they are set on that.
+    /// NAME:KEY=VALUE;KEY=VALUE, one run a seed each, in place of the list of this benchmark.
+    /// With --config they are set on that.
     #[arg(long = "variant", value_name = "NAME:SETTINGS", value_parser = variant)]
     variants: Vec<Variant>,
     /// Set on every variant, before its own settings.

@@ -6,7 +6,8 @@ pub(super) struct Run<'a> {
     pub greedy: f64,
     pub mean: f64,
     pub vote: f64,
-    /// Share of groups with a reward signal and, below, the share of those that reward the right answer. `None` if no answer is rewarded.
+    /// Share of groups with a reward signal and, below, the share of those that reward the right answer.
+    /// `None` if no answer is rewarded.
     pub teaching: Option<f64>,
     pub right: Option<f64>,
     pub tripped: bool,

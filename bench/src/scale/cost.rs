@@ -84,7 +84,8 @@ pub fn depth(workers: f64, fan_out: f64) -> f64 {
 /// Bytes of a chunk of the weights: a relay hands on what it has checked.
 pub const CHUNK: f64 = (1 << 20) as f64;
 
-/// Seconds until the last worker holds a version that lies in the coordinator: every level sends to `children` at once, chunk by chunk.
+/// Seconds until the last worker holds a version that lies in the coordinator: every level sends to `children` at once,
+/// chunk by chunk.
 pub fn spread(job: &Job, m: &Machines) -> f64 {
     let children = m.fan_out.min(m.workers).max(1.0);
     let whole = job.weight_bytes * children / m.bandwidth;

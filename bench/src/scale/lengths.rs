@@ -12,7 +12,8 @@ const Z99: f64 = 2.326;
 pub enum Lengths {
     /// The mean of a group is within this share of the job's; time goes by tokens.
     Even { spread: f64 },
-    /// Lognormal around the job's mean. A step of the decoder takes `step` seconds and `row` more for each response that is not at its end.
+    /// Lognormal around the job's mean. A step of the decoder takes `step` seconds and `row` more for each response
+    /// that is not at its end.
     Tailed { p99: f64, step: f64, row: f64 },
 }
 

@@ -65,7 +65,8 @@ pub struct Args {
     /// `rollout.max_lag`: a line for each.
     #[arg(long, value_delimiter = ',', default_values_t = [0])]
     max_lag: Vec<u64>,
-    /// Lengths of responses with a long tail: tokens that 1 % of them pass. They are decoded together, by the two figures below.
+    /// Lengths of responses with a long tail: tokens that 1 % of them pass.
+    /// They are decoded together, by the two figures below.
     #[arg(long)]
     p99_tokens: Option<f64>,
     /// Seconds of a decoding step.

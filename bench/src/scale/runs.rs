@@ -1,5 +1,5 @@
-//! Checks the cost model against whole runs on this machine. Its four worker and learner parameters are fitted to two single-worker runs
-//! with different sample counts, and then predict the step times of the other runs.
+//! Checks the cost model against whole runs on this machine. Its four worker and learner parameters are fitted to two
+//! single-worker runs with different sample counts, and then predict the step times of the other runs.
 
 use super::cost::{self, Job, Machines, Step};
 use crate::programs::coordinator;
@@ -16,7 +16,8 @@ use std::time::Duration;
 /// Arguments of `scale-runs`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Two runs that the figures are taken from: workers x prompts a step x samples a prompt x prompts a lease, with one worker and different samples.
+    /// Two runs that the figures are taken from: workers x prompts a step x samples a prompt x prompts a lease, with
+    /// one worker and different samples.
     #[arg(long, value_delimiter = ',', num_args = 1.., default_values = ["1x64x4x16", "1x64x16x16"])]
     calibrate: Vec<Shape>,
     /// The runs that are predicted.

@@ -1,5 +1,5 @@
-//! A run in simulated time around the real state machine of the coordinator (`quorum_coordinator::state`): it grants, admits, records and commits; only
-//! workers, learner, network and the time they take are made up.
+//! A run in simulated time around the real state machine of the coordinator (`quorum_coordinator::state`): it grants,
+//! admits, records and commits; only workers, learner, network and the time they take are made up.
 
 use super::cost::{CHUNK, Job, Machines};
 use super::lengths::{Draws, Lengths};
@@ -20,7 +20,8 @@ pub struct Outcome {
     pub worker_busy: f64,
     pub coordinator_busy: f64,
     pub learner_busy: f64,
-    /// Groups granted, accepted, and answered by a second worker as well: the first is the sum of the others, or something was lost or counted twice.
+    /// Groups granted, accepted, and answered by a second worker as well: the first is the sum of the others, or
+    /// something was lost or counted twice.
     pub granted: u64,
     pub accepted: u64,
     pub repeated: u64,
@@ -130,8 +131,8 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
     })
 }
 
-/// Seconds from the coordinator holding a version to each worker holding it: worker w is the w-th node of a tree filled level by level; a node sends
-/// every chunk to all its children before the next one.
+/// Seconds from the coordinator holding a version to each worker holding it: worker w is the w-th node of a tree filled
+/// level by level; a node sends every chunk to all its children before the next one.
 fn arrivals(job: &Job, m: &Machines) -> Vec<f64> {
     let workers = m.workers as usize;
     let fan_out = (m.fan_out as usize).max(1);

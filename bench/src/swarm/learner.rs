@@ -1,4 +1,5 @@
-//! The learner's side of the protocol without a model: receives batches, checks that each prompt appears once, publishes and commits.
+//! The learner's side of the protocol without a model: receives batches, checks that each prompt appears once,
+//! publishes and commits.
 
 use anyhow::{Context, ensure};
 use quorum_cluster::member::{Heartbeat, Session, Vitals};

@@ -1,6 +1,6 @@
-//! A thousand simulated rollout workers against a real coordinator process over real TCP: how many groups a second it leases and makes durable, how
-//! long the calls take, and whether any group is lost or counted twice. Workers, heartbeats and retries are those of `quorum_cluster::member`; only the
-//! model is missing: groups are made up.
+//! A thousand simulated rollout workers against a real coordinator process over real TCP: how many groups a second it
+//! leases and makes durable, how long the calls take, and whether any group is lost or counted twice. Workers,
+//! heartbeats and retries are those of `quorum_cluster::member`; only the model is missing: groups are made up.
 
 pub(crate) mod learner;
 pub(crate) mod process;
@@ -44,7 +44,8 @@ pub struct Args {
     /// Samples of a group.
     #[arg(long, default_value_t = 8)]
     samples: u32,
-    /// Groups a second that all workers together begin, at moments that do not depend on the answers; 0 = each begins as soon as it has ended one.
+    /// Groups a second that all workers together begin, at moments that do not depend on the answers; 0 = each begins
+    /// as soon as it has ended one.
     #[arg(long, default_value_t = 0.0)]
     rate: f64,
     /// Milliseconds that a worker takes for a prompt; 0 = it answers at once.

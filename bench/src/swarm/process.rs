@@ -91,7 +91,8 @@ impl Coordinator {
         }
     }
 
-    /// Waits for a clean end of the run, at most `limit`; processor seconds of the coordinator, and of it with all its children.
+    /// Waits for a clean end of the run, at most `limit`; processor seconds of the coordinator, and of it with all its
+    /// children.
     pub fn cost(&mut self, limit: Duration) -> anyhow::Result<(f64, f64)> {
         // Until it is reaped, a process still has its times to read.
         poll_for(limit, || self.child.has_exited().then_some(()))

@@ -1,4 +1,5 @@
-//! Tallies the coordinator's replies: each prompt must be accepted exactly once, and each accepted group must be in the ledger.
+//! Tallies the coordinator's replies: each prompt must be accepted exactly once, and each accepted group must be in the
+//! ledger.
 
 use anyhow::{Context, ensure};
 use quorum_coordinator::ledger::Ledger;

@@ -17,7 +17,8 @@ pub const TOKENS: u32 = 8;
 const POLL: f64 = 15.0;
 const CALL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks at what was taken back: a decoding step, for each 50 workers. Their timers run on the cores that are measured.
+/// Between two looks at what was taken back: a decoding step, for each 50 workers.
+/// Their timers run on the cores that are measured.
 const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) struct Worker {
@@ -107,7 +108,8 @@ impl Worker {
         }
     }
 
-    /// Waits for as long as sampling these prompts would take. Like a real worker, stops early and returns false if all are cancelled.
+    /// Waits for as long as sampling these prompts would take.
+    /// Like a real worker, stops early and returns false if all are cancelled.
     async fn sample(&self, leases: &[v1::LeaseGrant], cancelled: &Cancellations) -> bool {
         let end = Instant::now() + self.prompt * leases.len() as u32;
         while Instant::now() < end {

@@ -124,7 +124,8 @@ impl Connected for Connection {
     }
 }
 
-/// Called by interceptors once a call is authorized. Lets the caller keep its connection, and attaches the peer address as tonic's listener does.
+/// Called by interceptors once a call is authorized.
+/// Lets the caller keep its connection, and attaches the peer address as tonic's listener does.
 pub fn welcome(call: &mut tonic::Request<()>) {
     if let Some(guest) = call.extensions().get::<Guest>().cloned() {
         guest.welcome();

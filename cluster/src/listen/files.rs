@@ -8,7 +8,8 @@ const ENOUGH: libc::rlim_t = 65_536;
 const OPEN_MAX: libc::rlim_t = 10_240;
 /// Maximum descriptors for connections. Even an idle connection costs memory.
 const SHARED: usize = 16_384;
-/// A quarter of the descriptors, up to this many, is reserved for files, the ledger, child processes and outgoing connections.
+/// A quarter of the descriptors, up to this many, is reserved for files, the ledger, child processes and outgoing
+/// connections.
 const RESERVED: usize = 1024;
 
 /// Returns the process's soft and hard limits on open files.
@@ -18,7 +19,8 @@ fn limit() -> Option<libc::rlimit> {
     (unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } == 0).then_some(limit)
 }
 
-/// Raises the open file limit as far as the system allows. The usual default is 1,024, and each connection takes a descriptor.
+/// Raises the open file limit as far as the system allows.
+/// The usual default is 1,024, and each connection takes a descriptor.
 pub fn raise_file_limit() {
     let Some(limit) = limit() else { return };
     for rlim_cur in [OPEN_MAX, ENOUGH].map(|target| target.min(limit.rlim_max)) {

@@ -1,4 +1,5 @@
-//! The listener behind all of Quorum's gRPC and HTTP servers. It caps connections by the descriptor limit and closes idle ones.
+//! The listener behind all of Quorum's gRPC and HTTP servers.
+//! It caps connections by the descriptor limit and closes idle ones.
 
 mod connection;
 mod files;
@@ -57,8 +58,8 @@ impl Listener {
         self.socket.local_addr()
     }
 
-    /// Accepts the next connection. If all permits are taken, evicts the oldest connection that has made no request. If there
-    /// is none, rejects the new caller immediately.
+    /// Accepts the next connection. If all permits are taken, evicts the oldest connection that has made no request.
+    /// If there is none, rejects the new caller immediately.
     pub async fn accept(&mut self) -> (Connection, SocketAddr) {
         loop {
             match self.socket.accept().await {

@@ -1,4 +1,5 @@
-//! Connection permits. When all are taken, callers that have been served take priority over strangers, which have made no request yet.
+//! Connection permits. When all are taken, callers that have been served take priority over strangers, which have made
+//! no request yet.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Reads the coordinator's address from `endpoints.json` in its run directory, on a shared file system. The file is reread
-//! on every attempt, because a batch system may restart the coordinator on another host.
+//! Reads the coordinator's address from `endpoints.json` in its run directory, on a shared file system.
+//! The file is reread on every attempt, because a batch system may restart the coordinator on another host.
 
 use super::ClientError;
 use std::path::Path;

@@ -2,7 +2,8 @@
 
 use tonic::{Code, Status};
 
-/// Exit status of a worker or learner whose run has failed. The process is not at fault; if restarted, it waits for the run to resume.
+/// Exit status of a worker or learner whose run has failed.
+/// The process is not at fault; if restarted, it waits for the run to resume.
 pub const RUN_FAILED: u8 = 70;
 
 /// Every message names the coordinator's address or the file concerned.
@@ -54,7 +55,8 @@ impl ClientError {
             Code::FailedPrecondition => Self::Fenced { url, reason },
             Code::Aborted => Self::RunFailed { url, reason },
             Code::NotFound => Self::Missing { url, what: call.to_owned(), reason },
-            // The token was valid at Join, so it is being rotated. The new file may reach one side a minute after the other.
+            // The token was valid at Join, so it is being rotated.
+            // The new file may reach one side a minute after the other.
             Code::Unauthenticated if !matches!(call, "Join" | "Status") => Self::Transient { url, call, reason },
             Code::Unauthenticated if reason.contains("--token-file") => Self::Refused { url, call, reason },
             Code::Unauthenticated => {

@@ -5,7 +5,8 @@ use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// With this environment variable, a torch learner moves its shards to the host between steps, as with `--colocate`. `doctor` sets it.
+/// With this environment variable, a torch learner moves its shards to the host between steps, as with `--colocate`.
+/// `doctor` sets it.
 pub const TRY_OFFLOAD: &str = "QUORUM_TRY_OFFLOAD";
 
 /// What convinces a coordinator, and by what it is recognised.
@@ -47,7 +48,8 @@ pub struct MemberFlags {
     #[arg(long, value_name = "URL", env = "QUORUM_COORDINATOR", required_unless_present = "coordinator_file")]
     #[arg(help_heading = "Connection")]
     pub coordinator: Option<String>,
-    /// Read the address from RUN_DIR/endpoints.json on a shared file system. Waits for the file, and rereads it to reconnect.
+    /// Read the address from RUN_DIR/endpoints.json on a shared file system.
+    /// Waits for the file, and rereads it to reconnect.
     #[arg(long, value_name = "PATH", env = "QUORUM_COORDINATOR_FILE", conflicts_with = "coordinator")]
     #[arg(help_heading = "Connection")]
     pub coordinator_file: Option<PathBuf>,
@@ -56,15 +58,15 @@ pub struct MemberFlags {
     pub run: String,
     #[command(flatten)]
     pub credentials: Credentials,
-    /// Address for Prometheus metrics and health probes. A non-loopback address needs --tls-cert, --tls-key and --token-file, or
-    /// --insecure.
+    /// Address for Prometheus metrics and health probes.
+    /// A non-loopback address needs --tls-cert, --tls-key and --token-file, or --insecure.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0")]
     pub metrics: String,
     /// Allow non-loopback addresses without TLS and a token.
     #[arg(long, help_heading = "Security")]
     pub insecure: bool,
-    /// Name of the GPU interconnect. Workers that give the learner's name receive weights by NCCL broadcast, on their first
-    /// device. Needs the nccl feature.
+    /// Name of the GPU interconnect. Workers that give the learner's name receive weights by NCCL broadcast, on their
+    /// first device. Needs the nccl feature.
     #[arg(long, value_name = "NAME", env = "QUORUM_FABRIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(help_heading = "Connection")]
     pub fabric: Option<String>,

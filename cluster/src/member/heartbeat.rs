@@ -1,4 +1,5 @@
-//! Sends heartbeats and handles the replies on a separate task, so that a process busy with a long computation does not look dead.
+//! Sends heartbeats and handles the replies on a separate task, so that a process busy with a long computation does not
+//! look dead.
 
 use super::{ClientError, Session};
 use quorum_proto::v1;

@@ -1,4 +1,5 @@
-//! A lazily connected channel to the coordinator, with keepalive, TLS, token and deadlines. It reconnects automatically; callers do the retrying.
+//! A lazily connected channel to the coordinator, with keepalive, TLS, token and deadlines.
+//! It reconnects automatically; callers do the retrying.
 
 use super::{ClientError, announced};
 use crate::tls::MEMBER_NAME;
@@ -25,7 +26,8 @@ const FIRST_LIMIT: usize = 64 << 20;
 /// Where and how to connect.
 #[derive(Debug, Clone, Default)]
 pub struct LinkOptions {
-    /// `http://HOST:PORT` or `https://HOST:PORT`. A bare `HOST:PORT` is plaintext, and `file:PATH` reads the address from PATH.
+    /// `http://HOST:PORT` or `https://HOST:PORT`.
+    /// A bare `HOST:PORT` is plaintext, and `file:PATH` reads the address from PATH.
     pub url: String,
     /// File whose first line is sent as bearer token.
     pub token_file: Option<PathBuf>,
@@ -123,8 +125,8 @@ impl Link {
         Ok(Self { url, options, channel: crate::network::channel(&endpoint), auth, limit: FIRST_LIMIT })
     }
 
-    /// Opens a channel to a relay of this run with the same token and certificates. Beyond loopback it is as secure as the
-    /// channel to the coordinator.
+    /// Opens a channel to a relay of this run with the same token and certificates.
+    /// Beyond loopback it is as secure as the channel to the coordinator.
     ///
     /// # Errors
     /// The address is unusable, or is plaintext beyond loopback while the coordinator uses TLS.

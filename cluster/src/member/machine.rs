@@ -8,7 +8,8 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Listens for SIGTERM, SIGINT and SIGHUP (terminal closed). SIGHUP is skipped if it was ignored at startup, as under `nohup`.
+/// Listens for SIGTERM, SIGINT and SIGHUP (terminal closed).
+/// SIGHUP is skipped if it was ignored at startup, as under `nohup`.
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,5 +1,6 @@
-//! A worker's or learner's minimal HTTP endpoint for Prometheus and probes: one request per connection. On loopback it is plain HTTP and
-//! accepts only local host names. Elsewhere it uses HTTPS with the process's certificate and requires the token; `--insecure` makes both optional.
+//! A worker's or learner's minimal HTTP endpoint for Prometheus and probes: one request per connection. On loopback it
+//! is plain HTTP and accepts only local host names. Elsewhere it uses HTTPS with the process's certificate and requires
+//! the token; `--insecure` makes both optional.
 
 use super::LinkOptions;
 use super::page::respond;
@@ -27,7 +28,8 @@ const UPKEEP: Duration = Duration::from_secs(5);
 pub struct PageOptions {
     /// `HOST:PORT`; empty = a free port of 127.0.0.1.
     pub listen: String,
-    /// The process's certificate, key and token, and the coordinator's address, used to pick the IP to announce for a wildcard bind.
+    /// The process's certificate, key and token, and the coordinator's address, used to pick the IP to announce for a
+    /// wildcard bind.
     pub link: LinkOptions,
     /// Allows an address beyond loopback without TLS and token.
     pub insecure: bool,
@@ -98,7 +100,8 @@ async fn serve_metrics(
     Ok(announced(bound, &link.url))
 }
 
-/// Returns the address to announce. A wildcard host becomes the local IP on the route to the coordinator, or else the host name.
+/// Returns the address to announce. A wildcard host becomes the local IP on the route to the coordinator, or else the
+/// host name.
 fn announced(bound: SocketAddr, coordinator: &str) -> String {
     if !bound.ip().is_unspecified() {
         return bound.to_string();
@@ -170,7 +173,8 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Page) ->
 }
 
 impl Page {
-    /// Returns the status and reason if the request is rejected. Probes need no token: their machines lack it, and they learn only yes or no.
+    /// Returns the status and reason if the request is rejected.
+    /// Probes need no token: their machines lack it, and they learn only yes or no.
     fn refuses(&self, path: &str, head: &str) -> Option<(u16, String)> {
         let header = |name: &str| {
             let mut headers = head.lines().skip(1).filter_map(|line| line.split_once(':'));

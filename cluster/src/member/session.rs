@@ -1,4 +1,5 @@
-//! A process's session with the coordinator: its identity, its run, and retries with backoff. Each join creates a new session.
+//! A process's session with the coordinator: its identity, its run, and retries with backoff.
+//! Each join creates a new session.
 
 use super::{ClientError, Link, LinkOptions};
 use quorum_core::config::{self, RunConfig};
@@ -55,7 +56,8 @@ impl Session {
     /// Joins the run, waiting for the coordinator to come up.
     ///
     /// # Errors
-    /// `Unreachable` after `options.patience`, `Refused` immediately, `Protocol` if the reply's configuration is unreadable or has another digest.
+    /// `Unreachable` after `options.patience`, `Refused` immediately, `Protocol` if the reply's configuration is
+    /// unreadable or has another digest.
     pub async fn join(options: &JoinOptions) -> Result<Self, ClientError> {
         let fixed = if options.link.file().is_none() { Some(Link::new(&options.link)?) } else { None };
         let request = request(options);
@@ -107,7 +109,8 @@ impl Session {
     /// Retries `attempt` on transient errors, with jittered exponential backoff, until `timeout` has passed.
     ///
     /// # Errors
-    /// The first non-transient error, `Fenced` if the coordinator has moved to another address, or `Unreachable` with the last error.
+    /// The first non-transient error, `Fenced` if the coordinator has moved to another address, or `Unreachable` with
+    /// the last error.
     pub async fn retry<T, F, A>(&self, call: &'static str, timeout: Duration, mut attempt: F) -> Result<T, ClientError>
     where
         F: FnMut() -> A,

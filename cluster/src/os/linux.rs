@@ -1,5 +1,5 @@
-//! Linux: /proc, control groups and `prctl`. Processes are not read through `sysinfo`, which on Linux raises the limit of open files to the
-//! hard limit as a side effect.
+//! Linux: /proc, control groups and `prctl`. Processes are not read through `sysinfo`, which on Linux raises the limit
+//! of open files to the hard limit as a side effect.
 
 use super::{OomKills, Process, Thread};
 use std::io;
@@ -115,7 +115,8 @@ fn parse_stat(stat: &str) -> Option<Process> {
     Some(Process { pid: pid.parse().ok()?, parent, name: name.to_owned(), stopped, ticks })
 }
 
-/// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or a container.
+/// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or
+/// a container.
 fn oom_counter_paths(own: &str) -> Vec<String> {
     let mut paths = Vec::new();
     for line in own.lines() {

@@ -31,14 +31,16 @@ pub(crate) fn thread_id() -> u32 {
     unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) }
 }
 
-/// Runs `handler` on every thread of this process and returns the threads. Leaks the kernel's list, so call it only just before exit.
+/// Runs `handler` on every thread of this process and returns the threads.
+/// Leaks the kernel's list, so call it only just before exit.
 ///
 /// # Safety
 /// `handler` runs as a signal handler.
 pub(crate) unsafe fn interrupt_threads(handler: extern "C" fn(libc::c_int)) -> Vec<Thread> {
     let mut ports = null_mut();
     let mut count = 0;
-    // SAFETY: on success the kernel has allocated `count` ports. macOS validates pthread handles, so a thread may end meanwhile.
+    // SAFETY: on success the kernel has allocated `count` ports. macOS validates pthread handles, so a thread may end
+    // meanwhile.
     unsafe {
         #[expect(deprecated, reason = "libc points to another crate for the same symbol")]
         let task = libc::mach_task_self();

@@ -1,4 +1,5 @@
-//! Everything that Linux and macOS do differently: the process table, threads, memory, and ending with the parent process.
+//! Everything that Linux and macOS do differently: the process table, threads, memory, and ending with the parent
+//! process.
 
 #[cfg(target_os = "linux")]
 mod linux;

@@ -7,8 +7,8 @@ use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
 use sysinfo::{Pid, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
-/// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and exits when `$1` does. Unlike a thread, a separate
-/// process also works for third-party programs and for stopped processes.
+/// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and exits when `$1` does.
+/// Unlike a thread, a separate process also works for third-party programs and for stopped processes.
 const WATCHER: &CStr = cr#"exec </dev/null >/dev/null 2>&1
 trap '' HUP INT TERM
 PATH=/bin:/usr/bin:$PATH

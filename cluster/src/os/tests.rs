@@ -6,7 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Makes this executable act as the parent in `a_child_ends_with_its_killed_parent`. The value selects the mechanism under test.
+/// Makes this executable act as the parent in `a_child_ends_with_its_killed_parent`.
+/// The value selects the mechanism under test.
 const TIE: &str = "QUORUM_TEST_TIE";
 
 fn wait_until(what: &str, done: impl Fn() -> bool) {

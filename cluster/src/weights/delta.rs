@@ -1,5 +1,6 @@
-//! Lossless deltas between weight versions: bit patterns are subtracted as integers, split into byte planes and compressed
-//! with zstd. Small steps leave the high bytes nearly constant, and in bf16 most weights do not change at all.
+//! Lossless deltas between weight versions: bit patterns are subtracted as integers, split into byte planes and
+//! compressed with zstd. Small steps leave the high bytes nearly constant, and in bf16 most weights do not change at
+//! all.
 
 use quorum_core::config::Precision;
 use quorum_core::digest::weight_size;
@@ -20,8 +21,8 @@ fn bad<T>(what: impl Into<String>) -> Result<T, DeltaError> {
     Err(DeltaError(what.into()))
 }
 
-/// Encodes the delta between two versions of `total` bytes in `precision`. `piece(offset, length)` returns their (old, new) bytes.
-/// Returns `None` as soon as the delta exceeds `limit` bytes.
+/// Encodes the delta between two versions of `total` bytes in `precision`.
+/// `piece(offset, length)` returns their (old, new) bytes. Returns `None` as soon as the delta exceeds `limit` bytes.
 ///
 /// # Errors
 /// A piece cannot be read, or compression fails.
@@ -53,10 +54,12 @@ pub fn encode(
     Ok(Some(out))
 }
 
-/// Rebuilds the new weights from `delta`. `old(from, len)` returns published bytes of the base, and `sink` receives the result in order.
+/// Rebuilds the new weights from `delta`. `old(from, len)` returns published bytes of the base, and `sink` receives the
+/// result in order.
 ///
 /// # Errors
-/// `delta` is truncated, has another format, or is not for `total` bytes. The bytes given to `sink` are valid only on `Ok`.
+/// `delta` is truncated, has another format, or is not for `total` bytes.
+/// The bytes given to `sink` are valid only on `Ok`.
 pub fn decode(
     delta: &[u8],
     total: usize,

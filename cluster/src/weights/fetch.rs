@@ -1,4 +1,5 @@
-//! Fetches blobs and weights as chunk streams and verifies their digests before use (INV-8). Weights may also come from relays.
+//! Fetches blobs and weights as chunk streams and verifies their digests before use (INV-8).
+//! Weights may also come from relays.
 
 use super::delta;
 use super::error::ContentError;
@@ -83,11 +84,12 @@ impl Fetched {
     }
 }
 
-/// Fetches a policy version of `elements` weights, as a delta from `base` if the coordinator has one. `also` receives the
-/// stream's bytes as they arrive.
+/// Fetches a policy version of `elements` weights, as a delta from `base` if the coordinator has one.
+/// `also` receives the stream's bytes as they arrive.
 ///
 /// # Errors
-/// `Missing` if the version is not (or no longer) published, `Damaged` if a chunk or the whole stream fails its digest check.
+/// `Missing` if the version is not (or no longer) published, `Damaged` if a chunk or the whole stream fails its digest
+/// check.
 pub async fn fetch_weights(
     session: &Session,
     version: u64,
@@ -115,8 +117,8 @@ pub async fn fetch_weights(
     }
 }
 
-/// Streams a full version into `sink` as published, without keeping it: the result's `slab` is empty. If the version was
-/// published as files and `take` accepts their directory, nothing is transferred.
+/// Streams a full version into `sink` as published, without keeping it: the result's `slab` is empty.
+/// If the version was published as files and `take` accepts their directory, nothing is transferred.
 ///
 /// # Errors
 /// As for [`fetch_frozen`].

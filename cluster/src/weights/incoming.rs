@@ -1,4 +1,5 @@
-//! A version received by broadcast. It is assembled like a streamed one, and used only if it matches the coordinator's digest (INV-8).
+//! A version received by broadcast. It is assembled like a streamed one, and used only if it matches the coordinator's
+//! digest (INV-8).
 
 use super::error::ContentError;
 use super::fetch::{Assembly, Fetched};

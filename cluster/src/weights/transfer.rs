@@ -1,5 +1,5 @@
-//! Transfers one stream from relays and then the coordinator. When a source fails, the next one resumes at the same offset.
-//! The complete stream must match the coordinator's digest (INV-8).
+//! Transfers one stream from relays and then the coordinator. When a source fails, the next one resumes at the same
+//! offset. The complete stream must match the coordinator's digest (INV-8).
 
 use super::error::ContentError;
 use super::locate::{Delivery, Located, Stream, locate};
@@ -159,7 +159,8 @@ async fn pull(
 ) -> Result<(), Stopped> {
     let silence = if relay.is_some() { session.relay_timeout() } else { CHUNK };
     let mut stream = open(session, located.stream, relay, at.have, silence).await?;
-    // A relay that is waiting for its own source sends empty chunks. It may go twice the silence timeout without progress.
+    // A relay that is waiting for its own source sends empty chunks.
+    // It may go twice the silence timeout without progress.
     let mut seen = at.have;
     let mut moved = Instant::now();
     while at.have < located.total {

@@ -1,4 +1,5 @@
-//! The model and data that the presets name, embedded in the executable and unpacked into the cache where there is no checkout.
+//! The model and data that the presets name, embedded in the executable and unpacked into the cache where there is no
+//! checkout.
 
 use quorum_core::config::{CacheSection, RunConfig};
 use quorum_core::durable;
@@ -33,7 +34,8 @@ static FILES: &[(&str, &[u8])] = embedded![
     "assets/model/vocab.json",
 ];
 
-/// Name of the unpacked folder. It is a hash of the contents, so that a release with other assets leaves those of older runs alone.
+/// Name of the unpacked folder. It is a hash of the contents, so that a release with other assets leaves those of older
+/// runs alone.
 static FOLDER: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = blake3::Hasher::new();
     for (path, bytes) in FILES {
@@ -42,7 +44,8 @@ static FOLDER: LazyLock<String> = LazyLock::new(|| {
     format!("bundled-{:.16}", hasher.finalize().to_hex().as_str())
 });
 
-/// Points the paths that name a bundled asset at an intact copy. If none can be written, it warns and opening them fails later.
+/// Points the paths that name a bundled asset at an intact copy.
+/// If none can be written, it warns and opening them fails later.
 pub fn located(mut config: RunConfig) -> RunConfig {
     let data = &mut config.data;
     let mut root = None;
@@ -66,7 +69,8 @@ pub fn warn_of_substitutes(config: &RunConfig, is_given: impl Fn(&str) -> bool) 
     }
 }
 
-/// The asset that `path` names: by its checkout path if that does not exist, or inside an unpacked folder, which may be damaged or gone.
+/// The asset that `path` names: by its checkout path if that does not exist, or inside an unpacked folder, which may be
+/// damaged or gone.
 fn asset(path: &str) -> Option<&'static str> {
     let asset = FILES.iter().map(|(name, _)| *name).chain([MODEL]).find(|name| path.ends_with(name))?;
     let is_bundled = match path.strip_suffix(asset)? {

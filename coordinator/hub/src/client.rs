@@ -261,7 +261,8 @@ fn reset(headers: &HeaderMap) -> Option<Duration> {
     named.or_else(|| text(RETRY_AFTER.as_str()))?.trim().parse().ok().map(Duration::from_secs)
 }
 
-/// The page after `url`. Only the link's query is used: a mirror may pass on links to the hub itself, which must not get the mirror's token.
+/// The page after `url`. Only the link's query is used: a mirror may pass on links to the hub itself, which must not
+/// get the mirror's token.
 fn next_page(response: &Response, url: &Url) -> Option<Url> {
     let link = response.headers().get(LINK)?.to_str().ok()?.split('<').find(|link| link.contains(r#"rel="next""#))?;
     let mut next = url.clone();

@@ -1,5 +1,6 @@
-//! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`, models also without `hf://`. They are fetched into the hub's usual cache, where `hf download` and
-//! transformers find them too, and the run goes on with the directory there. The network part is behind the cargo feature `hub`.
+//! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`, models also without
+//! `hf://`. They are fetched into the hub's usual cache, where `hf download` and transformers find them too, and the
+//! run goes on with the directory there. The network part is behind the cargo feature `hub`.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -45,7 +46,8 @@ pub fn is_name(path: &str) -> bool {
     path.starts_with(SCHEME)
 }
 
-/// Whether `model.path` names a model on the hub: with the scheme, or as `ORGANISATION/NAME` if there is no such local path.
+/// Whether `model.path` names a model on the hub: with the scheme, or as `ORGANISATION/NAME` if there is no such local
+/// path.
 pub fn is_model_name(path: &str) -> bool {
     // A preset that is started outside the repository must not download somebody's `assets/model`.
     let has_owner = |name: Name| !matches!(name.owner.as_str(), "" | "assets");

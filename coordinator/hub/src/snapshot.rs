@@ -1,4 +1,5 @@
-//! One commit of a repository in the hub's cache, in the layout of `huggingface_hub`: `snapshots/COMMIT/FILE` links to `blobs/ID`.
+//! One commit of a repository in the hub's cache, in the layout of `huggingface_hub`: `snapshots/COMMIT/FILE` links to
+//! `blobs/ID`.
 
 use super::client::{Entry, Failure, Repository, is_hex, within};
 use super::lock::lock_blob;
@@ -136,8 +137,8 @@ impl<'a> Snapshot<'a> {
         Ok(())
     }
 
-    /// Continues the file `partial`. Returns `false` if the connection broke or fell silent after making progress, which
-    /// does not count as a failed attempt.
+    /// Continues the file `partial`. Returns `false` if the connection broke or fell silent after making progress,
+    /// which does not count as a failed attempt.
     async fn download(
         &self,
         repository: &Repository<'_>,

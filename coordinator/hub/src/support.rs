@@ -1,4 +1,5 @@
-//! Whether a command's learner and sampler can run a model. This needs only config.json, so it is known before weights are downloaded.
+//! Whether a command's learner and sampler can run a model.
+//! This needs only config.json, so it is known before weights are downloaded.
 
 use super::name::SCHEME;
 use quorum_model::{Arithmetic, ModelConfig};

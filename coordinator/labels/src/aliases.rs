@@ -1,4 +1,5 @@
-//! The `*_cool` fields of evaluations have a second name, `*_t03`, which scripts read. Both are written, and either or both are read.
+//! The `*_cool` fields of evaluations have a second name, `*_t03`, which scripts read.
+//! Both are written, and either or both are read.
 
 use super::evaluate::{EvalMetrics, Gains};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
@@ -18,7 +19,8 @@ pub(super) fn with_aliases(mut value: Value) -> Value {
     value
 }
 
-/// Wraps the functions that `#[serde(remote = "Self")]` derives. `#[serde(alias)]` would refuse an object with both names.
+/// Wraps the functions that `#[serde(remote = "Self")]` derives.
+/// `#[serde(alias)]` would refuse an object with both names.
 macro_rules! aliased {
     ($type:ty) => {
         impl Serialize for $type {

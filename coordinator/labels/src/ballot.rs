@@ -77,7 +77,8 @@ impl Ballot {
         Self::of(inputs, record, answer).with_response(inputs, Some(text.to_owned()))
     }
 
-    /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled answers.
+    /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled
+    /// answers.
     pub fn of_run(inputs: &RunInputs, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
         let responses = || std::iter::once(&greedy).chain(&sampled);
         let share = 1.0 / responses().map(|graded| graded.answers.len()).sum::<usize>() as f32;

@@ -69,7 +69,8 @@ fn own(record: &Record, data: &DataSection) -> Choices {
     }
 }
 
-/// The captions of these choices for a contrastive model, or their spellings. `lettered`: each begins with an option's letter.
+/// The captions of these choices for a contrastive model, or their spellings.
+/// `lettered`: each begins with an option's letter.
 fn candidates(
     config: &RunConfig,
     (lists, lettered): (&[Vec<String>], bool),
@@ -184,7 +185,8 @@ impl RunInputs {
         !self.scoring.listed.is_empty() && own(record, &self.config.data).is_empty()
     }
 
-    /// Checks the choices against the model's free responses, once the spelling phase has finished. Returns a warning if they fit badly.
+    /// Checks the choices against the model's free responses, once the spelling phase has finished.
+    /// Returns a warning if they fit badly.
     ///
     /// # Errors
     /// Many responses deny a listed name. Scores would count them for that name.

@@ -1,4 +1,5 @@
-//! How the answers to each question of a run are compared. Workers vote without a question's choices; the coordinator counts again with them.
+//! How the answers to each question of a run are compared.
+//! Workers vote without a question's choices; the coordinator counts again with them.
 
 use super::inputs::RunInputs;
 use quorum_core::answer::{Grader, Label};

@@ -1,4 +1,5 @@
-//! A run's inputs: questions, images, labels and the model's side files. Maps tasks to rows as a pure function of configuration and data.
+//! A run's inputs: questions, images, labels and the model's side files.
+//! Maps tasks to rows as a pure function of configuration and data.
 
 use crate::choices::Scoring;
 use crate::known::{EarlierRow, KnownLabel};
@@ -52,7 +53,8 @@ pub struct RunInputs {
     pub config_digest: String,
     /// None in a run that trains.
     pub sample_only: Option<SampleOnly>,
-    /// For a voter's run that precedes another run: the enclosing run's directory, where members find the coordinator's address.
+    /// For a voter's run that precedes another run: the enclosing run's directory, where members find the coordinator's
+    /// address.
     pub within: Option<PathBuf>,
     train: Dataset,
     test: Option<Dataset>,
@@ -102,8 +104,8 @@ fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
     quorum_data::prompts_after_step(config.run.seed, step, per_step, train, rollout.repeats, count)
 }
 
-/// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill prompts.
-/// With a schema, they are the cells of those prompts.
+/// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill
+/// prompts. With a schema, they are the cells of those prompts.
 fn questions_by_teacher(config: &RunConfig, data: &Dataset) -> BTreeMap<u64, Vec<usize>> {
     let rollout = &config.rollout;
     let train = data.input_rows().len();
@@ -203,7 +205,8 @@ impl RunInputs {
         self.blobs.get(hash).cloned().or_else(greys).map(|blob| blob.load()).transpose()
     }
 
-    /// Registers a grey image of the same size and returns its hash. An unreadable image keeps its own hash, so its worker reports the error.
+    /// Registers a grey image of the same size and returns its hash.
+    /// An unreadable image keeps its own hash, so its worker reports the error.
     fn grey(&self, image: &ImageBytes) -> String {
         let Ok(grey) = quorum_data::blank(image, &Limits::from(&self.config.data)) else { return image.hash() };
         let hash = grey.hash();

@@ -1,7 +1,7 @@
 //! 95 % confidence intervals for means over questions, valid for small samples too.
 //!
-//! They are "plus four" intervals (Agresti and Coull, 1998): the normal interval after adding two observations at each end of the possible range.
-//! A bootstrap would give eight equal outcomes an interval of no width.
+//! They are "plus four" intervals (Agresti and Coull, 1998): the normal interval after adding two observations at each
+//! end of the possible range. A bootstrap would give eight equal outcomes an interval of no width.
 
 /// The range of a question's score.
 pub const SCORE: [f64; 2] = [0.0, 1.0];
@@ -24,7 +24,8 @@ mod tests {
     use super::*;
     use quorum_core::seed::Stream;
 
-    /// The share of simulated evaluations whose interval passes `test`. A question scores 1 with probability `up`, and -1 with `down`.
+    /// The share of simulated evaluations whose interval passes `test`.
+    /// A question scores 1 with probability `up`, and -1 with `down`.
     fn share(n: u64, (up, down): (f64, f64), range: [f64; 2], test: impl Fn([f64; 2]) -> bool) -> f64 {
         const TRIALS: u64 = 2000;
         let mut stream = Stream::named("coverage", &[n]);

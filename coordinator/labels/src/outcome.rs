@@ -32,7 +32,8 @@ impl Level {
     }
 }
 
-/// Whether the model improved. `finding`, `evidence` and `next` are for people, and empty in what older releases stored.
+/// Whether the model improved. `finding`, `evidence` and `next` are for people, and empty in what older releases
+/// stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub level: Level,
@@ -84,7 +85,8 @@ impl Outcome {
         outcome
     }
 
-    /// A trained model's `gain` on these `questions`, without a line. `more` is the data that would settle an unclear result.
+    /// A trained model's `gain` on these `questions`, without a line.
+    /// `more` is the data that would settle an unclear result.
     pub fn measured(gain: Gain, questions: &str, more: &str) -> Self {
         let level = Level::of(gain);
         let [change, low, high] = [gain.change, gain.interval[0], gain.interval[1]].map(|x| 100.0 * x);
@@ -138,7 +140,8 @@ impl Outcome {
         if self.finding.is_empty() { self.line.clone() } else { format!("{}; {}", self.finding, self.evidence) }
     }
 
-    /// The latest of several measurements of one model. Mentions an earlier one that disagrees, so remeasuring hides nothing.
+    /// The latest of several measurements of one model.
+    /// Mentions an earlier one that disagrees, so remeasuring hides nothing.
     pub fn followed_by(self, later: &[Self]) -> Self {
         let Some((last, between)) = later.split_last() else { return self };
         let earlier_with =
@@ -153,7 +156,8 @@ impl Outcome {
         }
     }
 
-    /// The outcome of the newest evaluation in the output of [`metrics_by_version`](super::evaluate::figures_by_version).
+    /// The outcome of the newest evaluation in the output of
+    /// [`metrics_by_version`](super::evaluate::figures_by_version).
     pub fn of_newest(evaluations: &Value) -> Self {
         let of = |(version, metrics): (&String, &Value)| {
             Some(Self::of(

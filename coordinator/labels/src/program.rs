@@ -1,4 +1,5 @@
-//! A pool of copies of a user's program that answers each input line with one line. Copies start on demand, and are replaced when they exit or time out.
+//! A pool of copies of a user's program that answers each input line with one line.
+//! Copies start on demand, and are replaced when they exit or time out.
 
 use quorum_cluster::process::Child;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -51,7 +52,8 @@ impl Programs {
         Self { command: command.to_owned(), deadline, log: log.to_owned(), permits, idle }
     }
 
-    /// The answer to `line`, without the newline. Cancelling the call kills the copy, since its late answer would be mistaken for the next one.
+    /// The answer to `line`, without the newline.
+    /// Cancelling the call kills the copy, since its late answer would be mistaken for the next one.
     pub async fn ask(&self, line: &str) -> Result<String, Silent> {
         // Fails only if the semaphore is closed, which never happens.
         let _permit = self.permits.acquire().await;

@@ -89,7 +89,8 @@ pub fn is_dropped(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> boo
     rewards.is_empty() || (config.rewards_by_own_vote() && !vote.outcome.has_winner())
 }
 
-/// Predicts how the learner uses a group with this vote and these rewards. Counts masked truncated responses as trained.
+/// Predicts how the learner uses a group with this vote and these rewards.
+/// Counts masked truncated responses as trained.
 pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
     if is_dropped(config, vote, rewards) {
         return Use::Dropped;

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of choices stored, so that ledger rows stay small.
 pub const MAX_STORED_CHOICES: usize = 64;
 
-/// A ballot omits choices below this probability and keeps at most `ON_BALLOT`, since a run holds one per voter and row.
+/// A ballot omits choices below this probability and keeps at most `ON_BALLOT`, since a run holds one per voter and
+/// row.
 const NEGLIGIBLE: f32 = 1e-4;
 const ON_BALLOT: usize = 16;
 
@@ -88,7 +89,8 @@ impl Scores {
         self.answers.iter().find(passes).map_or(first, |(name, _)| name)
     }
 
-    /// A vote of one response that gives `name`. Its agreement is the likeliest choice's probability, to which the band of `rule` applies.
+    /// A vote of one response that gives `name`.
+    /// Its agreement is the likeliest choice's probability, to which the band of `rule` applies.
     pub fn vote(&self, name: &str, rule: &VoteRule, grader: &Grader) -> VoteRecord {
         let one = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
         let p = |rank: usize| self.answers.get(rank).map_or(0.0, |(_, p)| *p);

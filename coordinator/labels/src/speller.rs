@@ -1,4 +1,5 @@
-//! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that spelling.
+//! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that
+//! spelling.
 
 pub use super::scores::Candidates;
 use super::teacher_answer::Response;

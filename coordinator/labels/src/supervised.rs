@@ -73,7 +73,8 @@ impl RunInputs {
         ended(self.processor()?, text).ok()
     }
 
-    /// The self-training group: the teacher's vote and response, with reward 1 if selected. Empty if there is no answer.
+    /// The self-training group: the teacher's vote and response, with reward 1 if selected.
+    /// Empty if there is no answer.
     fn imitated_group(&self, task: Task, row: u64) -> Group {
         let (version, teacher_answer) = self.teacher.newest(task.step, row).unzip();
         let teacher_answer = teacher_answer.map_or_else(

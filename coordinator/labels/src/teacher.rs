@@ -1,4 +1,5 @@
-//! The teacher's votes, one per training question and generation. Filled as answers arrive, and read to compute rewards.
+//! The teacher's votes, one per training question and generation.
+//! Filled as answers arrive, and read to compute rewards.
 
 use crate::teacher_answer::TeacherAnswer;
 use std::collections::{BTreeMap, HashMap};

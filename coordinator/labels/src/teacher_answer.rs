@@ -1,4 +1,5 @@
-//! The stored form of a teacher's answers to a question: their vote, the voters' ballots and a representative response. Pure.
+//! The stored form of a teacher's answers to a question: their vote, the voters' ballots and a representative response.
+//! Pure.
 
 use super::scores::Scores;
 use quorum_core::pool::{MIN_ROWS, PseudoLabel, Unpooled};
@@ -184,9 +185,9 @@ impl TeacherAnswer {
         self.response.as_ref().map_or(self.vote.outcome.has_winner(), |response| response.paid)
     }
 
-    /// Pairs a vote with the response to train on: among the complete responses with the highest reward, the most frequent,
-    /// then the most likely. This is independent of sample order, unless `any` is set, which takes the first of them.
-    /// If none is rewarded, stores one for display, preferably a complete one from the largest cluster.
+    /// Pairs a vote with the response to train on: among the complete responses with the highest reward, the most
+    /// frequent, then the most likely. This is independent of sample order, unless `any` is set, which takes the first
+    /// of them. If none is rewarded, stores one for display, preferably a complete one from the largest cluster.
     pub fn with_response(vote: VoteRecord, completions: &[Completion], rewards: &[f32], any: bool) -> Self {
         let reward = |c: &Completion| rewards.get(c.sample as usize).copied().unwrap_or(0.0);
         let ended = || completions.iter().filter(|c| c.finish == Finish::Stop);

@@ -1,5 +1,6 @@
-//! The tasks of the current phase, tasks that may run ahead of it, and their leases: at most two per task, held by different workers. Fences rise
-//! with every grant, also across restarts. An answer counts only with its own live lease's fence (INV-5), and the first ends the other lease (INV-1).
+//! The tasks of the current phase, tasks that may run ahead of it, and their leases: at most two per task, held by
+//! different workers. Fences rise with every grant, also across restarts. An answer counts only with its own live
+//! lease's fence (INV-5), and the first ends the other lease (INV-1).
 
 use super::Seconds;
 use super::lease::{Admission, Grant, Lease};
@@ -67,7 +68,8 @@ impl Board {
         }
     }
 
-    /// Replaces the (task, version) list; the first `own` belong to the phase. Tasks in `done` need no lease, and tasks in progress keep their state.
+    /// Replaces the (task, version) list; the first `own` belong to the phase.
+    /// Tasks in `done` need no lease, and tasks in progress keep their state.
     pub(super) fn load(&mut self, tasks: Vec<(Task, u64)>, own: usize, done: &HashSet<Task>) {
         // Adding refill tasks to a phase does not start a new phase.
         if tasks.first().map(|(task, _)| task) != self.entries.first().map(|entry| &entry.task) {
@@ -137,8 +139,8 @@ impl Board {
         (self.pending.range(..self.own).count(), self.entries.iter().take(self.own).filter(leased).count())
     }
 
-    /// Returns up to `most` pending tasks whose version is available (`there`), in canonical order. Tasks that `holder` has failed are left to other
-    /// workers; if `holder` is `alone`, they come last.
+    /// Returns up to `most` pending tasks whose version is available (`there`), in canonical order.
+    /// Tasks that `holder` has failed are left to other workers; if `holder` is `alone`, they come last.
     pub(super) fn free(&self, holder: &str, most: usize, alone: bool, there: impl Fn(u64) -> bool) -> Vec<usize> {
         let ready = || self.pending.iter().copied().filter(|&i| there(self.entries[i].version));
         let fresh = ready().filter(|&i| !self.tried(i, holder));
@@ -195,7 +197,8 @@ impl Board {
         entries.iter().map(grant).collect()
     }
 
-    /// Removes a live lease's deadline while its group is being checked, so that the task is not reassigned. Returns false if the lease has ended.
+    /// Removes a live lease's deadline while its group is being checked, so that the task is not reassigned.
+    /// Returns false if the lease has ended.
     pub(super) fn hold(&mut self, holder: &str, lease: u64) -> bool {
         let held = self.leases.get_mut(&lease).filter(|l| l.holder == holder);
         held.map(|l| l.deadline = Seconds::INFINITY).is_some()
@@ -267,8 +270,9 @@ impl Board {
         Some(lease)
     }
 
-    /// Records a failure. Returns all failure reasons if the task is given up (then call `settle`); otherwise ends the lease. The worker may be at
-    /// fault rather than the prompt, so unless it is `alone`, a second worker must have failed too.
+    /// Records a failure. Returns all failure reasons if the task is given up (then call `settle`); otherwise ends the
+    /// lease. The worker may be at fault rather than the prompt, so unless it is `alone`, a second worker must have
+    /// failed too.
     pub(super) fn fail(&mut self, lease: u64, reason: &str, alone: bool) -> Option<Vec<String>> {
         let held = self.leases.get(&lease)?;
         let failures = &mut self.entries[held.entry].failures;

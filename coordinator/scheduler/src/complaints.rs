@@ -21,7 +21,8 @@ struct LogWindow {
 pub struct Complaints(HashMap<String, LogWindow>);
 
 impl Complaints {
-    /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise `None`.
+    /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise
+    /// `None`.
     pub fn about(&mut self, now: Seconds, id: &str) -> Option<u64> {
         let known = self.0.contains_key(id) || self.0.len() < CALLERS;
         let window = self.0.entry(if known { id } else { "" }.to_owned()).or_default();

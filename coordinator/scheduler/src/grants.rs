@@ -1,4 +1,5 @@
-//! Assigns work: first unleased prompts, shared so that all workers finish together; then second (hedged) leases on stragglers' prompts.
+//! Assigns work: first unleased prompts, shared so that all workers finish together; then second (hedged) leases on
+//! stragglers' prompts.
 
 use super::Seconds;
 use super::lease::{Admission, Grant, Lease};
@@ -12,7 +13,8 @@ use std::collections::HashSet;
 
 /// Maximum prompts for a worker whose speed is not known yet.
 const FIRST: usize = 2;
-/// A second lease is granted only if the first holder is expected to take this many times as long as the new one, since speed estimates are noisy.
+/// A second lease is granted only if the first holder is expected to take this many times as long as the new one, since
+/// speed estimates are noisy.
 const GAIN: f64 = 1.5;
 /// Minimum time allowed for a lease to reach its worker.
 const UNDER_WAY: Seconds = 5.0;
@@ -48,7 +50,8 @@ impl RunState {
         Ok(self.hand_out(now, id, &tasks, tasks.len()))
     }
 
-    /// Grants up to `capacity` more leases to an engine that is still sampling. Grants no second leases, which would slow its current batch.
+    /// Grants up to `capacity` more leases to an engine that is still sampling.
+    /// Grants no second leases, which would slow its current batch.
     pub fn top_up(&mut self, now: Seconds, id: &str, capacity: u32, engine: TopUp) -> Result<Vec<Grant>, Refusal> {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
@@ -87,7 +90,8 @@ impl RunState {
         self.members.count(Role::RolloutWorker) <= 1
     }
 
-    /// Ends a lease whose task needs no answer. If this returns true, the caller must persist the result and call `recorded`.
+    /// Ends a lease whose task needs no answer.
+    /// If this returns true, the caller must persist the result and call `recorded`.
     pub fn give_up(&mut self, now: Seconds, id: &str, grant: &Grant) -> bool {
         let open = self.board.judge(id, grant.lease, grant.fence) == Admission::Record;
         if open {
@@ -103,8 +107,8 @@ impl RunState {
         self.ended.extend(taken.iter().map(|(lease, _)| (*lease, "not delivered")));
     }
 
-    /// Called when a worker reports holding no lease. Revokes its leases that should have arrived by now: the reply was lost, and their deadline may
-    /// be hours away. Returns whether any were revoked.
+    /// Called when a worker reports holding no lease. Revokes its leases that should have arrived by now: the reply was
+    /// lost, and their deadline may be hours away. Returns whether any were revoked.
     pub fn holds_nothing(&mut self, now: Seconds, id: &str) -> bool {
         let granted_before = now - UNDER_WAY.max(MISSED_HEARTBEATS * self.terms.heartbeat_seconds);
         let due_before = granted_before + self.terms.lease_seconds;
@@ -127,10 +131,12 @@ impl RunState {
         part(self.members.share_of_peers(pending), capacity, own, &others)
     }
 
-    /// Selects prompts of the slowest worker for second leases, if `id` would finish them sooner after its `taken` other prompts.
+    /// Selects prompts of the slowest worker for second leases, if `id` would finish them sooner after its `taken`
+    /// other prompts.
     fn second_part(&mut self, now: Seconds, id: &str, taken: usize, capacity: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
-        // If a faster worker was already refused, skip the search: `overdue` signals when a second lease becomes worthwhile.
+        // If a faster worker was already refused, skip the search: `overdue` signals when a second lease becomes
+        // worthwhile.
         if capacity <= taken || taken == 0 && self.idle.is_some_and(|quickest| own.of(1) >= quickest.of(1)) {
             return Vec::new();
         }
@@ -144,7 +150,8 @@ impl RunState {
         tasks
     }
 
-    /// Like `second_part`, but used when only prompts of later steps are pending, since the learner is waiting for the current step.
+    /// Like `second_part`, but used when only prompts of later steps are pending, since the learner is waiting for the
+    /// current step.
     fn late_part(&self, now: Seconds, id: &str, capacity: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
         let mut tasks = self.worth(now, id, own, 0).unwrap_or_default();
@@ -163,7 +170,8 @@ impl RunState {
         overdue
     }
 
-    /// Returns the slowest worker's prompts if `id` would finish its share of them clearly sooner, after its `taken` other prompts.
+    /// Returns the slowest worker's prompts if `id` would finish its share of them clearly sooner, after its `taken`
+    /// other prompts.
     fn worth(&self, now: Seconds, id: &str, own: Cost, taken: usize) -> Option<Vec<usize>> {
         let (left, tasks) = self.last(now, id)?;
         (left > GAIN * own.of(taken + self.helping(&tasks))).then_some(tasks)
@@ -174,7 +182,8 @@ impl RunState {
         tasks.len().div_ceil(self.members.count(Role::RolloutWorker).saturating_sub(1).max(1))
     }
 
-    /// Returns the seconds until the slowest worker is expected to finish, and those of its prompts on which `id` may get a second lease.
+    /// Returns the seconds until the slowest worker is expected to finish, and those of its prompts on which `id` may
+    /// get a second lease.
     fn last(&self, now: Seconds, id: &str) -> Option<(Seconds, Vec<usize>)> {
         let quickest = self.members.cost("")?;
         let end = |lease: &Lease| {

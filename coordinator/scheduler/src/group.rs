@@ -1,5 +1,6 @@
-//! The learner's ranks join, form a group and train together. When a rank of a formed group is lost, leaves or restarts, the others are
-//! fenced: they rejoin, load the newest checkpoint and replay. A single-rank learner counts as formed once it has joined.
+//! The learner's ranks join, form a group and train together. When a rank of a formed group is lost, leaves or
+//! restarts, the others are fenced: they rejoin, load the newest checkpoint and replay. A single-rank learner counts as
+//! formed once it has joined.
 
 use super::Seconds;
 use super::meeting::{Formation, Meeting};

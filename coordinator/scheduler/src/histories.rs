@@ -1,4 +1,5 @@
-//! Snapshot test of the scheduler's decisions in random histories: which worker gets which prompt, for how long, and what the run waits for.
+//! Snapshot test of the scheduler's decisions in random histories: which worker gets which prompt, for how long, and
+//! what the run waits for.
 
 use super::world::{Op, WORKERS, World};
 use quorum_core::seed::Stream;

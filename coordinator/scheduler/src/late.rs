@@ -67,7 +67,8 @@ impl RunState {
         }
     }
 
-    /// Returns an error message if a wait has timed out. `launched` lists this coordinator's children as (name, process id).
+    /// Returns an error message if a wait has timed out.
+    /// `launched` lists this coordinator's children as (name, process id).
     pub fn late(&self, now: Seconds, launched: &[(String, u32)]) -> Option<String> {
         if self.phase == Phase::Complete {
             return None;

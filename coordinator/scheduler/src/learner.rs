@@ -1,4 +1,5 @@
-//! Rules for what the learner may publish and commit, and in which order. A version in the ledger must keep its digest (INV-8, INV-10).
+//! Rules for what the learner may publish and commit, and in which order.
+//! A version in the ledger must keep its digest (INV-8, INV-10).
 
 use super::phase::Phase;
 use super::run::RunState;
@@ -64,7 +65,8 @@ impl RunState {
         }
     }
 
-    /// Called once the store holds `version`. The digest of version 0 becomes binding now, and later ones when they are committed.
+    /// Called once the store holds `version`.
+    /// The digest of version 0 becomes binding now, and later ones when they are committed.
     pub fn published(&mut self, now: f64, version: u64, digest: &str) {
         self.progress_at = self.progress_at.max(now);
         if version == 0 {

@@ -1,6 +1,8 @@
-//! The run as a pure state machine: phases, tasks, leases, members. No tokio, no clock, no I/O; time comes in as seconds since the coordinator's start.
+//! The run as a pure state machine: phases, tasks, leases, members.
+//! No tokio, no clock, no I/O; time comes in as seconds since the coordinator's start.
 //!
-//! It handles prompt indices, not prompts: the row at an index is a pure function of (seed, step, index), computed in `inputs`.
+//! It handles prompt indices, not prompts: the row at an index is a pure function of (seed, step, index), computed in
+//! `inputs`.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -6,7 +6,8 @@ use quorum_proto::v1::Role;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// Maximum peers considered when computing a worker's share. With a thousand, granting a lease would cost the owner task more than handling its groups.
+/// Maximum peers considered when computing a worker's share.
+/// With a thousand, granting a lease would cost the owner task more than handling its groups.
 const PEERS: usize = 64;
 
 /// A joined process.

@@ -1,5 +1,5 @@
-//! Property tests of the state machine: random interleavings of joins, losses, late and repeated answers, failures, learner ranks that die, and coordinators
-//! that crash.
+//! Property tests of the state machine: random interleavings of joins, losses, late and repeated answers, failures,
+//! learner ranks that die, and coordinators that crash.
 
 use super::fixtures::RANKS;
 use super::world::{Op, WORKERS, World};

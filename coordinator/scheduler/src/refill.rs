@@ -1,5 +1,5 @@
-//! Refill: extra prompts that replace a step's groups without a reward signal. Their number is fixed once the step's own groups are durable, and does
-//! not depend on which worker answered, on timing, or on coordinator restarts.
+//! Refill: extra prompts that replace a step's groups without a reward signal. Their number is fixed once the step's
+//! own groups are durable, and does not depend on which worker answered, on timing, or on coordinator restarts.
 
 use super::Seconds;
 use super::phase::Phase;
@@ -14,7 +14,8 @@ impl RunState {
         }
     }
 
-    /// Restores the groups without a reward signal that an earlier coordinator recorded. Call before any other transition.
+    /// Restores the groups without a reward signal that an earlier coordinator recorded.
+    /// Call before any other transition.
     pub fn recall(&mut self, now: Seconds, no_signal: &[Task]) {
         self.no_signal.extend(no_signal);
         self.advance(now);
@@ -58,7 +59,8 @@ mod tests {
         s
     }
 
-    /// Leases and answers all tasks in reverse order; the listed prompts have no reward signal. Returns the leased prompt indices.
+    /// Leases and answers all tasks in reverse order; the listed prompts have no reward signal. Returns the leased
+    /// prompt indices.
     fn answer(s: &mut RunState, no_signal: &[u32]) -> Vec<u32> {
         let grants = s.grant(1.0, "w", 100).unwrap();
         for g in grants.iter().rev() {

@@ -6,8 +6,8 @@ use super::run::RunState;
 use quorum_proto::v1::Role;
 
 impl RunState {
-    /// Adopts the ledger's state after a rewind. Workers identify weights by version number, and the numbers will be reused, so all workers must
-    /// rejoin. Returns their ids.
+    /// Adopts the ledger's state after a rewind. Workers identify weights by version number, and the numbers will be
+    /// reused, so all workers must rejoin. Returns their ids.
     pub fn rewind(&mut self, now: Seconds, recovered: Recovered) -> Vec<String> {
         let workers = self.members().filter(|(_, member)| member.role == Role::RolloutWorker);
         let workers: Vec<String> = workers.map(|(id, _)| id.clone()).collect();

@@ -1,4 +1,5 @@
-//! The run's state and transitions. Callers first check a request (`submit`, `judge_commit`), then persist it, then report that (`recorded`, `commit`).
+//! The run's state and transitions. Callers first check a request (`submit`, `judge_commit`), then persist it, then
+//! report that (`recorded`, `commit`).
 
 use super::Seconds;
 use super::board::Board;
@@ -177,7 +178,8 @@ impl RunState {
         }
     }
 
-    /// Ends a phase whose tasks are all durable. Returns true if `advance` must open the next phase or add refill tasks.
+    /// Ends a phase whose tasks are all durable.
+    /// Returns true if `advance` must open the next phase or add refill tasks.
     pub(super) fn close(&mut self) -> bool {
         match self.phase {
             Phase::Spell if !self.queued.is_empty() => {
@@ -340,7 +342,8 @@ impl RunState {
         Ok(Failure::Quarantine(reasons))
     }
 
-    /// Marks an answer as durable, and opens the next phase if it was the last. Returns false if the task is not current.
+    /// Marks an answer as durable, and opens the next phase if it was the last.
+    /// Returns false if the task is not current.
     pub fn recorded(&mut self, now: Seconds, task: Task) -> bool {
         if !self.board.recorded(task) {
             return false;

@@ -5,7 +5,8 @@ use super::run::RunState;
 use quorum_core::{Task, TaskKind};
 
 impl RunState {
-    /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.
+    /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of
+    /// all steps.
     pub fn sample_only(terms: Terms, recovered: Recovered, kinds: &[TaskKind]) -> Self {
         // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
         let of_question = |index| kinds.iter().map(move |&kind| Task { purpose: kind, step: 0, slot: index });

@@ -1,4 +1,5 @@
-//! Tests of second (hedged) leases: which worker gets them, which answer counts, and how much a slow worker delays a step.
+//! Tests of second (hedged) leases: which worker gets them, which answer counts, and how much a slow worker delays a
+//! step.
 
 use super::fixtures::{LEARNER, digest, terms};
 use super::*;
@@ -14,7 +15,8 @@ fn of(prompts: u32, workers: &[&str]) -> RunState {
     s
 }
 
-/// `slow` gets two prompts at 0 s. `quick` answers the other two at 1 s, and gets a second lease on `slow`'s last prompt at 5 s.
+/// `slow` gets two prompts at 0 s. `quick` answers the other two at 1 s, and gets a second lease on `slow`'s last
+/// prompt at 5 s.
 fn doubled() -> (RunState, Grant, Grant) {
     let mut s = of(4, &["quick", "slow", "third"]);
     let held = s.grant(0.0, "slow", 9).unwrap();
@@ -161,8 +163,9 @@ fn a_lost_worker_leaves_its_prompt_to_the_other_one() {
     }
 }
 
-/// Simulates a run and returns each step's duration in seconds. A worker takes `fixed` per call plus `pace(worker, step)` per prompt, submits them together
-/// and requests more; it stops early if all its leases are cancelled. An idle worker waits until a step opens or a lease is overdue.
+/// Simulates a run and returns each step's duration in seconds. A worker takes `fixed` per call plus
+/// `pace(worker, step)` per prompt, submits them together and requests more; it stops early if all its leases are
+/// cancelled. An idle worker waits until a step opens or a lease is overdue.
 fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: u32, capacity: u32) -> Vec<f64> {
     let ids: Vec<String> = (0..workers).map(|w| format!("w{w}")).collect();
     let mut s = of(prompts, &ids.iter().map(String::as_str).collect::<Vec<_>>());
@@ -228,7 +231,8 @@ fn whoever_was_given_few_prompts_does_not_look_slow() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// For any speeds, a step exceeds the ideal time by a few prompts of a typical worker, not by one prompt of the slowest.
+    /// For any speeds, a step exceeds the ideal time by a few prompts of a typical worker, not by one prompt of the
+    /// slowest.
     #[test]
     fn nobody_waits_for_the_slowest(slowest in 1.0f64..500.0, others in prop::collection::vec(0.5f64..2.0, 2..6), prompts in 8u32..200, capacity in 1u32..32) {
         let ideal = f64::from(prompts) / others.iter().map(|p| 1.0 / p).sum::<f64>();

@@ -1,4 +1,5 @@
-//! Estimates each worker's time per lease call, and how many prompts it should take so that all workers finish together.
+//! Estimates each worker's time per lease call, and how many prompts it should take so that all workers finish
+//! together.
 
 use super::Seconds;
 
@@ -7,8 +8,8 @@ const MEMORY: f64 = 0.7;
 /// Minimum time per prompt in seconds, which keeps speeds finite.
 const SHORTEST: f64 = 1e-6;
 
-/// Linear model of a call's duration in seconds. The fixed part (loading weights, an underfilled batch) is separate, so that a worker does not
-/// look slow because it was given few prompts.
+/// Linear model of a call's duration in seconds. The fixed part (loading weights, an underfilled batch) is separate, so
+/// that a worker does not look slow because it was given few prompts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Cost {
     fixed: f64,
@@ -54,7 +55,8 @@ impl Speed {
         self.sums.iter_mut().zip(call).for_each(|(sum, new)| *sum = *sum * keep + new / n);
     }
 
-    /// Records that another worker answered first after `seconds`, which is a lower bound on this worker's time for `together` prompts.
+    /// Records that another worker answered first after `seconds`, which is a lower bound on this worker's time for
+    /// `together` prompts.
     pub(super) fn overtaken(&mut self, seconds: Seconds, together: usize) {
         let expected = self.cost().map_or(f64::INFINITY, |cost| cost.of(together));
         if seconds > expected {
@@ -70,15 +72,16 @@ impl Speed {
         let t = t / weight;
         let nt = nt / weight;
         let share = (t / n).max(SHORTEST);
-        // Regularise: call sizes within a quarter of each other say little about the slope, so default to attributing all time to the prompts.
+        // Regularise: call sizes within a quarter of each other say little about the slope, so default to attributing
+        // all time to the prompts.
         let doubt = n * n / 16.0;
         let each = ((nt - n * t + doubt * share) / (n2 - n * n + doubt)).clamp(0.01 * share, share);
         (weight > 0.0).then(|| Cost { fixed: (t - each * n).max(0.0), each })
     }
 }
 
-/// Returns how many of `pending` prompts (1 to `most`) a worker should take to finish when the others have done the rest. `others` holds each
-/// other worker's remaining busy time and cost.
+/// Returns how many of `pending` prompts (1 to `most`) a worker should take to finish when the others have done the
+/// rest. `others` holds each other worker's remaining busy time and cost.
 pub(super) fn part(pending: usize, most: usize, own: Cost, others: &[(Seconds, Cost)]) -> usize {
     // Prompts finished by all workers by the time this one has finished `n`.
     let done = |n: usize| n as f64 + others.iter().map(|(busy, cost)| cost.done(own.of(n) - busy, most)).sum::<f64>();
@@ -137,7 +140,8 @@ mod tests {
     }
 
     proptest! {
-        /// Idle workers request prompts until none is pending. No worker starts a prompt after the ideal end time for perfectly divisible work.
+        /// Idle workers request prompts until none is pending.
+        /// No worker starts a prompt after the ideal end time for perfectly divisible work.
         #[test]
         fn all_end_about_together(paces in prop::collection::vec(0.1f64..30.0, 1..8), prompts in 1usize..300, most in 1usize..40) {
             let mut pending = prompts;

@@ -1,12 +1,13 @@
-//! Colocation: the workers' servers and the learner take turns on the same GPUs. It is the learner's turn while it loads and while it trains. It gives its
-//! memory back before it publishes, and a server wakes only for a lease.
+//! Colocation: the workers' servers and the learner take turns on the same GPUs. It is the learner's turn while it
+//! loads and while it trains. It gives its memory back before it publishes, and a server wakes only for a lease.
 
 use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
 use std::collections::BTreeMap;
 
-/// How long a departed worker still counts as awake. By then its server has exited, or the worker has returned and put it to sleep.
+/// How long a departed worker still counts as awake.
+/// By then its server has exited, or the worker has returned and put it to sleep.
 const LINGER: Seconds = 30.0;
 /// Placeholder id for an earlier coordinator's workers, until the first worker joins.
 const UNKNOWN: &str = "";

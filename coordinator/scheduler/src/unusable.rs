@@ -1,5 +1,5 @@
-//! Invalid groups: their prompts are reassigned to other workers. If no other worker is left, the senders are barred from further prompts, and the
-//! run waits for new workers as if it had none.
+//! Invalid groups: their prompts are reassigned to other workers. If no other worker is left, the senders are barred
+//! from further prompts, and the run waits for new workers as if it had none.
 
 use super::Seconds;
 use super::lease::{Admission, Unusable};
@@ -28,7 +28,8 @@ pub enum InvalidGroupAction {
 }
 
 impl RunState {
-    /// Rejects a worker's invalid answer: ends its lease and requeues the task for another worker. Returns `None` if the lease is not current.
+    /// Rejects a worker's invalid answer: ends its lease and requeues the task for another worker.
+    /// Returns `None` if the lease is not current.
     ///
     /// # Errors
     /// The caller is not joined.
@@ -51,8 +52,9 @@ impl RunState {
         Ok(Some(action))
     }
 
-    /// Reopens recorded groups of the open step, given by prompt index, so that they are sampled again. Returns `None` and changes nothing if the step
-    /// is not being trained, a newer version was published, or the sampling version has left the store.
+    /// Reopens recorded groups of the open step, given by prompt index, so that they are sampled again. Returns `None`
+    /// and changes nothing if the step is not being trained, a newer version was published, or the sampling version has
+    /// left the store.
     pub fn reopen(&mut self, now: Seconds, step: u64, groups: &[(u32, Unusable)]) -> Option<InvalidGroupAction> {
         let version = self.terms.version(Task { purpose: TaskKind::Train, step, slot: 0 });
         if self.phase != (Phase::Train { step }) || self.served != Some(step) || !self.has(version) || groups.is_empty()
@@ -111,13 +113,15 @@ impl RunState {
         (barred > 0).then(|| format!("{reason}; other workers get the prompts from now on"))
     }
 
-    /// Whether a failure may be the worker's fault rather than the prompt's: it is the only worker and has answered nothing yet.
+    /// Whether a failure may be the worker's fault rather than the prompt's: it is the only worker and has answered
+    /// nothing yet.
     pub(super) fn doubtful(&self, id: &str) -> bool {
         let unproven = self.members.get(id).is_some_and(|m| m.delivered == 0);
         unproven && self.alone() && self.board.unfinished() >= LEAST
     }
 
-    /// Counts a failure of a `doubtful` worker. After two failures per unfinished task (at most `2 * MOST`), bars it and returns a message to log.
+    /// Counts a failure of a `doubtful` worker.
+    /// After two failures per unfinished task (at most `2 * MOST`), bars it and returns a message to log.
     pub(super) fn doubt(&mut self, now: Seconds, id: &str, reason: &str) -> Option<String> {
         let most = 2 * self.board.unfinished().min(MOST);
         let member = self.members.get_mut(id)?;
@@ -139,7 +143,8 @@ impl RunState {
         self.members.workers().all(failed)
     }
 
-    /// Excludes the senders of invalid groups from those tasks while other workers remain. Call whenever workers join or leave, or tasks are loaded.
+    /// Excludes the senders of invalid groups from those tasks while other workers remain.
+    /// Call whenever workers join or leave, or tasks are loaded.
     pub(super) fn steer(&mut self) {
         let of = |task: &Task| match self.all_failed(*task) {
             true => Vec::new(),

@@ -1,5 +1,5 @@
-//! A simulated environment for testing the state machine: a ledger, workers that answer at any time, and learner ranks that join and leave. It
-//! asserts the invariants after every operation.
+//! A simulated environment for testing the state machine: a ledger, workers that answer at any time, and learner ranks
+//! that join and leave. It asserts the invariants after every operation.
 
 use super::fixtures::{ID, LEARNER, RANKS, digest, meeting, terms};
 use super::*;

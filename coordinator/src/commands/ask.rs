@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Args)]
 pub struct AskOptions {
-    /// The question, in quotes. A run directory before it takes the place of --model, and brings the run's prompt settings.
+    /// The question, in quotes. A run directory before it takes the place of --model, and brings the run's prompt
+    /// settings.
     #[arg(value_name = "QUESTION")]
     pub words: Vec<String>,
     /// An image that the question is about; may be repeated. Images come before the question, or where it says <image>.

@@ -25,7 +25,8 @@ pub(super) fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened
     Ok(Reopened::open(dir, history, config)?)
 }
 
-/// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known here.
+/// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known
+/// here.
 pub(super) fn data_digest(history: &History) -> Option<&str> {
     history.meta.get("set_aside").filter(|n| *n == "0").and(history.meta.get("data_shown")).map(String::as_str)
 }

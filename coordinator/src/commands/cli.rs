@@ -91,7 +91,8 @@ pub enum Command {
         /// JSON lines with answers `a` and `b`, or `-` for stdin. Adds "equivalent" to each.
         #[arg(long, value_name = "FILE")]
         pairs: Option<PathBuf>,
-        /// JSON lines with a response `text` and the correct `answer`, or `-` for stdin. Adds "extracted" and "equivalent".
+        /// JSON lines with a response `text` and the correct `answer`, or `-` for stdin.
+        /// Adds "extracted" and "equivalent".
         #[arg(long, value_name = "FILE")]
         responses: Option<PathBuf>,
     },

@@ -42,7 +42,8 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
     }
 }
 
-/// Writes the extended configuration to the ledger, which is authoritative, then to its file. If interrupted in between, the same command finishes it.
+/// Writes the extended configuration to the ledger, which is authoritative, then to its file.
+/// If interrupted in between, the same command finishes it.
 async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;

@@ -7,7 +7,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
-/// Applies `judge` to each line of the file (`-` = stdin) and prints the result. A broken pipe (`| head`) is not an error.
+/// Applies `judge` to each line of the file (`-` = stdin) and prints the result.
+/// A broken pipe (`| head`) is not an error.
 ///
 /// # Errors
 /// Fails if the file cannot be read or a line is invalid. The error names the file and line.

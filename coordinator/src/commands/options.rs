@@ -32,8 +32,8 @@ pub struct RunOptions {
     /// Ask this question about every image. Replaces any questions in --data and --test (data.template).
     #[arg(long, value_name = "TEXT", value_parser = question)]
     pub question: Option<String>,
-    /// For models that answer in a few words: no reasoning suffix, at most 16 new tokens, and whole responses are compared as
-    /// text.
+    /// For models that answer in a few words: no reasoning suffix, at most 16 new tokens, and whole responses are
+    /// compared as text.
     #[arg(long)]
     pub short_answers: bool,
     /// The possible answers, as apple,pear or as a file with one on each line. A CSV, JSON or YAML list and a folder of
@@ -47,13 +47,13 @@ pub struct RunOptions {
     /// What [`Self::read_schema`] found in that file.
     #[arg(skip)]
     pub(super) schema_file: Option<SchemaFile>,
-    /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible endpoint as
-    /// URL#MODEL (key: QUORUM_VOTER_KEY), a file of answers, or an earlier run. Repeatable (teacher.voters). Implies --recipe
-    /// ensemble unless another is named.
+    /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible
+    /// endpoint as URL#MODEL (key: QUORUM_VOTER_KEY), a file of answers, or an earlier run. Repeatable
+    /// (teacher.voters). Implies --recipe ensemble unless another is named.
     #[arg(long, value_name = "VOTER")]
     pub voter: Vec<String>,
-    /// Set a voter's share of the vote, from 0 to 1, instead of estimating it. NAME is `start` for --model, or a part of a voter's
-    /// name. Repeatable (teacher.weights).
+    /// Set a voter's share of the vote, from 0 to 1, instead of estimating it.
+    /// NAME is `start` for --model, or a part of a voter's name. Repeatable (teacher.weights).
     #[arg(long, value_name = "NAME=SHARE")]
     pub voter_weight: Vec<String>,
     /// A person's labels, which are kept, spread to similar images and weigh the voters: a run or an output of `label`
@@ -62,8 +62,8 @@ pub struct RunOptions {
     /// (teacher.known_labels).
     #[arg(long, value_name = "SOURCE")]
     pub known_labels: Vec<String>,
-    /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
-    /// models.
+    /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given.
+    /// Not tuned for other models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
     /// Training method: adapt for short answers that recur, ensemble_replay or ensemble with --voter, mm_upt (the
@@ -77,20 +77,23 @@ pub struct RunOptions {
     /// Set a configuration key, e.g. run.steps=3. Repeatable, and overrides other options.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
+    /// Rollout workers to start on this machine.
+    /// With 0, training waits for a learner and workers that you start yourself.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub workers: u32,
-    /// Learner processes (learner.ranks). More than one needs learner.backend=torch, or a build with the mpi or nccl feature.
+    /// Learner processes (learner.ranks). More than one needs learner.backend=torch, or a build with the mpi or nccl
+    /// feature.
     #[arg(long, value_name = "R")]
     pub ranks: Option<u32>,
     /// Timeout for a collective operation of the ranks. Default: 300, plus the time to write a checkpoint at 50 MB/s.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub group_seconds: Option<u64>,
-    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1. With cuda:0+cuda:1, one model is split across both.
-    /// Default: the CPU.
+    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1.
+    /// With cuda:0+cuda:1, one model is split across both. Default: the CPU.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,
-    /// Compute frozen vision towers in 8 bits on the CPU: about twice as fast, with slightly different answers (model.int8).
+    /// Compute frozen vision towers in 8 bits on the CPU: about twice as fast, with slightly different answers
+    /// (model.int8).
     #[arg(long)]
     pub int8: bool,
     /// Separate devices for the learner. Default: those of --device.
@@ -109,8 +112,8 @@ pub struct RunOptions {
     /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
     #[arg(long, value_name = "cuda:N")]
     pub engine_nccl: Option<String>,
-    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'. {port} is replaced by its port, and n in braces by its
-    /// index. Required flags are added.
+    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'.
+    /// {port} is replaced by its port, and n in braces by its index. Required flags are added.
     #[arg(long, value_name = "COMMAND")]
     pub engine_launch: Option<String>,
     /// Directory for passing weights to the servers. Default: the temporary directory.
@@ -181,7 +184,8 @@ impl ChoiceFile {
     }
 }
 
-/// Why no tower computes in 8 bits. `own_engine` has the devices of the learner and of the workers, if they use Quorum's own engine.
+/// Why no tower computes in 8 bits. `own_engine` has the devices of the learner and of the workers, if they use
+/// Quorum's own engine.
 fn idle_int8(config: &RunConfig, trains: bool, own_engine: [Option<&[String]>; 2]) -> Option<&'static str> {
     if trains && config.train.lora.rank == 0 && !config.train.freeze.iter().any(|part| part == "vision") {
         return Some("this run trains the vision tower; freeze it with --set 'train.freeze=[\"vision\"]', or use LoRA");
@@ -194,7 +198,8 @@ fn question(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the question is empty") } else { Ok(text.to_owned()) }
 }
 
-/// Every `--set` value on a command line, in order. If a flag appears both before and after a sub-command, clap keeps only the later values.
+/// Every `--set` value on a command line, in order.
+/// If a flag appears both before and after a sub-command, clap keeps only the later values.
 pub fn settings(line: impl IntoIterator<Item = String>) -> Vec<String> {
     values_of("--set", line)
 }
@@ -254,7 +259,8 @@ impl RunOptions {
         Ok(())
     }
 
-    /// Downloads the model and data if needed, and returns the configuration with local paths. Fails if the backends do not support the model.
+    /// Downloads the model and data if needed, and returns the configuration with local paths.
+    /// Fails if the backends do not support the model.
     pub(super) fn fetched(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
         let devices = self.devices();
         let learner = (trains && !config.learner.uses_torch()).then_some(&devices.learner[..]);
@@ -300,7 +306,8 @@ impl RunOptions {
         SHORT_ANSWERS.into_iter().filter(|_| self.short_answers || self.choices.is_some()).map(str::to_owned)
     }
 
-    /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command line.
+    /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command
+    /// line.
     pub fn request(&self) -> RunRequest {
         self.request_scoring("teacher.scores")
     }

@@ -72,7 +72,8 @@ impl Page {
             .with_context(|| format!("cannot listen on {address}; choose another with --http 127.0.0.1:0"))
     }
 
-    /// Serves until the session is over, a stop signal arrives, or the idle timeout expires. Announces `task`, and returns what `end` makes of the session.
+    /// Serves until the session is over, a stop signal arrives, or the idle timeout expires.
+    /// Announces `task`, and returns what `end` makes of the session.
     pub fn serve<S: Session, T>(self, session: S, task: &str, end: impl FnOnce(&mut S) -> T) -> anyhow::Result<T> {
         let token = super::certs::secret()?;
         let secret = blake3::hash(token.as_bytes());

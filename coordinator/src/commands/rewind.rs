@@ -23,11 +23,13 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Rewinds the run in `dir` to its newest checkpoint, the one before it if `older`, or its start if there is none. Returns the numbers of steps
-/// retained and discarded. The first discarded step keeps its groups, because the weights that sampled them are still part of the run.
+/// Rewinds the run in `dir` to its newest checkpoint, the one before it if `older`, or its start if there is none.
+/// Returns the numbers of steps retained and discarded. The first discarded step keeps its groups, because the weights
+/// that sampled them are still part of the run.
 ///
 /// # Errors
-/// Fails if there is no run, a coordinator is running it, the checkpoint is damaged or missing, or the ledger cannot be written.
+/// Fails if there is no run, a coordinator is running it, the checkpoint is damaged or missing, or the ledger cannot be
+/// written.
 pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
     let run_dir = RunDir::open(dir)?;
     let (history, _) = opened(dir)?;

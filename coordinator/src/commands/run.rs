@@ -231,7 +231,8 @@ fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
     }
 }
 
-/// Reports why a run ended early and returns the exit code. `again` is the command to resume with. A halt is already explained in the report.
+/// Reports why a run ended early and returns the exit code.
+/// `again` is the command to resume with. A halt is already explained in the report.
 fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Result<ExitCode> {
     match end {
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
@@ -313,7 +314,8 @@ pub(super) fn complete(prepared: &Prepared) -> bool {
     state.phase() == quorum_scheduler::Phase::Complete
 }
 
-/// Waits for the run's end, a signal or, with `answers_only`, the teacher's answers. Also returns the signal number and the time of SIGUSR1.
+/// Waits for the run's end, a signal or, with `answers_only`, the teacher's answers.
+/// Also returns the signal number and the time of SIGUSR1.
 async fn wait(
     handle: &Handle,
     give_back: &mut Signal,

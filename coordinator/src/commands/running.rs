@@ -131,7 +131,8 @@ fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: 
     }
 }
 
-/// Writes the endpoints file, through which remote processes find the run. Called last, once startup can no longer fail.
+/// Writes the endpoints file, through which remote processes find the run.
+/// Called last, once startup can no longer fail.
 fn announce(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
     let cluster = &inputs.config.cluster;
     let endpoints = serde_json::json!({

@@ -1,4 +1,5 @@
-//! A sample-only run from start to end: the coordinator and rollout workers, without a learner. Other commands start it through `subrun`.
+//! A sample-only run from start to end: the coordinator and rollout workers, without a learner.
+//! Other commands start it through `subrun`.
 
 use super::options::RunOptions;
 use super::run::{begun, block_on, complete, watch_over};
@@ -18,7 +19,8 @@ use quorum_store::rundir::ENDPOINTS;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Minimum default lease deadline. The normal default scales with generated tokens, but short answers spend their time on the images.
+/// Minimum default lease deadline. The normal default scales with generated tokens, but short answers spend their time
+/// on the images.
 const LEASE_SECONDS: f64 = 3600.0;
 
 pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
@@ -77,8 +79,8 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     }
 }
 
-/// The last line of each log, for the error message, because the logs are deleted with their directory. Lines that repeat the
-/// `reason` are left out.
+/// The last line of each log, for the error message, because the logs are deleted with their directory.
+/// Lines that repeat the `reason` are left out.
 fn last_log_lines(logs: &Path, reason: &str) -> String {
     let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
     files.sort();

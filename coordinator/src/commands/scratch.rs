@@ -56,7 +56,8 @@ pub(super) fn section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
     RunSection { seed: given.run.seed, steps, epochs: 0.0, dir: dir.display().to_string(), ..RunSection::default() }
 }
 
-/// Data settings for fully rendered prompts written by `write_parquet`. Limits, suffix and paraphrases come from `given`.
+/// Data settings for fully rendered prompts written by `write_parquet`.
+/// Limits, suffix and paraphrases come from `given`.
 pub(super) fn written(given: &DataSection, data: &Path, images: bool) -> DataSection {
     DataSection {
         train: data.display().to_string(),
@@ -77,7 +78,8 @@ pub(super) fn written(given: &DataSection, data: &Path, images: bool) -> DataSec
     }
 }
 
-/// The configuration of a sample-only run: training settings are reset, so that they neither affect it nor keep it from resuming.
+/// The configuration of a sample-only run: training settings are reset, so that they neither affect it nor keep it from
+/// resuming.
 pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> RunConfig {
     let mut c = given.clone();
     c.run = section(given, dir, steps);

@@ -1,4 +1,5 @@
-//! Deciding rows in a spreadsheet: a CSV file is written, filled in and read back, however the spreadsheet saved it. It is never overwritten.
+//! Deciding rows in a spreadsheet: a CSV file is written, filled in and read back, however the spreadsheet saved it.
+//! It is never overwritten.
 
 use anyhow::{Context, ensure};
 use quorum_data::Record;
@@ -53,7 +54,8 @@ pub(super) fn images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<
 /// A row's line number, counted from 1, and its cells.
 type Cells = (usize, Vec<String>);
 
-/// The line numbers and cells of the rows below the header. Each column has its name, then other spellings; the first column is [`ITEM`].
+/// The line numbers and cells of the rows below the header.
+/// Each column has its name, then other spellings; the first column is [`ITEM`].
 pub(super) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyhow::Result<Vec<(usize, [String; N])>> {
     ensure!(!bytes.starts_with(ZIP), "this workbook cannot be read; save it as CSV");
     let text = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");

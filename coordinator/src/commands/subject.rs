@@ -1,4 +1,5 @@
-//! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's settings.
+//! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's
+//! settings.
 
 use super::export::{Audience, Dtype, ExportOptions};
 use super::options::RunOptions;
@@ -73,7 +74,8 @@ impl Subject {
         self.request.set.iter().any(|set| set.starts_with(prefix))
     }
 
-    /// The model's name, and `config` with its weights as `model.path`. A checkpoint is exported into `scratch` for that.
+    /// The model's name, and `config` with its weights as `model.path`.
+    /// A checkpoint is exported into `scratch` for that.
     pub fn with_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
         let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
         let (history, _) = super::at_rest::opened(run_dir)?;
@@ -122,7 +124,8 @@ fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     Ok(config)
 }
 
-/// Expands `data.preset=NAME` into its keys, because a resolved configuration already sets them all. Other settings pass through.
+/// Expands `data.preset=NAME` into its keys, because a resolved configuration already sets them all.
+/// Other settings pass through.
 fn laid_out(set: &str) -> Vec<String> {
     let layout = set.strip_prefix("data.preset=").map(|name| preset(name.trim()));
     let Some(layout) = layout.filter(|keys| !keys.is_empty()) else { return vec![set.to_owned()] };

@@ -123,8 +123,8 @@ pub(super) fn run_visibly(command: &mut Command) -> anyhow::Result<()> {
     outcome(command.status().context(CANNOT_START)?)
 }
 
-/// As [`run_visibly`], but a stop signal ends only the child, so that the caller can clean up. It is for a command's last run: afterwards such signals
-/// no longer end this process.
+/// As [`run_visibly`], but a stop signal ends only the child, so that the caller can clean up.
+/// It is for a command's last run: afterwards such signals no longer end this process.
 pub(super) fn run_forwarding_signals(command: &mut Command) -> anyhow::Result<()> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;

@@ -25,8 +25,8 @@ pub(super) struct Looked {
     pub note: Option<String>,
 }
 
-/// Loads a run directory and its training data, printing a note if the data is missing. `data` and `labels` override the run's
-/// `data.train` and `data.train_labels`.
+/// Loads a run directory and its training data, printing a note if the data is missing.
+/// `data` and `labels` override the run's `data.train` and `data.train_labels`.
 pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<Looked> {
     let (history, mut config) = super::at_rest::opened(run_dir)?;
     if let Some(data) = data {

@@ -11,8 +11,8 @@ pub(super) fn lock(dir: &Path, name: &str) -> std::io::Result<Option<File>> {
     Ok((!matches!(file.try_lock(), Err(TryLockError::WouldBlock))).then_some(file))
 }
 
-/// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files: without the command's lock
-/// file, it may hold only entries that `is_own` recognises.
+/// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files:
+/// without the command's lock file, it may hold only entries that `is_own` recognises.
 pub(super) fn claim(work: &Path, command: &str, is_own: fn(&Path) -> bool) -> anyhow::Result<File> {
     let mark = format!("{command}.lock");
     let shown = work.display();

@@ -14,7 +14,8 @@ pub(crate) fn columns(of: &Term) -> usize {
     usize::from(of.size_checked().map_or(USUAL, |(_, columns)| columns))
 }
 
-/// Renders `head`, a bar at `done` of `all`, and as many leading `parts` as fit in `width` columns. There is no bar if `all` is 0.
+/// Renders `head`, a bar at `done` of `all`, and as many leading `parts` as fit in `width` columns.
+/// There is no bar if `all` is 0.
 pub(super) fn bar(head: &str, done: u64, all: u64, parts: &[String], width: usize) -> String {
     let own = measure_text_width(head);
     for shown in (0..=parts.len()).rev() {

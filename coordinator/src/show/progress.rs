@@ -1,4 +1,5 @@
-//! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout. A closed pipe does not stop the run.
+//! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout.
+//! A closed pipe does not stop the run.
 
 use super::line::{bar, columns, wrapped};
 use super::print::print;
@@ -116,7 +117,8 @@ impl Progress {
         Self { style, shown: Mutex::new(shown) }
     }
 
-    /// Shows the progress that has not been shown yet. Call it about once a second: answers arrive in bursts, and only the end of one gives a fair rate.
+    /// Shows the progress that has not been shown yet.
+    /// Call it about once a second: answers arrive in bursts, and only the end of one gives a fair rate.
     pub(crate) fn tick(&self) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let is_first = shown.last_line <= shown.phase_began && shown.phase_began.elapsed() > BRIEF;
@@ -222,7 +224,8 @@ impl Progress {
         if done == all || shown.drawn.is_none_or(|at| at.elapsed() > FRAME) {
             self.draw(shown);
         }
-        // Update the estimate after drawing: answers come in batches, and the first of a batch would be charged the time of all.
+        // Update the estimate after drawing: answers come in batches, and the first of a batch would be charged the
+        // time of all.
         shown.each = Some(shown.phase_began.elapsed().as_secs_f64() / done.saturating_sub(before).max(1) as f64);
         shown.is_fresh = true;
         if self.style == Style::Plain && done == all && shown.phase == Some(Phase::Answer) {
@@ -351,7 +354,8 @@ impl Observer for Progress {
     }
 }
 
-/// Formats a step's line of metrics.jsonl, most important metric first, with its seconds, the run's seconds left and its tokens a second.
+/// Formats a step's line of metrics.jsonl, most important metric first, with its seconds, the run's seconds left and
+/// its tokens a second.
 pub(super) fn step_metrics(metrics: &Value, [seconds, left]: [f64; 2], tokens: f64) -> Vec<String> {
     // A step may have no value for a metric.
     let value = |key: &str| metrics.get(key).and_then(Value::as_f64);

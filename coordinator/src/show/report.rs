@@ -65,7 +65,8 @@ pub struct Report {
     /// Groups that were learned from; absent in supervised runs.
     #[serde(default)]
     pub groups_used: Option<f64>,
-    /// Largest difference between rollout and learner log-probs of any step, nats; 0 on CPU. Null where nothing was compared.
+    /// Largest difference between rollout and learner log-probs of any step, nats; 0 on CPU.
+    /// Null where nothing was compared.
     #[serde(default)]
     pub mismatch_nats_max: Option<f64>,
     /// Which rows a person labelled, and what that changed. Absent in a run without known labels.

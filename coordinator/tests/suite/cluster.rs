@@ -170,7 +170,8 @@ fn what_is_imitated_is_the_same_after_crashes_and_stands_in_the_ledger() {
     assert!(whole.open_groups.is_empty());
 }
 
-/// Returns an undisturbed run, and one whose coordinator crashes whenever its teacher and evaluation answers reach a count in `crashes`.
+/// Returns an undisturbed run, and one whose coordinator crashes whenever its teacher and evaluation answers reach a
+/// count in `crashes`.
 fn teacher_runs(set: &[&str], crashes: &[u64]) -> (tempfile::TempDir, tempfile::TempDir) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let run = |crashes: &[u64]| {

@@ -95,7 +95,8 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
     };
     tokio::runtime::Runtime::new().unwrap().block_on(p.ledger.commit(vec![commit])).unwrap();
     drop(p);
-    // The ledger's thread closes it after the last handle is dropped, and removes its side files. Wait for that before a test creates files there.
+    // The ledger's thread closes it after the last handle is dropped, and removes its side files.
+    // Wait for that before a test creates files there.
     let began = std::time::Instant::now();
     while run.join("ledger.db-wal").exists() {
         assert!(began.elapsed().as_secs() < 60, "the ledger is not closed");
@@ -175,7 +176,8 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     for file in ["ledger.db-wal", "ledger.db-shm"] {
         let _ = std::fs::remove_file(run.join(file));
     }
-    // SQLite does not follow the link, so it cannot create its shared memory. This simulates a read-only directory, even for root.
+    // SQLite does not follow the link, so it cannot create its shared memory.
+    // This simulates a read-only directory, even for root.
     std::os::unix::fs::symlink("/nonexistent/shm", run.join("ledger.db-shm")).unwrap();
     let to = tmp.path().join("report.html");
     let gone = tmp.path().join("gone.parquet");

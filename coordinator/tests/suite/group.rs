@@ -1,4 +1,5 @@
-//! Learner groups over real tonic: ranks form a group, losing one makes the others rejoin, and a preempted run ends with a checkpoint.
+//! Learner groups over real tonic: ranks form a group, losing one makes the others rejoin, and a preempted run ends
+//! with a checkpoint.
 
 use crate::fake;
 
@@ -94,7 +95,8 @@ async fn a_machine_is_given_back_with_a_checkpoint_and_the_run_ends_the_same() {
         let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::from_millis(2)));
         if preempt {
-            // The second step has already been handed out when the signal arrives, so the third is the one checkpointed.
+            // The second step has already been handed out when the signal arrives, so the third is the one
+            // checkpointed.
             learner.work(Some(1)).await.unwrap();
             c.handle.preempt().await;
             tokio::select! {

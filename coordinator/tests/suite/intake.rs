@@ -1,4 +1,5 @@
-//! Bad input from callers cannot harm a run: invalid groups, corrupted ledgers, and untrusted checkpoint names and texts leave the end state unchanged.
+//! Bad input from callers cannot harm a run: invalid groups, corrupted ledgers, and untrusted checkpoint names and
+//! texts leave the end state unchanged.
 
 use crate::fake;
 

@@ -1,5 +1,6 @@
-//! Kills workers, learner and coordinator at random moments in whole runs, synchronous and asynchronous, over real tonic with fake
-//! arithmetic. `KILLS=400 cargo test --workspace --test suite kills::` kills more often; `SEED=7` picks other moments.
+//! Kills workers, learner and coordinator at random moments in whole runs, synchronous and asynchronous, over real
+//! tonic with fake arithmetic. `KILLS=400 cargo test --workspace --test suite kills::` kills more often; `SEED=7` picks
+//! other moments.
 
 use crate::fake;
 

@@ -1,4 +1,5 @@
-//! How the coordinator handles and reports members that are late, lost, faulty or unauthorised. Real tonic, fake arithmetic.
+//! How the coordinator handles and reports members that are late, lost, faulty or unauthorised.
+//! Real tonic, fake arithmetic.
 
 #[allow(dead_code)]
 use crate::fake;

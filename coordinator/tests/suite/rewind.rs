@@ -12,7 +12,8 @@ use quorum_proto::v1;
 use std::path::Path;
 use std::time::Duration;
 
-/// Runs one coordinator epoch; with `other`, the learner computes different weights. Returns the steps it was given, and how the run ended, if it did.
+/// Runs one coordinator epoch; with `other`, the learner computes different weights.
+/// Returns the steps it was given, and how the run ended, if it did.
 async fn life(dir: &Path, set: &[&str], other: bool, stop_before: Option<u64>) -> (Vec<u64>, Option<RunEnd>) {
     let c = Coordinator::start(dir, set);
     assert!(take_back(&dir.join("run"), false).await.is_err(), "it is not at rest");

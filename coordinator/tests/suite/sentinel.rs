@@ -35,7 +35,8 @@ async fn worker(c: &Coordinator) -> JoinHandle<Result<u64, Status>> {
     tokio::spawn(worker.work(Duration::ZERO))
 }
 
-/// Runs until the sentinel halts the run. With `killed`, the coordinator crashes before committing that step, and restarts.
+/// Runs until the sentinel halts the run. With `killed`, the coordinator crashes before committing that step, and
+/// restarts.
 async fn collapse(dir: &Path, killed: Option<u64>) -> (Coordinator, String) {
     let mut c = start(dir, "stop");
     if killed.is_some() {

@@ -1,4 +1,5 @@
-//! The executable as scripts see it: progress, logs and `status --watch` in pipes, of a run that fails because nobody joins.
+//! The executable as scripts see it: progress, logs and `status --watch` in pipes, of a run that fails because nobody
+//! joins.
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};

@@ -53,7 +53,8 @@ fn every_purpose_samples_as_configured() {
 
 const FIRST: Task = Task { purpose: TaskKind::Train, step: 0, slot: 0 };
 
-/// A group of three responses with these answers, voted on under `rule`; the first is truncated at the limit of six tokens.
+/// A group of three responses with these answers, voted on under `rule`; the first is truncated at the limit of six
+/// tokens.
 fn group(m: &RunInputs, answers: [&str; 3], rule: &VoteRule) -> Group {
     let completion = |(i, answer): (usize, &&str)| {
         let tokens = vec![5; if i == 0 { 6 } else { 2 }];

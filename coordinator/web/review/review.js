@@ -100,7 +100,8 @@
   });
   const grid = createGrid({ request, send, openPage: (wanted) => open('grid', wanted), openItem: (item) => pickItem(item, 'grid') });
 
-  // Lists the answers that begin with the typed text, then those that hold it. Text that is no answer yet comes last, as a new one.
+  // Lists the answers that begin with the typed text, then those that hold it.
+  // Text that is no answer yet comes last, as a new one.
   function suggest() {
     const fold = (text) => text.normalize('NFD').replace(/\p{M}/gu, '').replaceAll('_', ' ').toLowerCase();
     const typed = $('other').value.trim(), text = fold(typed);

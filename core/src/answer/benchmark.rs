@@ -5,7 +5,8 @@ use super::pattern::{listed, pattern};
 /// Contractions that VQA accepts without their apostrophes.
 const CONTRACTION: &str = r"^(?:[a-z]+n't(?:'ve)?|[a-z]+(?:'d)?'ve|(?:he|how|it|there|they|where|who|you|someone|something)'d|(?:how|it|they|what|who|why|you|some[a-z]+)'ll|(?:there|they|what|why|you)'re|(?:he|how|that|there|what|when|where|who|why|somebody|someone)'s|o'clock|ma'am|y'all|'twas)$";
 
-/// VQA accuracy (VQAv2, TextVQA): min(1, matches / 3), averaged over all ways to leave one reference out. Repeated references count.
+/// VQA accuracy (VQAv2, TextVQA): min(1, matches / 3), averaged over all ways to leave one reference out.
+/// Repeated references count.
 pub fn vqa_accuracy(answer: &str, references: &[String]) -> f64 {
     let answer = vqa_words(answer);
     let all = references.len() as f64;
@@ -38,7 +39,8 @@ fn vqa_words(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Normalised Levenshtein similarity to the nearest reference, or 0 below 0.5. Its mean is ANLS (DocVQA, InfographicVQA).
+/// Normalised Levenshtein similarity to the nearest reference, or 0 below 0.5.
+/// Its mean is ANLS (DocVQA, InfographicVQA).
 pub fn anls(answer: &str, references: &[String]) -> f64 {
     let folded = |text: &str| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ");
     let similarity = |reference: &String| {
@@ -49,7 +51,8 @@ pub fn anls(answer: &str, references: &[String]) -> f64 {
     references.iter().map(similarity).filter(|similarity| *similarity >= 0.5).fold(0.0, f64::max)
 }
 
-/// Relaxed accuracy (ChartQA): a number within 5 % of a non-zero reference, where `5%` is 0.05; otherwise the same text in either case.
+/// Relaxed accuracy (ChartQA): a number within 5 % of a non-zero reference, where `5%` is 0.05; otherwise the same text
+/// in either case.
 pub fn relaxed_accuracy(answer: &str, references: &[String]) -> f64 {
     let number = |text: &str| {
         let value: f64 = text.trim_end_matches('%').trim().parse().ok()?;

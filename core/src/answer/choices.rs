@@ -22,7 +22,8 @@ pub struct Choices {
     spellings: Arc<[Spelling]>,
     /// Whether the names are option letters, with one spelling each.
     lettered: bool,
-    /// Whether a label may be an option index. False for a list found in the question, which may ask how many of its items are true.
+    /// Whether a label may be an option index.
+    /// False for a list found in the question, which may ask how many of its items are true.
     indexed: bool,
 }
 
@@ -58,7 +59,8 @@ impl Choices {
         self.spellings.chunk_by(|a, b| a.name == b.name).map(list).collect()
     }
 
-    /// The options A to Z, then 27, 28 and so on. If every option's text begins with its own letter, that prefix is stripped.
+    /// The options A to Z, then 27, 28 and so on.
+    /// If every option's text begins with its own letter, that prefix is stripped.
     pub fn lettered(options: &[String]) -> Self {
         let letters = || (0..).map(letter);
         let content = |(text, own): (&String, String)| {

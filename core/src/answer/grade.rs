@@ -19,7 +19,8 @@ pub enum GradeError {
     NotChoices(&'static str),
 }
 
-/// Adds `"equivalent"` to an object with answers `a` and `b` (strings, numbers or null). A missing or empty answer equals nothing.
+/// Adds `"equivalent"` to an object with answers `a` and `b` (strings, numbers or null).
+/// A missing or empty answer equals nothing.
 ///
 /// # Errors
 /// Not an object, a key missing, or an answer of another type.
@@ -40,7 +41,8 @@ pub fn grade_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeError> {
     Ok(Value::Object(graded))
 }
 
-/// Adds `"extracted"` (the answer extracted from `text`, or null) and `"equivalent"` (whether it matches `answer`, which may be a list) to an object.
+/// Adds `"extracted"` (the answer extracted from `text`, or null) and `"equivalent"` (whether it matches `answer`,
+/// which may be a list) to an object.
 ///
 /// # Errors
 /// Not an object, a key missing, or a text or answer of another type.

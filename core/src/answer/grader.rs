@@ -11,7 +11,8 @@ pub const RULES: u32 = 2;
 pub struct Answer {
     /// The canonical key.
     pub key: String,
-    /// Detail that another answer may omit but not contradict: a unit, a counted noun, or the text after an option letter. Empty if there is none.
+    /// Detail that another answer may omit but not contradict: a unit, a counted noun, or the text after an option
+    /// letter. Empty if there is none.
     pub unit: String,
 }
 

@@ -4,7 +4,8 @@ use super::{Answer, Grader, Notation};
 use crate::list_text;
 use crate::vote::Cluster;
 
-/// Separates accepted answers. People and judge models see "or"; U+2063 INVISIBLE SEPARATOR distinguishes it from the "or" in `x = 1 or x = 2`.
+/// Separates accepted answers. People and judge models see "or"; U+2063 INVISIBLE SEPARATOR distinguishes it from the
+/// "or" in `x = 1 or x = 2`.
 const OR: &str = " or\u{2063} ";
 
 /// A label's accepted answers.
@@ -12,7 +13,8 @@ const OR: &str = " or\u{2063} ";
 pub struct Label(Vec<Answer>);
 
 impl Label {
-    /// Returns the stored form of a label that accepts any of these answers. A single answer is unchanged; `None` if there are none.
+    /// Returns the stored form of a label that accepts any of these answers.
+    /// A single answer is unchanged; `None` if there are none.
     pub fn join(accepted: &[String]) -> Option<String> {
         (!accepted.is_empty()).then(|| accepted.join(OR))
     }
@@ -25,7 +27,8 @@ impl Label {
 
     /// The accepted answers, including duplicates.
     ///
-    /// [`Notation::Text`] also splits a list that was written out as text, as in a CSV cell. The other notations treat such a list as one answer.
+    /// [`Notation::Text`] also splits a list that was written out as text, as in a CSV cell.
+    /// The other notations treat such a list as one answer.
     pub fn references(label: &str, notation: Notation) -> Vec<String> {
         let listed = if notation == Notation::Text { list_text::items(label) } else { None };
         listed.unwrap_or_else(|| label.split(OR).map(str::to_owned).collect())

@@ -1,7 +1,7 @@
 //! Extracts final answers from responses (`extract`) and decides which of them are equivalent (`canonical`).
 //!
-//! Two answers are equivalent if their canonical keys are equal and their units do not contradict each other. A [`Grader`] reads
-//! both. What counts as the same, and why, is in `docs/answers.md`.
+//! Two answers are equivalent if their canonical keys are equal and their units do not contradict each other.
+//! A [`Grader`] reads both. What counts as the same, and why, is in `docs/answers.md`.
 
 pub mod benchmark;
 mod choices;
@@ -38,16 +38,19 @@ use work::Budget;
 pub enum Notation {
     /// LaTeX and plain ASCII mathematics, as the public graders read it.
     Common,
-    /// Also Unicode (`60°`, `√2`), number words, options with their content (`B. 12`), units, Markdown and CJK punctuation.
+    /// Also Unicode (`60°`, `√2`), number words, options with their content (`B. 12`), units, Markdown and CJK
+    /// punctuation.
     #[default]
     Wide,
-    /// Words: case, punctuation, articles and English plurals do not count ("The apples." is "apple"), and nothing is computed (1/2 is not 0.5).
+    /// Words: case, punctuation, articles and English plurals do not count ("The apples." is "apple"), and nothing is
+    /// computed (1/2 is not 0.5).
     Text,
 }
 
 /// The canonical key of an answer: equal keys mean equivalent answers, units aside.
 ///
-/// Readable for numbers (`3/2`), letters (`a`), text (`t:redcircle`) and structures of these; a digest for other expressions.
+/// Readable for numbers (`3/2`), letters (`a`), text (`t:redcircle`) and structures of these; a digest for other
+/// expressions.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Canonical(String);
 
@@ -84,7 +87,8 @@ pub fn canonical_counted(answer: &str, notation: Notation) -> (Option<Canonical>
     (answer.map(|answer| Canonical(answer.key)), steps)
 }
 
-/// Computes the key from the notation alone, within the step budget for `bytes` bytes. Stored runs depend on these keys, so none may change.
+/// Computes the key from the notation alone, within the step budget for `bytes` bytes.
+/// Stored runs depend on these keys, so none may change.
 fn key_as_written(answer: &str, notation: Notation, bytes: usize) -> (Option<String>, u64) {
     // Surrounding whitespace does not count towards the answer's length.
     let answer = answer.trim();

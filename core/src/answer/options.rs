@@ -1,4 +1,5 @@
-//! Parses the options of multiple-choice questions, and the labels that name them. Readers of data and the grader both use this.
+//! Parses the options of multiple-choice questions, and the labels that name them.
+//! Readers of data and the grader both use this.
 
 use super::pattern::pattern;
 
@@ -69,7 +70,8 @@ fn split_line(mut rest: &str, mark: impl Fn(usize) -> String) -> Vec<&str> {
 
 /// Options on lines of their own, anywhere in the text; empty unless there are two or more, lettered from A on.
 ///
-/// The grader falls back on this for rows without options. It is not [`in_text`] because `vote.rules` fixes what it finds, and `data.rules` the other.
+/// The grader falls back on this for rows without options.
+/// It is not [`in_text`] because `vote.rules` fixes what it finds, and `data.rules` the other.
 pub(super) fn on_lines(question: &str) -> Vec<String> {
     let lines = pattern!(r"(?m)^(?i:options: |choices: )? *\(?([A-Z])[.):] +(\S.*)$").captures_iter(question);
     let text = |(line, letter): (regex::Captures, char)| line[1].starts_with(letter).then(|| line[2].trim().to_owned());

@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-/// Steps allowed per byte. A step is about 0.1 µs: one token scanned, one node evaluated, or one field multiplication by a variable's power.
+/// Steps allowed per byte. A step is about 0.1 µs: one token scanned, one node evaluated, or one field multiplication
+/// by a variable's power.
 pub(super) const STEPS_A_BYTE: u64 = 60;
 /// Additional steps for every answer, so that short answers with a costly function (`20!`) are still evaluated.
 pub(super) const STEPS_FREE: u64 = 3000;

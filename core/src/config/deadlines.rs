@@ -1,5 +1,5 @@
-//! Default timeouts, derived from the size of the workload. Every wait has a deadline, but one that a healthy 7B model on one GPU
-//! cannot meet would only make it sample the same prompts again and again.
+//! Default timeouts, derived from the size of the workload. Every wait has a deadline, but one that a healthy 7B model
+//! on one GPU cannot meet would only make it sample the same prompts again and again.
 
 use super::RunConfig;
 use crate::reward::RewardSource;

@@ -1,4 +1,5 @@
-//! The digest of the settings that determine a run's result. Keys added later leave the digests of older runs unchanged.
+//! The digest of the settings that determine a run's result.
+//! Keys added later leave the digests of older runs unchanged.
 
 use super::{
     CacheSection, CheckpointSection, ClusterSection, ForgettingSection, Reduction, ReplaySection, RolloutSection,
@@ -6,7 +7,8 @@ use super::{
 };
 use crate::objective::Correction;
 
-/// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts and user commands.
+/// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts
+/// and user commands.
 pub fn digest(config: &RunConfig) -> String {
     let mut c = config.clone();
     c.run.dir = String::new();
@@ -51,12 +53,14 @@ pub fn digest(config: &RunConfig) -> String {
         c.objective.correction_cap = 2.0;
         c.objective.correction_floor = 0.0;
     }
-    // A program can change under the same name, and a faulty one must be replaceable. So only the use of a reward or extraction program counts.
+    // A program can change under the same name, and a faulty one must be replaceable.
+    // So only the use of a reward or extraction program counts.
     c.rollout.reward_command = String::new();
     c.vote.extract_command = if c.vote.by_program() { "a program".to_owned() } else { String::new() };
     c.rollout.reward_seconds = RolloutSection::default().reward_seconds;
     if c.learner.reduction == Reduction::Fixed || c.learner.uses_torch() {
-        // A fixed reduction is bitwise identical to one rank, and PyTorch is not bitwise reproducible, so the number of ranks does not count.
+        // A fixed reduction is bitwise identical to one rank, and PyTorch is not bitwise reproducible, so the number of
+        // ranks does not count.
         c.learner.ranks = 1;
         c.learner.reduction = Reduction::Fast;
     }

@@ -1,19 +1,20 @@
-//! Pure functions for runs that were extended with more steps: the resulting configuration, and which checkpoints still belong to the run.
+//! Pure functions for runs that were extended with more steps: the resulting configuration, and which checkpoints still
+//! belong to the run.
 
 use super::{RunConfig, RunSection};
 use std::ops::Range;
 
 impl RunSection {
-    /// The length of the learning-rate schedule at `step` (counted from 0). This is the run's length when the step was first trained,
-    /// so that a replayed step is bitwise identical.
+    /// The length of the learning-rate schedule at `step` (counted from 0).
+    /// This is the run's length when the step was first trained, so that a replayed step is bitwise identical.
     pub fn horizon(&self, step: u64) -> u64 {
         self.extended_from.iter().copied().find(|steps| step < *steps).unwrap_or(self.steps)
     }
 }
 
 impl RunConfig {
-    /// The step ranges that the teacher labels in one round each, before the range's first step; empty without a teacher. Extending a run
-    /// starts a new round for the added steps.
+    /// The step ranges that the teacher labels in one round each, before the range's first step; empty without a
+    /// teacher. Extending a run starts a new round for the added steps.
     pub fn teacher_rounds(&self) -> Vec<Range<u64>> {
         if !self.teacher.votes() || self.run.steps == 0 {
             return Vec::new();
@@ -45,7 +46,8 @@ impl RunConfig {
         more
     }
 
-    /// This configuration and those it was extended from, newest first. The run's checkpoints may have been written under any of them.
+    /// This configuration and those it was extended from, newest first.
+    /// The run's checkpoints may have been written under any of them.
     pub fn generations(&self) -> Vec<Self> {
         let earlier = self.run.extended_from.iter().enumerate().rev().map(|(i, steps)| {
             let mut then = self.clone();

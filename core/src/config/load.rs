@@ -10,8 +10,9 @@ use toml::{Table, Value};
 /// Mistakes found so far.
 type Mistakes = Vec<ConfigError>;
 
-/// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies only if it is requested
-/// (`preset=digits`) or if no file, model or data is given, so it never affects another model or data set implicitly.
+/// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies only
+/// if it is requested (`preset=digits`) or if no file, model or data is given, so it never affects another model or
+/// data set implicitly.
 ///
 /// # Errors
 /// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
@@ -20,7 +21,8 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, Conf
     settle(gathered.config, gathered.mistakes)
 }
 
-/// Reads the resolved configuration of a run directory, with overrides. Keys added after the run began get their legacy values.
+/// Reads the resolved configuration of a run directory, with overrides.
+/// Keys added after the run began get their legacy values.
 ///
 /// # Errors
 /// As [`load`].
@@ -31,7 +33,8 @@ pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, Con
     settle(gathered.config, gathered.mistakes)
 }
 
-/// Parses a resolved configuration from the ledger or the reply to Join. Keys added after it was written get their legacy values.
+/// Parses a resolved configuration from the ledger or the reply to Join.
+/// Keys added after it was written get their legacy values.
 ///
 /// # Errors
 /// As [`load`].
@@ -67,7 +70,8 @@ pub fn to_toml(config: &RunConfig) -> Result<String, ConfigError> {
     toml::to_string_pretty(config).map_err(|e| ConfigError::Invalid(vec![e.to_string()]))
 }
 
-/// The resolved configuration as a table. Goes through the text, because a direct conversion would widen f32 to f64 and add spurious digits.
+/// The resolved configuration as a table. Goes through the text, because a direct conversion would widen f32 to f64 and
+/// add spurious digits.
 pub fn to_table(config: &RunConfig) -> Result<Table, ConfigError> {
     to_toml(config)?.parse().map_err(|e: toml::de::Error| ConfigError::Invalid(vec![e.to_string()]))
 }
@@ -118,7 +122,8 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
     Gathered { recipe, method, ..finish(table, &known, mistakes) }
 }
 
-/// Whether `run.steps` comes from a higher-priority source than `run.epochs`. A source may set both only if one is 0, as in a resolved configuration.
+/// Whether `run.steps` comes from a higher-priority source than `run.epochs`.
+/// A source may set both only if one is 0, as in a resolved configuration.
 fn counts_steps<'a>(layers: impl Iterator<Item = &'a Overlay>, mistakes: &mut Mistakes) -> bool {
     let mut by_steps = false;
     for layer in layers {

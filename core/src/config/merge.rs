@@ -66,7 +66,8 @@ pub(super) fn merge(
     }
 }
 
-/// Checks that `value` has the default's type. Integers are converted to floats, and scalars to strings, where those are expected.
+/// Checks that `value` has the default's type.
+/// Integers are converted to floats, and scalars to strings, where those are expected.
 fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
     match (current, value) {
         (Value::Float(_), Value::Integer(i)) => Ok(Value::Float(i as f64)),

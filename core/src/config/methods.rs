@@ -1,5 +1,7 @@
-//! Named methods (`--recipe NAME`): settings that apply to any model and data. Each is a small file in assets/recipes/methods.
+//! Named methods (`--recipe NAME`): settings that apply to any model and data.
+//! Each is a small file in assets/recipes/methods.
 
+use std::sync::LazyLock;
 use super::error::ConfigError;
 use super::overlay::Overlay;
 use toml::Value;
@@ -33,14 +35,21 @@ const METHODS: [Method; 17] = methods![
     "distillation" on "digits-grpo",
 ];
 
-/// Name and first sentence of every method.
+/// Name and summary of every method.
 pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let summary = |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
-    METHODS.into_iter().map(move |(name, _, text)| (name, summary(text)))
+    static SUMMARIES: LazyLock<Vec<String>> =
+        LazyLock::new(|| METHODS.iter().map(|(_, _, text)| read_summary(text)).collect());
+    METHODS.iter().zip(&*SUMMARIES).map(|((name, _, _), summary)| (*name, summary.as_str()))
 }
 
-/// Inserts the settings of the last requested method (`recipe = NAME`) just below the source that requested it, and returns its name and preset.
-/// If none is requested, voters imply `ensemble`, at a lower priority than every source.
+/// The first paragraph of a recipe's opening comment, on one line.
+fn read_summary(recipe: &str) -> String {
+    let lines: Vec<&str> = recipe.lines().map_while(|line| line.strip_prefix("# ")).collect();
+    lines.join(" ")
+}
+
+/// Inserts the settings of the last requested method (`recipe = NAME`) just below the source that requested it, and
+/// returns its name and preset. If none is requested, voters imply `ensemble`, at a lower priority than every source.
 pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
     let mut requested = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {

@@ -1,4 +1,5 @@
-//! The one typed configuration of a run, for all processes: the method's defaults < recipe (`--preset`) < file < `QUORUM_SET` < `--set key=value`.
+//! The one typed configuration of a run, for all processes: the method's defaults < recipe (`--preset`) < file <
+//! `QUORUM_SET` < `--set key=value`.
 
 mod aliases;
 mod deadlines;
@@ -85,7 +86,8 @@ impl RunConfig {
         self.rollout.reward.rule().by_vote || self.vote.gate_all
     }
 
-    /// Whether a group's own vote decides if it is rewarded, so that the group is dropped if that vote gives no reward signal.
+    /// Whether a group's own vote decides if it is rewarded, so that the group is dropped if that vote gives no reward
+    /// signal.
     pub fn rewards_by_own_vote(&self) -> bool {
         self.gates() && !self.teacher.votes() && self.objective.kind.uses_rewards()
     }
@@ -118,7 +120,8 @@ impl RunConfig {
         )
     }
 
-    /// Why `cluster.colocate` cannot work, if set. Workers must sample on vLLM with weights from files, and a GPU learner must be able to free its memory.
+    /// Why `cluster.colocate` cannot work, if set.
+    /// Workers must sample on vLLM with weights from files, and a GPU learner must be able to free its memory.
     pub fn uncolocated(&self, on_vllm: bool, learner_on_gpu: bool) -> Option<&'static str> {
         let reasons = [
             (
@@ -143,7 +146,8 @@ impl RunConfig {
         self.teacher.scores || self.teacher.has_voters() || self.teacher.has_known_labels() || self.pool.is_on()
     }
 
-    /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that their step trains.
+    /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that
+    /// their step trains.
     pub fn is_partial(&self, kind: crate::TaskKind) -> bool {
         self.rollout.partial && kind.is_of_step()
     }
@@ -164,7 +168,8 @@ impl RunConfig {
         step.saturating_sub(lag.into())
     }
 
-    /// Largest tolerated difference between a worker's and the learner's token log-prob, in nats. It is looser if workers sample with older weights.
+    /// Largest tolerated difference between a worker's and the learner's token log-prob, in nats.
+    /// It is looser if workers sample with older weights.
     pub fn mismatch_bound(&self) -> f64 {
         let own = f64::from(self.learner.max_mismatch_nats);
         if self.sampled_by(u64::MAX) == u64::MAX { own } else { own.max(ANOTHER_MODEL) }

@@ -1,4 +1,5 @@
-//! The `[data]` keys for the layouts of published data sets. A preset overrides the defaults, and explicit keys override it. Nothing is downloaded.
+//! The `[data]` keys for the layouts of published data sets.
+//! A preset overrides the defaults, and explicit keys override it. Nothing is downloaded.
 
 use toml::{Table, Value};
 

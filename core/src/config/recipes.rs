@@ -1,4 +1,5 @@
-//! Complete bundled recipes (`--preset NAME`): a model, data and matching settings. They never apply implicitly to another model or data set.
+//! Complete bundled recipes (`--preset NAME`): a model, data and matching settings.
+//! They never apply implicitly to another model or data set.
 
 use super::error::ConfigError;
 use super::overlay::Overlay;
@@ -14,8 +15,8 @@ const RECIPES: [(&str, &str); 3] = [
     ("digits-taught", include_str!("../../../assets/recipes/digits-taught.toml")),
 ];
 
-/// Removes `preset = NAME` from the overlays (lowest priority first) and returns the requested recipe. If none is requested and no file,
-/// model or data is given, returns the method's preset `fitting`, or else the bundled recipe.
+/// Removes `preset = NAME` from the overlays (lowest priority first) and returns the requested recipe. If none is
+/// requested and no file, model or data is given, returns the method's preset `fitting`, or else the bundled recipe.
 pub(super) fn chosen(
     overlays: &mut [Overlay],
     file: bool,

@@ -25,15 +25,15 @@ pub enum Precision {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrainSection {
-    /// Parts to freeze: "vision" (tower and merger), "embeddings" (embed_tokens and lm_head), "language" (the rest of the
-    /// decoder). They need no gradient or optimiser memory.
+    /// Parts to freeze: "vision" (tower and merger), "embeddings" (embed_tokens and lm_head), "language" (the rest of
+    /// the decoder). They need no gradient or optimiser memory.
     pub freeze: Vec<String>,
     /// Precision of the policy's weights, in both workers and learner.
     pub precision: Precision,
     /// Gradient checkpointing: less memory, about a third more time, bitwise identical results.
     pub checkpointing: bool,
-    /// Maximum response tokens per forward and backward pass; 0 = a whole group. Lower values trade time for memory and change
-    /// only rounding. A single response is never split.
+    /// Maximum response tokens per forward and backward pass; 0 = a whole group.
+    /// Lower values trade time for memory and change only rounding. A single response is never split.
     pub micro_batch_tokens: u32,
     pub lora: LoraSection,
 }
@@ -48,8 +48,8 @@ pub struct LoraSection {
     pub alpha: f32,
     /// Linear layers of the language model.
     pub targets: Vec<String>,
-    /// Rank of an adapter on the last layer of the projector between vision tower and language model; 0 = none. It reads the
-    /// tower's cached output, so it costs little time. Needs `train.lora.rank`.
+    /// Rank of an adapter on the last layer of the projector between vision tower and language model; 0 = none.
+    /// It reads the tower's cached output, so it costs little time. Needs `train.lora.rank`.
     pub projector_rank: u32,
     /// Its update is scaled by projector_alpha / projector_rank.
     pub projector_alpha: f32,

@@ -1,6 +1,8 @@
-//! Keys added after the first runs. A run that predates a key gets the key's legacy value, and its digest does not change.
+//! Keys added after the first runs. A run that predates a key gets the key's legacy value, and its digest does not
+//! change.
 //!
-//! A new key in a digested section needs an entry here with its legacy value: the one that gives the earlier behaviour, which need not be its default.
+//! A new key in a digested section needs an entry here with its legacy value: the one that gives the earlier behaviour,
+//! which need not be its default.
 
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
@@ -9,7 +11,8 @@ use toml::{Table, Value};
 /// A dotted key and its legacy value, in TOML.
 type Younger = (&'static str, &'static str);
 
-/// Groups of keys that were added together. A group is omitted from the digest if all its keys have their legacy values.
+/// Groups of keys that were added together. A group is omitted from the digest if all its keys have their legacy
+/// values.
 const YOUNGER: &[&[Younger]] = &[
     &[("run.mirror", "''")],
     &[("run.extended_from", "[]")],
@@ -144,7 +147,8 @@ pub(super) fn without(mut config: Json) -> String {
     serde_json::to_string(&Digested(&config)).unwrap_or_default()
 }
 
-/// Serialises floats as f32 where the sections do. JSON values hold f64, whose shortest form can differ from that of f32 (`1e-6`, `0.000001`).
+/// Serialises floats as f32 where the sections do.
+/// JSON values hold f64, whose shortest form can differ from that of f32 (`1e-6`, `0.000001`).
 struct Digested<'a>(&'a Json);
 
 impl Serialize for Digested<'_> {

@@ -62,7 +62,8 @@ impl Pairs {
         (0..self.0.len()).any(|other| self.kappa(voter, other) > 0.0)
     }
 
-    /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed. Two that only confirm each other get equal weight.
+    /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed.
+    /// Two that only confirm each other get equal weight.
     pub fn strengths(&self, rows: &[&Row]) -> (Vec<f64>, Evidence, Option<Doubt>) {
         let voters = 0..self.0.len();
         let odds = Vec::from_iter(voters.clone().map(|v| self.log_odds(v)));
@@ -111,8 +112,9 @@ impl Pairs {
         voters.iter().any(is_outsider) && !voters.iter().any(confirms)
     }
 
-    /// If a voter knows the answer on a share r of the rows and guesses otherwise, two voters' kappa is the product of their r. So any triple gives
-    /// each one's r (Dawid and Skene's model with one parameter a voter), and its log-odds of being right are the best weight for a majority.
+    /// If a voter knows the answer on a share r of the rows and guesses otherwise, two voters' kappa is the product of
+    /// their r. So any triple gives each one's r (Dawid and Skene's model with one parameter a voter), and its log-odds
+    /// of being right are the best weight for a majority.
     fn log_odds(&self, v: usize) -> Option<f64> {
         let others = Vec::from_iter((0..self.0.len()).filter(|&other| self.kappa(v, other) > 0.0));
         let pairs = others.iter().flat_map(|&a| others.iter().map(move |&b| (a, b)));

@@ -1,4 +1,5 @@
-//! Measures how often a voter gives similar images the same answer, beyond chance. Each voter is scored under every available set of image features.
+//! Measures how often a voter gives similar images the same answer, beyond chance.
+//! Each voter is scored under every available set of image features.
 
 use super::suspects::is_partial;
 use super::{Doubt, Row, leader, mean};
@@ -6,7 +7,8 @@ use crate::pool::{BLOCK, MIN_KAPPA, Nearest, nearest, sameness, summed};
 
 /// Number of similar images that a row is compared with.
 const NEIGHBOURS: usize = 5;
-/// A voter's weight is the odds of its consistency to this power. Weak voters are confidently wrong, so the weight must fall steeply.
+/// A voter's weight is the odds of its consistency to this power.
+/// Weak voters are confidently wrong, so the weight must fall steeply.
 const POWER: i32 = 6;
 /// Cap on a voter's consistency, which keeps its odds finite.
 const MOST: f64 = 0.98;
@@ -66,7 +68,8 @@ pub(super) fn of<'a>(rows: &[&'a Row], voters: usize, guarded: bool, threads: us
     }
     let max_excess = Vec::from_iter(chance.iter().map(|chance| (1.0 - chance).max(1e-9)));
     let kappas = Vec::from_iter((0..voters).map(|v| plain[v] / max_excess[v]));
-    // Kappa favours a voter that distinguishes few answers, and the raw excess favours one that splits an answer. Use their geometric mean.
+    // Kappa favours a voter that distinguishes few answers, and the raw excess favours one that splits an answer.
+    // Use their geometric mean.
     let widest = (0..voters).filter(|&v| kappas[v] >= MIN_KAPPA).map(|v| max_excess[v]).reduce(f64::max).unwrap_or(1.0);
     let scale = Vec::from_iter(max_excess.iter().map(|max_excess| 1.0 / (max_excess * widest.max(*max_excess)).sqrt()));
     let scores = Vec::from_iter((0..voters).map(|v| (plain[v] * scale[v]).clamp(0.0, 1.0)));

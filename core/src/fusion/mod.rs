@@ -1,8 +1,9 @@
-//! Fuses several voters' answers into one distribution per row. Voters are weighted without labels, per recurring question. A pure function,
-//! whose result does not depend on the machine or the number of threads.
+//! Fuses several voters' answers into one distribution per row. Voters are weighted without labels, per recurring
+//! question. A pure function, whose result does not depend on the machine or the number of threads.
 //!
-//! Agreement alone cannot show which of two voters is better, so the primary evidence is how often a voter gives similar images the same
-//! answer. If images give no signal, three or more voters are weighted by their mutual agreement.
+//! Agreement alone cannot show which of two voters is better, so the primary evidence is how often a voter gives
+//! similar images the same answer. If images give no signal, three or more voters are weighted by their mutual
+//! agreement.
 
 mod agreement;
 mod consistency;
@@ -97,7 +98,8 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
     answers.next().is_some_and(|first| answers.any(|other| other != first))
 }
 
-/// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any. Images are compared only if `one_question` is true.
+/// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any.
+/// Images are compared only if `one_question` is true.
 pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
     Measured::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
 }
@@ -169,7 +171,8 @@ fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
     (count > 0.0).then(|| sum / count)
 }
 
-/// Divides the weight left by `fixed` among the other voters that answered, in proportion to strength (equally if all strengths are 0).
+/// Divides the weight left by `fixed` among the other voters that answered, in proportion to strength (equally if all
+/// strengths are 0).
 fn shares(strengths: &[f64], fixed: &[Option<f32>], answered: &[usize]) -> Vec<f32> {
     let free = Vec::from_iter((0..fixed.len()).filter(|&v| fixed[v].is_none() && answered[v] > 0));
     let rest = (1.0 - fixed.iter().flatten().map(|&share| f64::from(share)).sum::<f64>()).max(0.0);
@@ -182,7 +185,8 @@ fn shares(strengths: &[f64], fixed: &[Option<f32>], answered: &[usize]) -> Vec<f
     shares.iter().map(|share| (share / sum) as f32).collect()
 }
 
-/// The weighted mean of a row's ballots, likeliest answer first. A voter without an answer forfeits its weight, which lowers the row's confidence.
+/// The weighted mean of a row's ballots, likeliest answer first.
+/// A voter without an answer forfeits its weight, which lowers the row's confidence.
 pub fn fuse(row: &Row, weights: &[f32]) -> Vec<(usize, f32)> {
     let weighted = row.iter().zip(weights).flat_map(|(ballot, &weight)| {
         ballot.answers.iter().map(move |&(answer, p)| (answer, f64::from(weight) * f64::from(p)))

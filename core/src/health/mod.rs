@@ -1,43 +1,83 @@
-//! Assesses a run's health as a pure function of its step metrics and held-out evaluations. The dashboard, `status` and reports show the result,
-//! with advice that depends on the run's configuration (`advice`).
-//! The rules are in `setup` (absolute: can the run learn at all?) and `trend` (relative: has it got worse?); their inputs are in `point`.
+//! Assesses a run's health as a pure function of its step metrics and held-out evaluations. The dashboard, `status` and
+//! reports show the result, with advice that depends on the run's configuration (`advice`). The rules are in `setup`
+//! (absolute: can the run learn at all?) and `trend` (relative: has it got worse?); their inputs are in `point`.
 //!
-//! Absolute rules apply from the first step on, over the newest steps that have [`ENOUGH`] groups. *Failing* means that the run cannot learn as
-//! configured: stop it, change the key that the reason names, and start again.
+//! Absolute rules apply from the first step on, over the newest steps that have [`ENOUGH`] groups. *Failing* means that
+//! the run cannot learn as configured: stop it, change the key that the reason names, and start again.
 //!
-//! | id | failing | watch |
-//! |---|---|---|
-//! | `missing` | more than half of the responses have no answer, beyond a standard error | more than half |
-//! | `cut_off` | more than half are cut off at `rollout.max_new_tokens`, likewise | more than half |
-//! | `dropped` | more than half of the groups get no reward (too few answers, a tie); if below the band, 9 in 10, or 20 points more than at first and beyond chance | more than half |
-//! | `scattered` | a group's largest cluster has at most 1.3 votes on average: every response gives a different answer | at most 1.6 |
-//! | `no_question` | half of the prompts or more hold no question | |
-//! | `set_aside` | half of the prompts or more could not be answered | |
-//! | `one_answer` | 95 in 100 groups vote for the same answer, at the start and now, unless pooled pseudo-labels do | 8 in 10 |
-//! | `unanimous` | 95 in 100 groups are unanimous, at the start and now | now |
-//! | `nothing_learned` | no group of all steps had different rewards | none of the newest steps |
-//! | `noise` | the policy's token entropy is above 5 nats: its text is random | above 3 nats |
-//! | `mismatch` | learner and workers differ by 10 nats or more | some groups are beyond `learner.max_mismatch_nats` |
+//! - `missing`
+//!   - Failing: more than half of the responses have no answer, beyond a standard error.
+//!   - Watch: more than half.
+//! - `cut_off`
+//!   - Failing: more than half are cut off at `rollout.max_new_tokens`, likewise.
+//!   - Watch: more than half.
+//! - `dropped`
+//!   - Failing: more than half of the groups get no reward (too few answers, a tie); if below the band, 9 in 10, or 20
+//!     points more than at first and beyond chance.
+//!   - Watch: more than half.
+//! - `scattered`
+//!   - Failing: a group's largest cluster has at most 1.3 votes on average: every response gives a different answer.
+//!   - Watch: at most 1.6.
+//! - `no_question`
+//!   - Failing: half of the prompts or more hold no question.
+//! - `set_aside`
+//!   - Failing: half of the prompts or more could not be answered.
+//! - `one_answer`
+//!   - Failing: 95 in 100 groups vote for the same answer, at the start and now, unless pooled pseudo-labels do.
+//!   - Watch: 8 in 10.
+//! - `unanimous`
+//!   - Failing: 95 in 100 groups are unanimous, at the start and now.
+//!   - Watch: now.
+//! - `nothing_learned`
+//!   - Failing: no group of all steps had different rewards.
+//!   - Watch: none of the newest steps.
+//! - `noise`
+//!   - Failing: the policy's token entropy is above 5 nats: its text is random.
+//!   - Watch: above 3 nats.
+//! - `mismatch`
+//!   - Failing: learner and workers differ by 10 nats or more.
+//!   - Watch: some groups are beyond `learner.max_mismatch_nats`.
 //!
-//! Relative rules compare the mean of the first and of the newest [`window`] steps; differences of votes must also be larger than chance
-//! explains for the number of groups in these steps.
+//! Relative rules compare the mean of the first and of the newest [`window`] steps; differences of votes must also be
+//! larger than chance explains for the number of groups in these steps.
 //!
-//! | id | collapsing | watch |
-//! |---|---|---|
-//! | `accuracy` | held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors | fell by more than 1 point and 1 standard error, or is 0 |
-//! | `one_answer` | half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points more, while agreement rose by 20 points to 90 % or more | 15 points more than at the start, and at least 3 in 10 |
-//! | `blind` | with `rollout.blind_share`: half of the majorities or more are the same without the images, 30 points more than at the start | 15 points more than at the start |
-//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities are retained than at the start (taken as 75 % at least), and 3 standard errors | 10 points and 2 standard errors; neither applies if labels, a program or another run supply the signal |
-//! | `variety` | | the groups of a step vote for less than half as many different answers as at the start |
-//! | `falling_apart` | agreement is 20 points below the start and the entropy of votes 0.4 nats above it | agreement is 10 points below the start |
-//! | `missing` | half of all responses or more have no answer, 30 points more than at the start | 10 points more than at the start |
-//! | `length` | responses are shorter than a third of the start, or 30 points more are cut off | shorter than half, or 10 points more are cut off |
-//! | `entropy` | | the policy's token entropy is below a tenth of the start |
-//! | `kl` | above 10 nats | above 1 nat |
-//! | `finite` | a loss or gradient of these steps was not finite | |
+//! - `accuracy`
+//!   - Collapsing: held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors.
+//!   - Watch: fell by more than 1 point and 1 standard error, or is 0.
+//! - `one_answer`
+//!   - Collapsing: half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points
+//!     more, while agreement rose by 20 points to 90 % or more.
+//!   - Watch: 15 points more than at the start, and at least 3 in 10.
+//! - `blind`
+//!   - Collapsing: with `rollout.blind_share`: half of the majorities or more are the same without the images, 30
+//!     points more than at the start.
+//!   - Watch: 15 points more than at the start.
+//! - `drift`
+//!   - Collapsing: with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities are retained than
+//!     at the start (taken as 75 % at least), and 3 standard errors.
+//!   - Watch: 10 points and 2 standard errors; neither applies if labels, a program or another run supply the signal.
+//! - `variety`
+//!   - Watch: the groups of a step vote for less than half as many different answers as at the start.
+//! - `falling_apart`
+//!   - Collapsing: agreement is 20 points below the start and the entropy of votes 0.4 nats above it.
+//!   - Watch: agreement is 10 points below the start.
+//! - `missing`
+//!   - Collapsing: half of all responses or more have no answer, 30 points more than at the start.
+//!   - Watch: 10 points more than at the start.
+//! - `length`
+//!   - Collapsing: responses are shorter than a third of the start, or 30 points more are cut off.
+//!   - Watch: shorter than half, or 10 points more are cut off.
+//! - `entropy`
+//!   - Watch: the policy's token entropy is below a tenth of the start.
+//! - `kl`
+//!   - Collapsing: above 10 nats.
+//!   - Watch: above 1 nat.
+//! - `finite`
+//!   - Collapsing: a loss or gradient of these steps was not finite.
 //!
-//! A run is *starting* for its first [`FIRST`] steps, and until both windows hold [`ENOUGH`] groups. Before that, a fifth of the steps is less
-//! than one, and chance alone moves the mean vote by more than the 20 points that the rules look for. A rule that fires is still reported at once.
+//! A run is *starting* for its first [`FIRST`] steps, and until both windows hold [`ENOUGH`] groups. Before that, a
+//! fifth of the steps is less than one, and chance alone moves the mean vote by more than the 20 points that the rules
+//! look for. A rule that fires is still reported at once.
 
 mod advice;
 mod point;
@@ -124,10 +164,12 @@ pub struct Health {
 const SPREAD: f64 = 0.35;
 /// Minimum steps before a run is called healthy. With fewer, a fifth of the steps is less than one.
 pub const FIRST: usize = 5;
-/// Minimum groups in each window before a run is called healthy. With this many, chance moves the means apart by at most 20 points.
+/// Minimum groups in each window before a run is called healthy.
+/// With this many, chance moves the means apart by at most 20 points.
 pub const ENOUGH: f64 = 25.0;
 
-/// Number of steps per comparison window: a fifth of all steps, from 1 to 10; extended to at most half if that holds too few groups.
+/// Number of steps per comparison window: a fifth of all steps, from 1 to 10; extended to at most half if that holds
+/// too few groups.
 pub fn window(points: &[Point]) -> usize {
     let fifth = (points.len() / 5).clamp(1, 10);
     let enough = |w: &usize| ends(points, *w).is_some_and(|(head, tail)| groups(head).min(groups(tail)) >= ENOUGH);
@@ -182,8 +224,8 @@ fn percent(share: f64) -> String {
     format!("{:.0} %", 100.0 * share)
 }
 
-/// Assesses a run's health from all its steps, in order, and its evaluations, in order of version. The advice depends on `config`.
-/// After a rollback, only the steps since then count.
+/// Assesses a run's health from all its steps, in order, and its evaluations, in order of version.
+/// The advice depends on `config`. After a rollback, only the steps since then count.
 pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
     let rollbacks = rollback::Rollbacks::of(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
@@ -208,7 +250,8 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health 
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
     if config.objective.distils() {
-        // Distillation uses no vote, so unanswered, truncated or identical responses still train. Its KL is to a teacher that sees another augmentation.
+        // Distillation uses no vote, so unanswered, truncated or identical responses still train.
+        // Its KL is to a teacher that sees another augmentation.
         let votes = ["missing", "dropped", "scattered", "unanimous", "nothing_learned", "falling_apart", "one_answer"];
         reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl", "variety"].contains(&r.rule));
     }

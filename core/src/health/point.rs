@@ -1,8 +1,10 @@
-//! Inputs of the health rules: a step's metrics, read from its line of metrics.jsonl, and the results of a held-out evaluation.
+//! Inputs of the health rules: a step's metrics, read from its line of metrics.jsonl, and the results of a held-out
+//! evaluation.
 
 use serde_json::Value;
 
-/// Metrics of one step; `None` where they do not apply (a supervised step has no votes, a step that trained no token has no entropy).
+/// Metrics of one step; `None` where they do not apply (a supervised step has no votes, a step that trained no token
+/// has no entropy).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Point {
     /// Groups that voted.
@@ -42,7 +44,8 @@ pub struct Point {
     pub used: Option<f64>,
     /// Share of the step's prompts that hold no question.
     pub blank: Option<f64>,
-    /// Mean token entropy of the policy in nats: over all responses if the run records that, else over the trained ones.
+    /// Mean token entropy of the policy in nats: over all responses if the run records that, else over the trained
+    /// ones.
     pub entropy: Option<f64>,
     /// Mean response length, tokens.
     pub length: Option<f64>,
@@ -61,7 +64,8 @@ pub struct Point {
 }
 
 impl Point {
-    /// Parses a line of metrics.jsonl. Also accepts lines from older releases, which wrote 0 where a step had nothing to measure.
+    /// Parses a line of metrics.jsonl. Also accepts lines from older releases, which wrote 0 where a step had nothing
+    /// to measure.
     pub fn of(metrics: &Value) -> Self {
         let get = |key: &str| metrics.get(key).and_then(Value::as_f64);
         let votes = |outcome: &str| get(&format!("votes_{outcome}"));

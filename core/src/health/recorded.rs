@@ -4,7 +4,8 @@ use super::tests::{line, with};
 use super::{Level, Point};
 use serde_json::{Value, json};
 
-/// Metrics of a step with `groups` groups of 8. The array holds agreement, vote entropy, and the shares of unanimous, dropped and common-answer groups.
+/// Metrics of a step with `groups` groups of 8.
+/// The array holds agreement, vote entropy, and the shares of unanimous, dropped and common-answer groups.
 pub(super) fn votes(
     groups: f64,
     [agreement, entropy, unanimous, dropped, common]: [f64; 5],
@@ -25,8 +26,8 @@ pub(super) fn curve(corners: &[(usize, Value)]) -> Vec<Point> {
     corners.windows(2).flat_map(|c| line(c[1].0 - c[0].0, &c[0].1, &c[1].1)).collect()
 }
 
-/// `quorum-bench collapse --kinds hard`, seed 1: images rotated so far that the model reads few. Greedy accuracy was 84 % at the start, 59 % after 10 steps and
-/// 8 % after 20.
+/// `quorum-bench collapse --kinds hard`, seed 1: images rotated so far that the model reads few.
+/// Greedy accuracy was 84 % at the start, 59 % after 10 steps and 8 % after 20.
 pub(super) fn hard() -> Vec<Point> {
     curve(&[
         (0, votes(128.0, [0.38, 1.5, 0.02, 0.3, 0.16], 0.1, None)),

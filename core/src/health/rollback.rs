@@ -1,4 +1,5 @@
-//! Rollbacks to a good checkpoint. Versions only increase (INV-4), so a rollback is a step that trains nothing and yields an earlier version's weights.
+//! Rollbacks to a good checkpoint. Versions only increase (INV-4), so a rollback is a step that trains nothing and
+//! yields an earlier version's weights.
 
 use super::point::{Point, Probe};
 use crate::config::RunConfig;
@@ -12,7 +13,8 @@ pub fn rate_factor(rollbacks: u32) -> f32 {
     (0..rollbacks).fold(1.0, |factor, _| factor / 2.0)
 }
 
-/// Minimum agreement of a trained group. From `vote.band_low`, each rollback raises it a third of the way to the highest value with a reward signal.
+/// Minimum agreement of a trained group. From `vote.band_low`, each rollback raises it a third of the way to the
+/// highest value with a reward signal.
 pub fn gate(config: &RunConfig, rollbacks: u32) -> f32 {
     let all_but_one = 1.0 - 1.0 / config.rollout.group_size as f32;
     let highest = all_but_one.min(config.vote.band_high).max(config.vote.band_low);

@@ -1,5 +1,5 @@
-//! Follows a run step by step to detect a lasting collapse and the last healthy step. It depends only on the steps, so a resumed run trips at
-//! the same step as an uninterrupted one. The coordinator decides how to react.
+//! Follows a run step by step to detect a lasting collapse and the last healthy step. It depends only on the steps, so
+//! a resumed run trips at the same step as an uninterrupted one. The coordinator decides how to react.
 
 use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
@@ -44,7 +44,8 @@ const FEW: usize = 3;
 #[derive(Debug, Clone, Default)]
 pub struct Sentinel {
     rollbacks: Rollbacks,
-    /// Steps of the checkpoints that a rollback may choose, ascending: the last two good ones, and the next that may become good. 0 is the start model.
+    /// Steps of the checkpoints that a rollback may choose, ascending: the last two good ones, and the next that may
+    /// become good. 0 is the start model.
     candidates: Vec<u64>,
     /// The steps since the newest rollback. The fields below refer to these steps.
     points: Vec<Point>,
@@ -57,7 +58,8 @@ pub struct Sentinel {
 }
 
 impl Sentinel {
-    /// Adds a committed step. `probes` holds the evaluations that were complete when its groups were sampled, in order of version.
+    /// Adds a committed step. `probes` holds the evaluations that were complete when its groups were sampled, in order
+    /// of version.
     pub fn add(&mut self, point: Point, probes: &[Probe], config: &RunConfig) {
         if let Some(to) = point.rollback_to {
             let mut rollbacks = std::mem::take(&mut self.rollbacks);
@@ -104,10 +106,12 @@ impl Sentinel {
         self.reason.as_ref().map(|reason| (self.held, reason))
     }
 
-    /// Number of steps known to be healthy: those before the newest window whose metrics were still at their best; 0 if none. Once the run is
-    /// collapsing or failing, the size of the fall in `SIGNS` is used to locate its start more precisely.
+    /// Number of steps known to be healthy: those before the newest window whose metrics were still at their best; 0 if
+    /// none. Once the run is collapsing or failing, the size of the fall in `SIGNS` is used to locate its start more
+    /// precisely.
     pub fn sound(&self) -> u64 {
-        // At half the learning rate a second decline is too slow to locate, so no step after a rollback counts as healthy.
+        // At half the learning rate a second decline is too slow to locate, so no step after a rollback counts as
+        // healthy.
         if let Some(last) = self.rollbacks.all().last() {
             return last.to;
         }
@@ -119,7 +123,8 @@ impl Sentinel {
         &self.candidates
     }
 
-    /// The checkpoint that a rollback would choose now; the oldest candidate if a slow decline began before all of them.
+    /// The checkpoint that a rollback would choose now; the oldest candidate if a slow decline began before all of
+    /// them.
     pub fn last_good(&self) -> u64 {
         let sound = self.sound();
         self.candidates.iter().rfind(|steps| **steps <= sound).or(self.candidates.first()).copied().unwrap_or(0)
@@ -177,7 +182,8 @@ fn fell(best: &mut [Option<(f64, f64)>], tail: &[Point]) -> bool {
     fell
 }
 
-/// Whether the newest step also violates `rule`. One outlier in an unbounded metric can dominate a window's mean, which is not a collapse.
+/// Whether the newest step also violates `rule`.
+/// One outlier in an unbounded metric can dominate a window's mean, which is not a collapse.
 fn lasts(rule: &str, newest: &Point) -> bool {
     match rule {
         "finite" => newest.nonfinite.is_some_and(|batches| batches > 0.0),
@@ -194,7 +200,8 @@ mod tests {
     use super::*;
     use crate::config::SentinelSection;
 
-    /// Returns the step and rule at which a run trips with the default `sentinel.patience`, if it does, and the last healthy step.
+    /// Returns the step and rule at which a run trips with the default `sentinel.patience`, if it does, and the last
+    /// healthy step.
     fn follow(points: &[Point], probes: &[Probe]) -> (Option<(usize, &'static str)>, u64) {
         let config = RunConfig::default();
         let patience = SentinelSection::default().patience;
@@ -264,7 +271,8 @@ mod tests {
     fn a_drift_is_sound_until_its_first_anchors_fell() {
         let retained = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
         let point = |step| Point { anchors: Some(20.0), anchor_kept: Some(retained(step)), ..Point::of(&start()) };
-        // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20. Steps 31 to 33 are the last within a tenth of that.
+        // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20.
+        // Steps 31 to 33 are the last within a tenth of that.
         assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));
     }
 

@@ -1,5 +1,5 @@
-//! Absolute rules: can the run learn at all as configured? They apply from the first step on, and each names the likely cause and the key to change.
-//! Changes since the start are handled by `trend`.
+//! Absolute rules: can the run learn at all as configured? They apply from the first step on, and each names the likely
+//! cause and the key to change. Changes since the start are handled by `trend`.
 
 use super::advice::Advice;
 use super::point::{Point, groups, largest, mean, share, sum};
@@ -34,7 +34,8 @@ fn with_observation(seen: &str, (keys, advice): Advice) -> Advice {
     (keys, format!("{seen}: {advice}"))
 }
 
-/// Returns `Failing` if `share` exceeds one half by more than a standard error, and `Watch` if it merely exceeds one half.
+/// Returns `Failing` if `share` exceeds one half by more than a standard error, and `Watch` if it merely exceeds one
+/// half.
 fn most(recent: &[Point], share: f64) -> Option<Level> {
     let error = SPREAD / groups(recent).max(1.0).sqrt();
     level(Level::Failing, share - error > MOST, share > MOST)
@@ -101,8 +102,8 @@ fn cut_off(recent: &[Point], found: &mut Reasons) {
     found.add("cut_off", most(recent, cut), &["rollout.max_new_tokens"], text);
 }
 
-/// The rule for groups without a reward. Too few answers are reported as `missing`, and all-different answers as `scattered`. Groups above the
-/// band do not count, since they agree.
+/// The rule for groups without a reward. Too few answers are reported as `missing`, and all-different answers as
+/// `scattered`. Groups above the band do not count, since they agree.
 fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let (dropped, [few, tie, below]) = dropped_shares(recent);
     if found.has("missing") && few >= dropped / 2.0 {
@@ -153,7 +154,8 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         return;
     };
     let answered = mean(recent, |p| p.answered).unwrap_or(0.0);
-    // Skip groups of two, which are always scattered or unanimous, and runs in which missing answers explain the low agreement.
+    // Skip groups of two, which are always scattered or unanimous, and runs in which missing answers explain the low
+    // agreement.
     if size < 3.0 || answered <= MOST {
         return;
     }

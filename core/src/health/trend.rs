@@ -56,7 +56,8 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let chance = chance(head, tail);
     if let Some((a, b)) = pair(head, tail, |p| p.common_answer) {
         let mut text = format!("{} of the groups vote for the same answer ({} at the start)", percent(b), percent(a));
-        // If agreement becomes nearly total while one answer spreads, the policy is giving that answer regardless of the question.
+        // If agreement becomes nearly total while one answer spreads, the policy is giving that answer regardless of
+        // the question.
         let closed = pair(head, tail, |p| p.agreement)
             .filter(|(then, now)| *now >= 0.9 && now - then >= 0.2f64.max(chance) && b - a >= 0.1f64.max(chance));
         if let Some((then, now)) = closed {
@@ -86,7 +87,8 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     }
 }
 
-/// The rule for a policy that starts to ignore the images. The `f64` argument is the share of groups also sampled without them.
+/// The rule for a policy that starts to ignore the images.
+/// The `f64` argument is the share of groups also sampled without them.
 pub(super) fn blind(head: &[Point], tail: &[Point], blind_share: f64, found: &mut Reasons) {
     let Some((a, b)) = pair(head, tail, |p| p.blind) else { return };
     let chance = chance(head, tail) / blind_share.sqrt();
@@ -99,10 +101,12 @@ pub(super) fn blind(head: &[Point], tail: &[Point], blind_share: f64, found: &mu
     found.add("blind", level, &["optim.learning_rate", "objective.beta", "objective.blind_weight"], text);
 }
 
-/// Minimum share of its clear majorities that an untrained model retains when resampled. If the first steps show less, drift had already begun.
+/// Minimum share of its clear majorities that an untrained model retains when resampled.
+/// If the first steps show less, drift had already begun.
 pub(super) const STANDING: f64 = 0.75;
 
-/// The rule for a policy that abandons the start model's clear majorities. The first steps measure how many are lost by chance.
+/// The rule for a policy that abandons the start model's clear majorities.
+/// The first steps measure how many are lost by chance.
 pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &mut Reasons) {
     // A policy trained on an external signal may rightly overturn the start model's answers.
     let reward = config.rollout.reward;
@@ -124,7 +128,8 @@ pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &
     found.add("drift", level(Level::Collapsing, worse, a - b >= 0.1f64.max(2.0 * error)), SLOWER, text);
 }
 
-/// The rule for fewer distinct answers. Never worse than `Watch`, since learning to spell each choice one way has the same effect.
+/// The rule for fewer distinct answers. Never worse than `Watch`, since learning to spell each choice one way has the
+/// same effect.
 fn variety(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let Some((a, b)) = pair(head, tail, |p| p.majorities) else { return };
     let text = format!("the groups of a step vote for {b:.0} different answers ({a:.0} at the start)");

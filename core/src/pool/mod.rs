@@ -1,5 +1,6 @@
-//! Pseudo-labels from the whole pool: prior correction, averaging over similar images, and selection within each answer. A pure function of the
-//! teacher's answers, whose result does not depend on the machine or the number of threads.
+//! Pseudo-labels from the whole pool: prior correction, averaging over similar images, and selection within each
+//! answer. A pure function of the teacher's answers, whose result does not depend on the machine or the number of
+//! threads.
 
 mod averaging;
 mod neighbours;

@@ -1,9 +1,10 @@
-//! Finds each row's most similar images by the cosine of features centred over the pool. Dot products use integers, so that ranks do not depend
-//! on the order of summation or on the instruction set.
+//! Finds each row's most similar images by the cosine of features centred over the pool.
+//! Dot products use integers, so that ranks do not depend on the order of summation or on the instruction set.
 
 use crate::parallel::parallel;
 
-/// Maximum rows compared with each other. A larger pool is split into equal blocks of consecutive rows, so that time grows linearly.
+/// Maximum rows compared with each other. A larger pool is split into equal blocks of consecutive rows, so that time
+/// grows linearly.
 pub const BLOCK: usize = 8192;
 /// Number of rows kept in the CPU cache while they are compared with all others.
 const TILE: usize = 32;
@@ -84,7 +85,8 @@ fn cosine(dot: i32) -> f32 {
     (f64::from(dot) / (UNIT * UNIT)) as f32
 }
 
-/// Returns up to `k` neighbours per row; ties go to the earlier row. Rows without features, or with another width than the first, are excluded.
+/// Returns up to `k` neighbours per row; ties go to the earlier row.
+/// Rows without features, or with another width than the first, are excluded.
 pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
     let mut found = vec![Vec::new(); features.len()];
     let (indices, features, mean) = with_mean(features);

@@ -1,8 +1,9 @@
 //! Prior correction, after DebiasPL (arXiv 2201.01490) and batch calibration (arXiv 2309.17249).
 //!
-//! An answer may be rare because the model is biased against it, or because it does not occur. Dividing by its share fixes the first case but
-//! creates false labels in the second. Similar rows distinguish the two: a bias puts the decision boundary inside a cluster of similar rows,
-//! and a good correction moves it into a gap, whereas boosting an absent answer splits a cluster.
+//! An answer may be rare because the model is biased against it, or because it does not occur. Dividing by its share
+//! fixes the first case but creates false labels in the second. Similar rows distinguish the two: a bias puts the
+//! decision boundary inside a cluster of similar rows, and a good correction moves it into a gap, whereas boosting an
+//! absent answer splits a cluster.
 
 use super::{BLOCK, Distribution, Features, Nearest, Row, leader, nearest, of, sameness};
 use crate::config::PoolSection;
@@ -23,7 +24,8 @@ const CLEAR_GAIN: f64 = 0.25;
 
 type ByAnswer = BTreeMap<usize, f64>;
 
-/// Returns each row's corrected distribution, and whether the correction turned itself off. `leads` counts the rows whose top answer is each answer.
+/// Returns each row's corrected distribution, and whether the correction turned itself off.
+/// `leads` counts the rows whose top answer is each answer.
 pub(super) fn corrected(
     rows: &[&Row],
     leads: &ByAnswer,
@@ -32,7 +34,8 @@ pub(super) fn corrected(
     rule: &PoolSection,
     threads: usize,
 ) -> (Vec<Distribution>, bool) {
-    // Votes contain only answers that the model generated, so they need no guard against listed answers that never occur.
+    // Votes contain only answers that the model generated, so they need no guard against listed answers that never
+    // occur.
     let guarded = rule.checks_prior() && rule.prior > 0.0 && rows.iter().any(|row| !row.voted);
     let typical = shares.values().filter(|&&share| share > 0.0).map(|share| share * share.ln()).sum::<f64>().exp();
     let prior = |row: &Row, answer: usize| match (row.voted, guarded) {
@@ -70,7 +73,8 @@ fn keep_supported(mut rows: Vec<Distribution>, corrected: &[Distribution], simil
     rows
 }
 
-/// Divides each probability by `divisor`, dropping stray votes (for answers that lead in no row). Keeps the remaining total, so such rows stay unsure.
+/// Divides each probability by `divisor`, dropping stray votes (for answers that lead in no row).
+/// Keeps the remaining total, so such rows stay unsure.
 fn divided(row: &Row, leads: &ByAnswer, divisor: impl Fn(usize) -> f64) -> Distribution {
     let counted = || row.answers.iter().filter(|(answer, _)| !row.voted || leads.contains_key(answer));
     let weights: Distribution = counted().map(|&(answer, p)| (answer, f64::from(p) / divisor(answer))).collect();

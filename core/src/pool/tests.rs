@@ -45,7 +45,8 @@ fn the_first_prior_always_divides_by_the_share() {
     }
 }
 
-/// Scores for 300 rows, where row `i` has the true answer `i % occurring`. `bias` is added to the logit of each listed answer.
+/// Scores for 300 rows, where row `i` has the true answer `i % occurring`.
+/// `bias` is added to the logit of each listed answer.
 fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
     let mut stream = Stream::named("scores", &[]);
     let of = |i: usize| {
@@ -60,7 +61,8 @@ fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
     (0..300).map(of).collect()
 }
 
-/// Counts the correct rows without the prior, under rules 1 and under rules 2; also returns whether rules 2 turned the prior off.
+/// Counts the correct rows without the prior, under rules 1 and under rules 2; also returns whether rules 2 turned the
+/// prior off.
 fn right(rows: &[Row], occurring: usize) -> ([usize; 3], bool) {
     let under = |prior, rules| pseudo_labels(rows, &PoolSection { prior, rules, ..PoolSection::default() }, 2);
     let all = [under(0.0, 2), under(1.0, 1), under(1.0, 2)].map(|labels| Vec::from_iter(labels.into_iter().flatten()));

@@ -17,7 +17,8 @@ pub(super) fn advice(step: &Point, groups: &[Sampled<'_>], c: &RunConfig) -> Vec
     longer.into_iter().chain(band_low(&teaching, c)).chain(band_high(&teaching, c)).collect()
 }
 
-/// Suggests the lowest `vote.band_low` at which 80 % of majorities are clear, if it keeps a quarter of the groups with a reward signal.
+/// Suggests the lowest `vote.band_low` at which 80 % of majorities are clear, if it keeps a quarter of the groups with
+/// a reward signal.
 fn band_low(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     let sure = |tenths: u32| {
         let left: Vec<_> = teaching.iter().filter(|vote| agrees(vote, tenths)).collect();
@@ -38,7 +39,8 @@ fn band_low(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     })
 }
 
-/// Suggests `vote.band_high` if most nearly unanimous groups vote for the same answer, which the policy would learn to give to every question.
+/// Suggests `vote.band_high` if most nearly unanimous groups vote for the same answer, which the policy would learn to
+/// give to every question.
 fn band_high(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     let high: Vec<_> =
         teaching.iter().filter(|vote| agrees(vote, 8)).filter_map(|vote| vote.clusters.first()).collect();

@@ -1,5 +1,5 @@
-//! Rewards 1 for a response to the original prompt, and 0 for one to augmented images (`[view]`) or a paraphrase (`data.paraphrases`). STIC
-//! (2405.19716) learns descriptions from preferences between the two. The vote is not used.
+//! Rewards 1 for a response to the original prompt, and 0 for one to augmented images (`[view]`) or a paraphrase
+//! (`data.paraphrases`). STIC (2405.19716) learns descriptions from preferences between the two. The vote is not used.
 
 use super::{Rewards, Pool, Rule};
 

@@ -19,7 +19,8 @@ pub(super) static RULE: Rule = Rule {
 /// Leaves all rewards at 0; the program supplies them later.
 fn assign(_: &Pool, _: &mut Rewards) {}
 
-/// Caps the program's reward for a response without an answer at 0, and at the lowest reward of any response with an answer (INV-9).
+/// Caps the program's reward for a response without an answer at 0, and at the lowest reward of any response with an
+/// answer (INV-9).
 pub fn bounded(vote: &VoteRecord, mut rewards: Vec<f32>) -> Vec<f32> {
     let mut missing = vec![true; rewards.len()];
     let mut most = 0.0f32;

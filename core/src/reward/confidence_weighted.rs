@@ -1,4 +1,5 @@
-//! Rewards 1 for the answer with the highest total confidence (weighted self-consistency). Ties go to the first cluster.
+//! Rewards 1 for the answer with the highest total confidence (weighted self-consistency).
+//! Ties go to the first cluster.
 
 use super::{Rewards, Pool, Rule, sum};
 

@@ -1,5 +1,5 @@
-//! Cross-view votes, as in Co-rewarding: responses to one half of the augmentations are rewarded by the majority of the other half, so an error
-//! is rewarded only if it recurs under other augmentations.
+//! Cross-view votes, as in Co-rewarding: responses to one half of the augmentations are rewarded by the majority of the
+//! other half, so an error is rewarded only if it recurs under other augmentations.
 
 use super::{Rewards, Pool, Rule};
 

@@ -1,4 +1,5 @@
-//! A confidence-only baseline: each response with an answer is rewarded with the geometric mean probability of its tokens.
+//! A confidence-only baseline: each response with an answer is rewarded with the geometric mean probability of its
+//! tokens.
 
 use super::{Rewards, Pool, Rule};
 

@@ -1,5 +1,6 @@
-//! GMAE's reward treats a group's vote as one random draw. Each response gets its mean normalised advantage over random contexts, i.e. halves of
-//! the group that include it. Set `objective.scale_advantages` as for any reward: the learner centres and scales once more.
+//! GMAE's reward treats a group's vote as one random draw. Each response gets its mean normalised advantage over random
+//! contexts, i.e. halves of the group that include it. Set `objective.scale_advantages` as for any reward: the learner
+//! centres and scales once more.
 
 use super::{Rewards, Pool, Rule};
 
@@ -25,7 +26,8 @@ fn assign(pool: &Pool, rewards: &mut Rewards) {
     if n < 2 || pool.record.answered < pool.rule.min_votes {
         return;
     }
-    // Compute one expectation per answer, from draws independent of sample order, so that equal answers get equal rewards.
+    // Compute one expectation per answer, from draws independent of sample order, so that equal answers get equal
+    // rewards.
     let clusters = &pool.record.clusters;
     let mut all: Vec<Option<usize>> =
         clusters.iter().enumerate().flat_map(|(index, c)| std::iter::repeat_n(Some(index), c.samples.len())).collect();
@@ -37,7 +39,8 @@ fn assign(pool: &Pool, rewards: &mut Rewards) {
     }
 }
 
-/// Mean advantage of a response with answer `own` (`None` if missing), over contexts of `size` responses: itself and others drawn from `all`.
+/// Mean advantage of a response with answer `own` (`None` if missing), over contexts of `size` responses: itself and
+/// others drawn from `all`.
 fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mut dyn FnMut(u32) -> f32) -> f32 {
     let mut others = all.to_vec();
     if let Some(at) = others.iter().position(|answer| *answer == own) {
@@ -59,7 +62,8 @@ fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mu
     (sum / f64::from(CONTEXTS)) as f32
 }
 
-/// Normalised advantage of a response in cluster `own` within a context of `size`, where the majority is rewarded 1. Returns 0 if no answer leads.
+/// Normalised advantage of a response in cluster `own` within a context of `size`, where the majority is rewarded 1.
+/// Returns 0 if no answer leads.
 fn advantage(own: Option<usize>, others: impl Iterator<Item = Option<usize>>, size: usize) -> f64 {
     let mut votes: Vec<u32> = Vec::new();
     for cluster in others.chain([own]).flatten() {

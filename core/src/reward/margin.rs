@@ -1,5 +1,6 @@
-//! SCRL's reward (self-consistency with a margin): rewards a clear majority; without one, penalises rare, low-confidence answers.
-//! With vote share p and per-token entropy H (estimated as −mean log-prob), the reward is a + (p − τ) − 0.1 (H − mean H).
+//! SCRL's reward (self-consistency with a margin): rewards a clear majority; without one, penalises rare,
+//! low-confidence answers. With vote share p and per-token entropy H (estimated as −mean log-prob), the reward is a +
+//! (p − τ) − 0.1 (H − mean H).
 
 use super::{Rewards, Pool, Rule, sum};
 

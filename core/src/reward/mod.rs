@@ -1,4 +1,5 @@
-//! Rewards for a group's samples, given the vote. Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9).
+//! Rewards for a group's samples, given the vote.
+//! Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9).
 
 use crate::types::Completion;
 use crate::vote::{VoteRecord, VoteRule};
@@ -36,8 +37,8 @@ pub enum RewardSource {
     Soft: soft,
     /// 1 for the answer with the highest total confidence (geometric mean token probability).
     ConfidenceWeighted: confidence_weighted,
-    /// SCRL: rewards only a clear majority (`vote.margin_share`, `vote.margin_lead`); otherwise penalises rare (below 12.5 %),
-    /// low-confidence answers.
+    /// SCRL: rewards only a clear majority (`vote.margin_share`, `vote.margin_lead`); otherwise penalises rare (below
+    /// 12.5 %), low-confidence answers.
     Margin: margin,
     /// GMAE: a response's mean advantage over votes with different halves of the group.
     Expected: expected,
@@ -47,8 +48,8 @@ pub enum RewardSource {
     Novelty: novelty,
     /// SRLM: the policy scores its own responses (`[judge]`).
     Judge: judge,
-    /// STIC: 1 for responses to the original images, 0 for responses to augmented ones. DPO compares them as if all had the
-    /// original prompt.
+    /// STIC: 1 for responses to the original images, 0 for responses to augmented ones.
+    /// DPO compares them as if all had the original prompt.
     ClearView: clear_view,
     /// Intuitor: divergence of the token distributions from uniform, in nats. Rewards confidence, not correctness.
     SelfCertainty: self_certainty,
@@ -82,7 +83,8 @@ pub struct Rule {
     pub reads_responses: bool,
     /// The maximum score, if the policy scores each response right after sampling it ([`Completion::judged`]).
     pub judged: Option<f32>,
-    /// Prefers one augmentation to another: responses are compared across augmentations, as if all had the original prompt.
+    /// Prefers one augmentation to another: responses are compared across augmentations, as if all had the original
+    /// prompt.
     pub between_views: bool,
     /// Text for model cards that describes how samples were rewarded.
     pub paid: &'static str,
@@ -103,7 +105,8 @@ pub struct Pool<'a> {
 }
 
 impl Pool<'_> {
-    /// The group's samples whose answer matches cluster `key` of `votes`. A teacher's vote may have split that answer by different units.
+    /// The group's samples whose answer matches cluster `key` of `votes`.
+    /// A teacher's vote may have split that answer by different units.
     fn answering(&self, key: &str) -> &[u32] {
         let Some(target) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
         let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&target));
@@ -148,7 +151,8 @@ impl Rewards<'_> {
     }
 }
 
-/// Returns one reward per response. `uniform(i)` is the `i`-th number in [0, 1) of the group's random stream; only randomised rewards call it.
+/// Returns one reward per response. `uniform(i)` is the `i`-th number in [0, 1) of the group's random stream; only
+/// randomised rewards call it.
 pub fn rewards(source: RewardSource, pool: &Pool, uniform: &mut dyn FnMut(u32) -> f32) -> Vec<f32> {
     let mut out = Rewards { amounts: vec![0.0; pool.responses.len()], uniform };
     (source.rule().assign)(pool, &mut out);

@@ -1,5 +1,6 @@
-//! EVOL-RL's reward: the majority gets 0.5 to 1, other answers −1 to −0.5, and missing answers −1. Within each range, responses worded least like
-//! the rest of the group score highest. Similarity is the cosine of word-bigram counts (the paper uses embeddings).
+//! EVOL-RL's reward: the majority gets 0.5 to 1, other answers −1 to −0.5, and missing answers −1. Within each range,
+//! responses worded least like the rest of the group score highest. Similarity is the cosine of word-bigram counts (the
+//! paper uses embeddings).
 
 use super::{Rewards, Pool, Rule, sum};
 use std::collections::HashMap;

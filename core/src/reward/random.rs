@@ -1,4 +1,5 @@
-//! A control: rewards each sample that has an answer by a fair coin flip, so any gain from training is not due to the reward.
+//! A control: rewards each sample that has an answer by a fair coin flip, so any gain from training is not due to the
+//! reward.
 
 use super::{Rewards, Pool, Rule};
 

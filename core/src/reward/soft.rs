@@ -19,7 +19,8 @@ fn assign(pool: &Pool, rewards: &mut Rewards) {
     if !pool.votes.outcome.has_winner() {
         return;
     }
-    // Assign the largest cluster last so that it wins: an answer without a unit may match several of a teacher's clusters.
+    // Assign the largest cluster last so that it wins: an answer without a unit may match several of a teacher's
+    // clusters.
     for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
         rewards.assign(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);

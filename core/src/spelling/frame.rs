@@ -1,4 +1,5 @@
-//! Whether the words around a listed name leave its meaning alone, and how well a list fits a model's free responses. Pure.
+//! Whether the words around a listed name leave its meaning alone, and how well a list fits a model's free responses.
+//! Pure.
 
 use super::{Parts, mode, parts};
 use std::collections::HashSet;

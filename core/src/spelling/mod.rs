@@ -1,4 +1,5 @@
-//! Infers how a model formats a short answer, such as `" Apple."`, and finds the token prefixes that distinguish given answers. Pure.
+//! Infers how a model formats a short answer, such as `" Apple."`, and finds the token prefixes that distinguish given
+//! answers. Pure.
 
 mod frame;
 pub mod names;
@@ -33,8 +34,8 @@ struct Parts<'a> {
 }
 
 impl Spelling {
-    /// Infers the spelling from free responses, each with its question's choice names. Text before the answer is kept if most responses share it,
-    /// and it fits every choice.
+    /// Infers the spelling from free responses, each with its question's choice names.
+    /// Text before the answer is kept if most responses share it, and it fits every choice.
     pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
         Self::with_frame(responses, frame::fits_every_choice)
     }
@@ -73,7 +74,8 @@ impl Spelling {
         format!("{}{}{}", self.before, self.cased(name), self.after)
     }
 
-    /// The responses that count for this name: [`Self::spell`] first, then others in case, number and final punctuation.
+    /// The responses that count for this name: [`Self::spell`] first, then others in case, number and final
+    /// punctuation.
     pub fn variants(&self, name: &str) -> Vec<String> {
         let lower = (name.chars().count() > 1).then(|| name.to_lowercase()).filter(|lower| lower != name);
         let numbers = |name: String| [Some(name.clone()), plural(&name)].into_iter().flatten();
@@ -103,7 +105,8 @@ pub fn mode<T: Ord>(items: impl IntoIterator<Item = T>) -> Option<(T, usize)> {
     counts.into_iter().rev().max_by_key(|&(_, count)| count)
 }
 
-/// The regular English plural of a name that ends in a word. A wrong guess is harmless: the model gives it no probability.
+/// The regular English plural of a name that ends in a word.
+/// A wrong guess is harmless: the model gives it no probability.
 fn plural(name: &str) -> Option<String> {
     let last = name.rsplit(' ').next().filter(|word| word.len() > 2)?;
     if !last.bytes().all(|b| b.is_ascii_alphabetic()) {
@@ -149,8 +152,9 @@ fn same(written: &str, name: &str) -> bool {
     written == name || (name.chars().count() > 1 && written.to_lowercase() == name.to_lowercase())
 }
 
-/// Truncates each `(tokens, answer)` after the first token that distinguishes it from all other answers, so that few tokens are scored and the
-/// results are probabilities of disjoint events. Tokens must end with a stop token. If two answers have the same tokens, the first one wins.
+/// Truncates each `(tokens, answer)` after the first token that distinguishes it from all other answers, so that few
+/// tokens are scored and the results are probabilities of disjoint events. Tokens must end with a stop token. If two
+/// answers have the same tokens, the first one wins.
 pub fn distinguishing(spellings: impl IntoIterator<Item = (Vec<u32>, usize)>) -> Vec<(Vec<u32>, usize)> {
     let mut sorted: BTreeMap<Vec<u32>, usize> = BTreeMap::new();
     spellings.into_iter().for_each(|(tokens, answer)| _ = sorted.entry(tokens).or_insert(answer));

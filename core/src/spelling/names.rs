@@ -9,7 +9,8 @@ pub fn natural(name: &str) -> String {
     if is_words && !name.contains(['\\', '{']) { words.join(" ") } else { name.to_owned() }
 }
 
-/// The names under which one choice is scored: its natural name first, then the other ways to write it and its synonyms.
+/// The names under which one choice is scored: its natural name first, then the other ways to write it and its
+/// synonyms.
 pub fn spoken(listed: &[String]) -> Vec<String> {
     let mut all = Vec::new();
     for name in listed.iter().flat_map(|name| [natural(name), apart(&natural(name)), name.clone()]) {

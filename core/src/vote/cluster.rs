@@ -53,7 +53,8 @@ pub(super) fn cluster(answers: &[Option<String>], grader: &Grader) -> Vec<Cluste
         let split = parts.len() > 1;
         for (unit, mut samples) in parts {
             samples.sort_unstable();
-            // If a key is split by unit, take each example from the samples that state the unit, so that the examples differ.
+            // If a key is split by unit, take each example from the samples that state the unit, so that the examples
+            // differ.
             let named = by_unit.get(unit).filter(|_| split).unwrap_or(&samples);
             let written = named.iter().filter_map(|i| answers.get(*i as usize)?.clone()).map(short);
             let example = written.min_by(|a, b| (a.len(), a).cmp(&(b.len(), b))).unwrap_or_default();
@@ -66,7 +67,8 @@ pub(super) fn cluster(answers: &[Option<String>], grader: &Grader) -> Vec<Cluste
     clusters
 }
 
-/// Samples without a unit, or with a vague one, join the most frequent unit that they may mean. In a tie they stay apart.
+/// Samples without a unit, or with a vague one, join the most frequent unit that they may mean.
+/// In a tie they stay apart.
 fn with_vague_units_joined(by_unit: &BTreeMap<String, Vec<u32>>) -> BTreeMap<&str, Vec<u32>> {
     let is_exact = |unit: &str| !by_unit.keys().any(|other| other != unit && covers(unit, other));
     let exact: Vec<(&str, usize)> =

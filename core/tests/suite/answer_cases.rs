@@ -1,5 +1,5 @@
-//! Tests answer handling against expected results: pairs, extractions and groups by kind, inspired by public bug reports about graders,
-//! plus our own variations. The asserted bounds guard against regressions.
+//! Tests answer handling against expected results: pairs, extractions and groups by kind, inspired by public bug
+//! reports about graders, plus our own variations. The asserted bounds guard against regressions.
 
 use quorum_core::answer::{ExtractRule, canonical, equivalent, extract};
 use quorum_core::vote::{VoteRule, vote};

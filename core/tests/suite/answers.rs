@@ -99,8 +99,8 @@ fn the_box_is_taken_as_the_fixture_says_but_for_named_cases() {
     let meta: Value =
         serde_json::from_str(&std::fs::read_to_string(root("tests/fixtures/grading/grading_meta.json")).unwrap())
             .unwrap();
-    // An empty box is no answer, and neither it nor a broken box hides a complete one. `\fbox` and a space before the brace are accepted, as is a
-    // number without braces or a box without its backslash; `\{` is a literal character.
+    // An empty box is no answer, and neither it nor a broken box hides a complete one. `\fbox` and a space before the
+    // brace are accepted, as is a number without braces or a box without its backslash; `\{` is a literal character.
     let ours = [
         ("\\fbox{5}", Some("5")),
         ("boxed{5}", Some("5")),

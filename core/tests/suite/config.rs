@@ -133,7 +133,8 @@ fn older_runs_keep_their_digest() {
     assert_eq!(digest(&first), "2fdead8d6b41a2a075817ee05dd6c7ac75bf080b576d018dddd986ea7e885b45");
 }
 
-/// If a default changes, pin its old value in assets/recipes/digits-grpo.toml. Add new keys to younger.rs, and pin them if their default changes behaviour.
+/// If a default changes, pin its old value in assets/recipes/digits-grpo.toml.
+/// Add new keys to younger.rs, and pin them if their default changes behaviour.
 #[test]
 fn the_bundled_runs_keep_their_digests() {
     // A resumed run takes the versions of the rules from its ledger.

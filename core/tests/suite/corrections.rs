@@ -1,5 +1,6 @@
-//! Losses of off-policy samples against the published formulas, worked out in f64 apart from our code. With r = π / π_old and ρ = π_old / π_sampler, of a
-//! token or as the geometric mean over the response, the loss is the mean of −w · min(r·A, clip(r, 0.875, 1.25)·A), for CISPO of −min(r, 1.25) · A · log π.
+//! Losses of off-policy samples against the published formulas, worked out in f64 apart from our code. With r = π /
+//! π_old and ρ = π_old / π_sampler, of a token or as the geometric mean over the response, the loss is the mean of −w ·
+//! min(r·A, clip(r, 0.875, 1.25)·A), for CISPO of −min(r, 1.25) · A · log π.
 
 use quorum_core::objective::Clipping::{Ratio, Weight};
 use quorum_core::objective::RatioLevel::{Sequence as Whole, Token};

@@ -1,4 +1,5 @@
-//! Pins the configuration digests stored in earlier runs' ledgers. If a digest changed, those runs could not be resumed.
+//! Pins the configuration digests stored in earlier runs' ledgers.
+//! If a digest changed, those runs could not be resumed.
 
 use quorum_core::config::{digest, load};
 

@@ -119,7 +119,8 @@ fn at_ratio_one_the_gradient_is_exactly_the_advantage() {
 
 #[test]
 fn the_gradient_is_the_derivative_of_the_loss() {
-    // Central differences, away from the kinks of the clips; the combination no fixture has: sequence ratio with corrected KL.
+    // Central differences, away from the kinks of the clips; the combination no fixture has: sequence ratio with
+    // corrected KL.
     let logp = [-0.5f32, -1.5, -0.25, -2.0];
     let old = [-0.6f32, -1.4, -0.3, -2.05];
     let reference = [-0.7f32, -1.0, -0.2, -2.5];
@@ -157,7 +158,8 @@ fn the_gradient_is_the_derivative_of_the_loss() {
 
 #[test]
 fn a_teacher_praises_and_blames_each_token() {
-    // The teacher finds the first token twice as likely, the second half as likely, and the last e^-9 as likely, which is clamped at 5 nats.
+    // The teacher finds the first token twice as likely, the second half as likely, and the last e^-9 as likely, which
+    // is clamped at 5 nats.
     let logp = [-1.0f32, -1.0, -0.5];
     let teacher = [-1.0 + 2.0f32.ln(), -1.0 - 2.0f32.ln(), -9.5];
     let rule = GrpoRule { beta: 0.0, aggregation: Aggregation::Token, ..GrpoRule::default() };

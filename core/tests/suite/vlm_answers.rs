@@ -1,4 +1,5 @@
-//! Answers as vision-language models write them, units, choices and the benchmarks' metrics. The fixtures are model-labelled.
+//! Answers as vision-language models write them, units, choices and the benchmarks' metrics.
+//! The fixtures are model-labelled.
 
 use quorum_core::answer::benchmark::{anls, relaxed_accuracy, vqa_accuracy};
 use quorum_core::answer::{Choices, ExtractRule, Grader, Notation, equivalent, extract, opened_thought};

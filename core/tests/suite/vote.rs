@@ -141,7 +141,8 @@ fn label_free_rewards_follow_their_formulas() {
     close(rewards_for(RewardSource::Entropy, &doubted), &[0.135_335_28, 0.135_335_28, 0.135_335_28, 0.606_530_66]);
     // Clear: 3 of 4 against 1. H = 2, 2, 2, 0.5, mean 1.625: 1 + (0.75 − 0.375) − 0.1·0.375.
     close(rewards_for(RewardSource::Margin, &doubted), &[1.3375, 1.3375, 1.3375, 0.0]);
-    // Two of ten lead by one, which is not a clear majority. A share of 0.1 is rare, and penalised where H is at least the mean of 1.1.
+    // Two of ten lead by one, which is not a clear majority.
+    // A share of 0.1 is rare, and penalised where H is at least the mean of 1.1.
     let open: Vec<(&str, &[f32])> = ["1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
         .into_iter()
         .enumerate()
@@ -149,11 +150,13 @@ fn label_free_rewards_follow_their_formulas() {
         .collect();
     let expected = [0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, -1.0];
     close(rewards_for(RewardSource::Margin, &open), &expected);
-    // A context is the response and one other. Two answers are either unanimous or tied, so the advantage is 0 either way.
+    // A context is the response and one other.
+    // Two answers are either unanimous or tied, so the advantage is 0 either way.
     close(rewards_for(RewardSource::Expected, &doubted), &[0.0; 4]);
     // The majority gets [0.5, 1] and the rest [-1, -0.5], with the most unusual wording highest.
     let worded: [(&str, &[f32]); 4] = [("1", &[-1.0]), ("1", &[-1.0]), ("2", &[-1.0]), ("-", &[-1.0])];
-    // Augmentations alternate. For the first and third responses, the other half votes "1" and "2"; for the second and fourth, "1" twice.
+    // Augmentations alternate. For the first and third responses, the other half votes "1" and "2"; for the second and
+    // fourth, "1" twice.
     close(rewards_for(RewardSource::CrossView, &doubted), &[0.0, 1.0, 0.0, 0.0]);
     close(rewards_for(RewardSource::Novelty, &worded), &[0.75, 0.75, -0.75, -1.0]);
     // Augmentations alternate: the first and third responses saw the original images. The last has no answer.
@@ -174,7 +177,8 @@ fn parameters_of_rewards_arrive() {
 
 #[test]
 fn the_expected_advantage_is_that_over_all_contexts() {
-    // Contexts of three. Two equal answers each get (1 − 2/3)/√(1/3), and the third minus twice that; each case occurs in 6 of the 10 pairs of others.
+    // Contexts of three. Two equal answers each get (1 − 2/3)/√(1/3), and the third minus twice that; each case occurs
+    // in 6 of the 10 pairs of others.
     let answers = pool(&["a", "a", "a", "a", "b", "-"]);
     let rule = VoteRule::default();
     let record = vote(&answers, &rule);

@@ -89,7 +89,8 @@ pub(super) fn unwrapped(label: &str, form: AnswerForm, notes: &mut Vec<Note>) ->
     take(label, found)
 }
 
-/// `12,5` and `1.234,5 kg` with a decimal point, if the file is one that has decimal commas. `1,234` may be either and stays.
+/// `12,5` and `1.234,5 kg` with a decimal point, if the file is one that has decimal commas.
+/// `1,234` may be either and stays.
 pub(super) fn with_decimal_point(label: &str, decimal_comma: bool, notes: &mut Vec<Note>) -> Option<String> {
     let (whole, rest) = label.trim().split_once(',')?;
     let unit = rest.trim_start_matches(|c: char| c.is_ascii_digit());

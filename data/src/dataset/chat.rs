@@ -1,4 +1,5 @@
-//! Conversations as cells: `messages` (role, content), `conversations` (from, value), and content in parts. From them come one question, its images and its worked response.
+//! Conversations as cells: `messages` (role, content), `conversations` (from, value), and content in parts.
+//! From them come one question, its images and its worked response.
 
 use super::cells::{Cell, wrong};
 use super::markup;

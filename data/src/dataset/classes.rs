@@ -79,8 +79,8 @@ impl Dataset {
         Some(format!("folder `{class}` is read as a class, not as a split; add #{class} to the path to read it alone"))
     }
 
-    /// For a folder in which only some images are sorted: each image's innermost class folder, if it is in one. With a list of answers,
-    /// only listed folders are classes.
+    /// For a folder in which only some images are sorted: each image's innermost class folder, if it is in one.
+    /// With a list of answers, only listed folders are classes.
     pub fn sorted_into(&self) -> Vec<Option<&str>> {
         let listed = names_and_ids(&self.options.choices);
         self.sorted_by((!listed.is_empty()).then_some(|dir: &str| listed.contains(&folded(dir))))
@@ -159,7 +159,8 @@ fn shared_levels(folders: &[Vec<&str>]) -> usize {
     (0..first.len()).take_while(|&at| folders.iter().all(|dirs| dirs.get(at) == Some(&first[at]))).count()
 }
 
-/// Each image's folder at the first level where they differ. If the same names recur one level further in, returns an example of both levels.
+/// Each image's folder at the first level where they differ.
+/// If the same names recur one level further in, returns an example of both levels.
 fn first_level<'a>(folders: &[Vec<&'a str>]) -> Result<Vec<Option<&'a str>>, (String, String)> {
     let level = shared_levels(folders);
     let inner = folders.iter().filter_map(|dirs| Some((*dirs.get(level + 1)?, dirs[level])));

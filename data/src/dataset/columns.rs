@@ -206,7 +206,8 @@ fn choose(
     Err(Missing::of(role, spec, near))
 }
 
-/// Columns `image_1`, `image_2`, … of the pattern `image_*`, by their numbers; or those of `left+right`, if all are there.
+/// Columns `image_1`, `image_2`, … of the pattern `image_*`, by their numbers; or those of `left+right`, if all are
+/// there.
 fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
     let fold = |name: &str| if loose { folded(name) } else { name.to_owned() };
     if let Some((before, after)) = fold(pattern).split_once('*') {

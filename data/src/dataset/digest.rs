@@ -5,7 +5,8 @@ use crate::progress::Progress;
 use blake3::Hasher;
 
 impl Dataset {
-    /// BLAKE3 (hex) of all usable records: rows, texts and images. Two data sets with the same digest give the same run.
+    /// BLAKE3 (hex) of all usable records: rows, texts and images.
+    /// Two data sets with the same digest give the same run.
     pub fn digest(&self) -> String {
         self.digests.get_or_init(|| self.hash())[0].clone()
     }

@@ -157,7 +157,8 @@ fn as_directory(path: &Path) -> &Path {
     if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
 
-/// In the hub's cache, files of `datasets--x/snapshots/<revision>` are links into `datasets--x/blobs`, or into the `blobs` that repositories share.
+/// In the hub's cache, files of `datasets--x/snapshots/<revision>` are links into `datasets--x/blobs`, or into the
+/// `blobs` that repositories share.
 fn is_hub_blob(real: &Path, home: &Path, options: &OpenOptions) -> bool {
     let repository = home.ancestors().find(|a| a.file_name().is_some_and(|n| n == "snapshots")).and_then(Path::parent);
     let is_cached =

@@ -27,7 +27,8 @@ const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
 const UNSUPPORTED_IMAGES: &[&str] = &["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"];
-/// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not images.
+/// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not
+/// images.
 const RAW_IMAGES: &[&str] =
     &["dng", "cr2", "cr3", "nef", "arw", "raf", "orf", "rw2", "jp2", "psd", "dcm", "pgm", "tga"];
 

@@ -18,8 +18,9 @@ enum Key {
 }
 
 impl Dataset {
-    /// Fills in answers from a table in any format with the columns `answer` and either `row` or `id`, such as the JSON lines `{"row": 3, "answer": "12"}`
-    /// and `{"id": "q-3", "answer": ["12", "twelve"]}`. Labels of skipped rows are ignored. Returns how many records now have an answer.
+    /// Fills in answers from a table in any format with the columns `answer` and either `row` or `id`, such as the JSON
+    /// lines `{"row": 3, "answer": "12"}` and `{"id": "q-3", "answer": ["12", "twelve"]}`. Labels of skipped rows are
+    /// ignored. Returns how many records now have an answer.
     ///
     /// # Errors
     /// The first row that lacks these; nothing is changed then.

@@ -1,4 +1,5 @@
-//! Labels of multiple-choice rows as letters. A label may be an option's letter, text or position. Where it could be two of these, the other rows decide.
+//! Labels of multiple-choice rows as letters.
+//! A label may be an option's letter, text or position. Where it could be two of these, the other rows decide.
 
 use super::OpenOptions;
 use super::answers::Labels;

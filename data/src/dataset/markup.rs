@@ -85,8 +85,8 @@ pub(super) fn image_tokens(text: &str) -> String {
     single.iter().fold(text, |text, token| text.replace(token, IMAGE_PLACEHOLDER))
 }
 
-/// The text with `<image>` for each tag that names an image, and those names. `<img>NAME</img>` always does; HTML and Markdown may be what the question
-/// is about, so they count only if `is_image` accepts the name.
+/// The text with `<image>` for each tag that names an image, and those names. `<img>NAME</img>` always does; HTML and
+/// Markdown may be what the question is about, so they count only if `is_image` accepts the name.
 pub(super) fn image_tags(text: &str, is_image: impl Fn(&str) -> bool) -> (String, Vec<Cell>) {
     for (open, close) in [("<img>", "</img>"), ("<image>", "</image>"), ("<img ", ">"), ("![", ")")] {
         let mut names = Vec::new();

@@ -1,6 +1,8 @@
-//! A data set's usable records. A bad record is skipped, with its reason, and does not affect the others. A bad file is one error.
+//! A data set's usable records. A bad record is skipped, with its reason, and does not affect the others.
+//! A bad file is one error.
 //!
-//! `source` finds the files, `formats` turns each into rows of cells, `columns` gives the columns their roles, and `build` makes a record of a row.
+//! `source` finds the files, `formats` turns each into rows of cells, `columns` gives the columns their roles, and
+//! `build` makes a record of a row.
 
 mod account;
 mod answers;
@@ -142,8 +144,8 @@ impl Dataset {
         self.located(row, Fault::UNFIT, reason.to_owned()).to_string()
     }
 
-    /// Skips the records for which `unfit` returns a reason (e.g. a prompt that is too long), as if they had been bad from the start.
-    /// Returns how many were skipped. The data set may end up empty, which the caller must handle.
+    /// Skips the records for which `unfit` returns a reason (e.g. a prompt that is too long), as if they had been bad
+    /// from the start. Returns how many were skipped. The data set may end up empty, which the caller must handle.
     pub fn skip_where(&mut self, mut unfit: impl FnMut(&Record) -> Option<String>) -> usize {
         self.digests.take();
         let before = self.records.len();

@@ -33,8 +33,8 @@ struct Gathered {
 }
 
 impl Dataset {
-    /// Reads a `.parquet`, `.jsonl`, `.json`, `.csv`, `.tsv`, `.xlsx`, `.arrow` or `.tar` file; a directory of such files (by name; rows count on), else of
-    /// images; or one split of a directory, `DIR#SPLIT`.
+    /// Reads a `.parquet`, `.jsonl`, `.json`, `.csv`, `.tsv`, `.xlsx`, `.arrow` or `.tar` file; a directory of such
+    /// files (by name; rows count on), else of images; or one split of a directory, `DIR#SPLIT`.
     ///
     /// # Errors
     /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
@@ -146,7 +146,8 @@ impl Gathered {
     }
 }
 
-/// Adds the options that a question lists after Z, as 27, 28 and so on. Refuses a row whose options cannot be told apart by their marks.
+/// Adds the options that a question lists after Z, as 27, 28 and so on.
+/// Refuses a row whose options cannot be told apart by their marks.
 fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     let Record { question, choices, .. } = &mut built.record;
     if !options.rules().rows || choices.len() < 26 {

@@ -111,7 +111,8 @@ impl<'a> FileReader<'a> {
         Ok(true)
     }
 
-    /// If no file that these columns name is beside the table, looks for the one folder there that has them. Returns whether it found it.
+    /// If no file that these columns name is beside the table, looks for the one folder there that has them.
+    /// Returns whether it found it.
     fn find_folder(&mut self, columns: &[String]) -> Result<bool, DataError> {
         let options = self.loader.options;
         if !options.rules().folders || options.image_root.is_some() || self.sniff(columns)?.existing > 0 {

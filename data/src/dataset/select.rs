@@ -10,7 +10,8 @@ use crate::error::DataError;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Of a repository's relative file names, those needed to open `DIR/SUBSET#SPLIT`: the data files, the card, and loose images that the data files may name.
+/// Of a repository's relative file names, those needed to open `DIR/SUBSET#SPLIT`: the data files, the card, and loose
+/// images that the data files may name.
 ///
 /// # Errors
 /// There is no such subset or split, there are several and none is named, or no file can be read.

@@ -93,7 +93,8 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
     nothing_in(dir, &Vec::from_iter(visible.map(|(path, _)| path)))
 }
 
-/// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in `DIR`.
+/// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in
+/// `DIR`.
 fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
     let card = |dir: &Path| {
         let text = super::stored::read_file(&dir.join(CARD), 16 << 20).unwrap_or_default();

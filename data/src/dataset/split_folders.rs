@@ -1,4 +1,5 @@
-//! Which folders of images are splits, and which are classes with such a name, like `train` beside `bus` and `car`. Pure.
+//! Which folders of images are splits, and which are classes with such a name, like `train` beside `bus` and `car`.
+//! Pure.
 
 use super::splits::{split_word, usual};
 use std::collections::{BTreeSet, HashMap};
@@ -29,7 +30,8 @@ pub(super) fn is_named_like_a_split(folder: &str) -> bool {
     Named::of(folder).is_some_and(|named| named.rest.is_empty())
 }
 
-/// The splits among folders that lie side by side, and whether two of them confirm each other, as `seg_train` and `seg_test` do.
+/// The splits among folders that lie side by side, and whether two of them confirm each other, as `seg_train` and
+/// `seg_test` do.
 pub(super) fn splits_among<'a>(siblings: &[&'a str]) -> (Vec<&'a str>, bool) {
     let named = Vec::from_iter(siblings.iter().filter_map(|folder| Named::of(folder)));
     let mut first = HashMap::new();

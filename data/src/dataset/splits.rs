@@ -101,7 +101,8 @@ fn by_split(dir: &Path, files: &[Input], rules: Rules) -> BTreeMap<String, Vec<I
     splits
 }
 
-/// Returns the name that identifies a file's split, if any, and whether `datasets` wrote it (then the whole name is the split).
+/// Returns the name that identifies a file's split, if any, and whether `datasets` wrote it (then the whole name is the
+/// split).
 fn name_of<'a>(dir: &Path, file: &'a Input, rules: Rules) -> (&'a str, bool) {
     let stem = if file.kind == Kind::Image { "" } else { stem(file) };
     let parents = parents(dir, file);

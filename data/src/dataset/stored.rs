@@ -9,7 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-/// An image inside a data file stays in memory if it has at most so many bytes: its index entry would be hardly smaller.
+/// An image inside a data file stays in memory if it has at most so many bytes: its index entry would be hardly
+/// smaller.
 pub(super) const MAX_INLINE_BYTES: usize = 1024;
 
 /// The index entry of an image that is not in memory.

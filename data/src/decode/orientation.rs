@@ -1,4 +1,5 @@
-//! How a picture is turned: the Orientation of its EXIF block, else of its XMP packet, as Pillow's `exif_transpose` finds them. Damage counts as upright.
+//! How a picture is turned: the Orientation of its EXIF block, else of its XMP packet, as Pillow's `exif_transpose`
+//! finds them. Damage counts as upright.
 
 use super::png;
 use image::metadata::Orientation;

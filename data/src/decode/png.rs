@@ -1,4 +1,5 @@
-//! PNG files as Pillow takes them: what follows the pixels does not count, nor do the checksums of the pixel data. No pixel is decoded here.
+//! PNG files as Pillow takes them: what follows the pixels does not count, nor do the checksums of the pixel data.
+//! No pixel is decoded here.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -31,8 +32,8 @@ pub(super) fn chunks(bytes: &[u8]) -> impl Iterator<Item = Chunk> + '_ {
     })
 }
 
-/// The file with right checksums on its pixel data and an end mark; without the key colour that Pillow drops from true colour and from 16-bit grey.
-/// The file itself where that changes nothing.
+/// The file with right checksums on its pixel data and an end mark; without the key colour that Pillow drops from true
+/// colour and from 16-bit grey. The file itself where that changes nothing.
 pub(super) fn usable(bytes: &[u8]) -> Cow<'_, [u8]> {
     let all: Vec<Chunk> = chunks(bytes).collect();
     let Some(last) = all.iter().rfind(|c| c.name == *b"IDAT") else { return bytes.into() };

@@ -128,7 +128,8 @@ fn case(name: &str) -> PathBuf {
 /// `make.py`, next to the files, describes each one. Those without an expected result are the ones Pillow rejects.
 #[test]
 fn unusual_files_are_as_pillow_with_transformers_has_them() {
-    // Pillow leaves a missing row black and rejects a text chunk with a bad checksum. It also rejects a bad pixel checksum, which we cannot distinguish from a missing one.
+    // Pillow leaves a missing row black and rejects a text chunk with a bad checksum.
+    // It also rejects a bad pixel checksum, which we cannot distinguish from a missing one.
     let differ = ["one_row_short.png", "badcrc_ancillary_before.png", "bad_adler.png"];
     let mut wrong = Vec::new();
     let mut seen = 0;

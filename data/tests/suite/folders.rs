@@ -1,4 +1,5 @@
-//! Folders as people have them: every file is accounted for, and classes, splits and tables mean what their authors meant.
+//! Folders as people have them: every file is accounted for, and classes, splits and tables mean what their authors
+//! meant.
 
 use crate::photos::{PNG, answers, folder, open_with_question};
 use quorum_core::seed::Stream;

@@ -20,7 +20,8 @@ run:
   # Filter of the logs.
   log: info
 
-# StatefulSet: coordinator and learner stay up after the run, with their pages. JobSet (jobset.sigs.k8s.io): they end with it.
+# StatefulSet: coordinator and learner stay up after the run, with their pages.
+# JobSet (jobset.sigs.k8s.io): they end with it.
 controlPlane:
   kind: StatefulSet
   # Restarts of the whole JobSet.
@@ -38,7 +39,8 @@ learner:
   backend: native
   # Ranks of all pods together. More than one native rank needs GPUs, for NCCL.
   ranks: 1
-  # GPUs of each pod, with one rank each; 0 = one rank on the processor. Give a pod all that it may use of a node: between pods there is only TCP.
+  # GPUs of each pod, with one rank each; 0 = one rank on the processor.
+  # Give a pod all that it may use of a node: between pods there is only TCP.
   gpus: 0
   # Of each pod.
   resources:
@@ -51,13 +53,15 @@ workers:
   replicas: 2
   # GPUs of each worker, one engine each; 0 = the processor.
   gpus: 0
-  # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the model's heads (docs/gpu.md).
+  # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the
+  # model's heads (docs/gpu.md).
   engine:
     # E.g. vllm/vllm-openai:v0.32.0; empty = the worker's own engine.
     image: ""
     # The run's model: a directory below /data.
     model: ""
-    # Further arguments of `vllm serve`, e.g. [--max-model-len=4096]; `--mm-processor-kwargs` where data.min_pixels or data.max_pixels is set.
+    # Further arguments of `vllm serve`, e.g. [--max-model-len=4096]; `--mm-processor-kwargs` where data.min_pixels or
+    # data.max_pixels is set.
     args: []
     resources:
       requests: { cpu: "4", memory: 32Gi }

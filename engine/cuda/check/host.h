@@ -1,5 +1,6 @@
-// Runs kernels as C++ on a machine without a GPU: blocks one after another, the threads of a block as fibers that change at barriers.
-// What it shows: the arithmetic, the indexing, that every thread reaches every barrier. What it cannot show: speed, races, memory order.
+// Runs kernels as C++ on a machine without a GPU: blocks one after another, the threads of a block as fibers that
+// change at barriers. What it shows: the arithmetic, the indexing, that every thread reaches every barrier. What it
+// cannot show: speed, races, memory order.
 #pragma once
 #include <cmath>
 #include <cstdint>

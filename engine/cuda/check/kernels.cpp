@@ -1,4 +1,5 @@
-// Compares every kernel, compiled for the host, with the same formula written out in f64. Exit code 1 if one is off by more than rounding.
+// Compares every kernel, compiled for the host, with the same formula written out in f64.
+// Exit code 1 if one is off by more than rounding.
 #define QUORUM_HOST
 #include <cstdio>
 
@@ -186,7 +187,8 @@ static void check_policy(double) {
     compare("policy_backward", widen(dlogits), want_d, 1e-5);
 }
 
-// Packs of a prefix and branches that see it, or runs that see themselves alone; `loose` rows at the end belong to none.
+// Packs of a prefix and branches that see it, or runs that see themselves alone; `loose` rows at the end belong to
+// none.
 static std::vector<u32> make_spans(const std::vector<std::vector<u32>>& packs, bool causal, u32 loose) {
     std::vector<u32> spans;
     u32 start = 0;

@@ -1,5 +1,6 @@
-//! Compares the engine with a directory of reference outputs (a checkpoint plus `expected.json` and `expected.safetensors`, as
-//! described in the fixtures' README): one line a check, `name diff tolerance ok`; exit status 1 if any fails.
+//! Compares the engine with a directory of reference outputs (a checkpoint plus `expected.json` and
+//! `expected.safetensors`, as described in the fixtures' README): one line a check, `name diff tolerance ok`; exit
+//! status 1 if any fails.
 
 mod checks;
 

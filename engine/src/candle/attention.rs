@@ -1,5 +1,5 @@
-//! Attention of ragged packs as batched matrix products over rectangles of rows, forward, backward and one decoding step.
-//! Query heads of a kv head are rows of one product, so keys and values are never repeated.
+//! Attention of ragged packs as batched matrix products over rectangles of rows, forward, backward and one decoding
+//! step. Query heads of a kv head are rows of one product, so keys and values are never repeated.
 
 use super::kv::StepKv;
 use super::ops::wide;
@@ -88,7 +88,8 @@ pub fn attend_backward(
     Ok((dq, dk, dv))
 }
 
-/// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys. Returns `[rows, heads, hd]`.
+/// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys.
+/// Returns `[rows, heads, hd]`.
 pub fn attend_step(q: &Tensor, kv: &StepKv, scale: f64) -> Result<Tensor> {
     let (sequences, heads, hd) = q.dims3()?;
     let groups = kv.groups;
@@ -211,7 +212,8 @@ impl Own {
     }
 }
 
-/// A pack's prefix by kv head, k and v `[kv, len, hd]`, and the queries of its branches by kv head `[kv, count · rep · len, hd]`.
+/// A pack's prefix by kv head, k and v `[kv, len, hd]`, and the queries of its branches by kv head
+/// `[kv, count · rep · len, hd]`.
 struct Prefix {
     q: Tensor,
     k: Tensor,

@@ -1,5 +1,6 @@
-//! Drawing tokens from policy rows on the device with the same counter-based numbers as the `cpu` backend: the running sum is taken over
-//! blocks of the vocabulary there, and inside the block that holds the goal here, so that no row of a large vocabulary travels.
+//! Drawing tokens from policy rows on the device with the same counter-based numbers as the `cpu` backend: the running
+//! sum is taken over blocks of the vocabulary there, and inside the block that holds the goal here, so that no row of a
+//! large vocabulary travels.
 
 use super::ops::PolicyRows;
 use crate::error::EngineError;
@@ -83,7 +84,8 @@ fn total(weights: &[f32]) -> f64 {
     weights.iter().map(|&x| f64::from(x)).sum()
 }
 
-/// Returns the index where the running sum passes `goal`, and the remainder of `goal` there. Never picks a zero weight, unless all are zero.
+/// Returns the index where the running sum passes `goal`, and the remainder of `goal` there.
+/// Never picks a zero weight, unless all are zero.
 fn reach(weights: &[f32], goal: f64) -> (usize, f64) {
     let mut sum = 0.0;
     let mut last = (0, 0.0);

@@ -1,5 +1,5 @@
-//! Sampling on the device: prompts are prefilled in chunks, then the responses of all groups are decoded together on a grid
-//! that shrinks as they finish.
+//! Sampling on the device: prompts are prefilled in chunks, then the responses of all groups are decoded together on a
+//! grid that shrinks as they finish.
 
 use super::draw::{DrawRequest, tokens};
 use super::head::DevicePolicy;
@@ -101,7 +101,8 @@ impl OnDevice<'_> {
         self.next_tokens(job, policies, last, &from, &all, rows)
     }
 
-    /// Books the next token of the rows `alive`; `from[i]` is the row of x (behind the last block) that predicts it, ascending.
+    /// Books the next token of the rows `alive`; `from[i]` is the row of x (behind the last block) that predicts it,
+    /// ascending.
     fn next_tokens(
         &self,
         job: &Job,
@@ -213,7 +214,8 @@ impl Grid {
         Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, row_indices })
     }
 
-    /// Drops finished rows if that at least halves the grid, and returns whether it did. `None` if nothing is left to decode.
+    /// Drops finished rows if that at least halves the grid, and returns whether it did.
+    /// `None` if nothing is left to decode.
     fn shrink(&mut self, rows: &[Row], cache: &mut Cache) -> Result<Option<bool>> {
         let Some(smaller) = Self::of(rows) else { return Ok(None) };
         if smaller.row_indices.len() * 2 > self.row_indices.len() {

@@ -25,8 +25,8 @@ pub struct Graphs {
 }
 
 impl Graphs {
-    /// On that device, if its memory comes in the order of the stream and no tensor waits for another stream's; not with `QUORUM_GRAPHS=0` in
-    /// the environment (to compare).
+    /// On that device, if its memory comes in the order of the stream and no tensor waits for another stream's; not
+    /// with `QUORUM_GRAPHS=0` in the environment (to compare).
     pub fn new(device: &CudaDevice) -> Self {
         let requested = std::env::var_os("QUORUM_GRAPHS").is_none_or(|v| v != "0");
         let able = device.cuda_stream().context().has_async_alloc() && !device.is_event_tracking();
@@ -53,7 +53,8 @@ impl Recorder for Graphs {
         &self.enabled
     }
 
-    /// Uploads and caches the shapes and strides that kernels read on the device, since nothing can be uploaded while recording.
+    /// Uploads and caches the shapes and strides that kernels read on the device, since nothing can be uploaded while
+    /// recording.
     fn prepare(&self, work: &dyn Fn() -> Result<()>) -> Result<()> {
         let _cache_guard = self.device.enable_cuda_graph_htod_cache();
         work()
@@ -64,7 +65,8 @@ impl Recorder for Graphs {
         let stream = self.device.cuda_stream();
         stream.begin_capture(CU_STREAM_CAPTURE_MODE_RELAXED).w()?;
         let worked = catch_unwind(AssertUnwindSafe(work));
-        // The capture must always end, or the stream never runs again. Take any error deferred from a drop first, as it would prevent that.
+        // The capture must always end, or the stream never runs again.
+        // Take any error deferred from a drop first, as it would prevent that.
         let freed = stream.context().check_err().w();
         let graph = stream.end_capture(CUgraphInstantiate_flags::CUDA_GRAPH_INSTANTIATE_FLAG_AUTO_FREE_ON_LAUNCH).w();
         worked.unwrap_or_else(|panic| resume_unwind(panic))?;

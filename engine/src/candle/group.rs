@@ -1,5 +1,5 @@
-//! Devices that compute one model together, a thread each: they meet to add activations and to hear what the first one drew. A shard that
-//! fails, panics or does not come ends the call of all of them with an error that names it.
+//! Devices that compute one model together, a thread each: they meet to add activations and to hear what the first one
+//! drew. A shard that fails, panics or does not come ends the call of all of them with an error that names it.
 
 use super::all_reduce::AllReduce;
 use crate::device::Devices;
@@ -24,7 +24,8 @@ pub struct Group {
     devices: Devices,
     timeout: Duration,
     all_reduce: AllReduce,
-    /// One call at a time: the shards of two would wait for one another, and a step being recorded would take in the other's work.
+    /// One call at a time: the shards of two would wait for one another, and a step being recorded would take in the
+    /// other's work.
     calls: Mutex<()>,
     state: Mutex<State>,
     /// A round is complete, or the call ends early.
@@ -81,7 +82,8 @@ impl Group {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `work` as every shard, each on a thread of its own; results in their order. A single shard runs on this thread.
+    /// Runs `work` as every shard, each on a thread of its own; results in their order.
+    /// A single shard runs on this thread.
     ///
     /// # Errors
     /// What the first shard refused on behalf of all, or which shard failed or did not come, and why.

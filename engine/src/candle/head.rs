@@ -1,5 +1,5 @@
-//! The LM head on the device: final norm, logits in chunks of rows, log-probs, entropy, and their gradient. `[tokens, vocab]` of a large
-//! vocabulary never exists.
+//! The LM head on the device: final norm, logits in chunks of rows, log-probs, entropy, and their gradient.
+//! `[tokens, vocab]` of a large vocabulary never exists.
 
 use super::model::OnDevice;
 use super::ops::{self, PolicyRows};
@@ -14,7 +14,8 @@ use quorum_core::footprint::GPU_LOGITS;
 
 type Result<T> = std::result::Result<T, EngineError>;
 
-/// Logits held at once on the processor, in elements. Each chunk reads and writes the gradient of a trained head once, so a GPU takes larger ones.
+/// Logits held at once on the processor, in elements.
+/// Each chunk reads and writes the gradient of a trained head once, so a GPU takes larger ones.
 const CHUNK: usize = 1 << 25;
 
 /// A policy on the device.
@@ -121,7 +122,8 @@ impl OnDevice<'_> {
         Ok(())
     }
 
-    /// Gradient of Σ g · logp: of the rows behind the last block `[n, hidden]`, and of the head's and the norm's weights.
+    /// Gradient of Σ g · logp: of the rows behind the last block `[n, hidden]`, and of the head's and the norm's
+    /// weights.
     pub fn head_backward(
         &self,
         batch: &TokenBatch,

@@ -1,5 +1,5 @@
-//! The KV cache of a decoding batch on the device: each group's prefix once, padded to the longest, and each sequence's own tokens in a
-//! buffer of fixed capacity. Sequences form a grid of groups × rows: sequence = group · rows + row.
+//! The KV cache of a decoding batch on the device: each group's prefix once, padded to the longest, and each sequence's
+//! own tokens in a buffer of fixed capacity. Sequences form a grid of groups × rows: sequence = group · rows + row.
 
 use super::rows::NEVER;
 use crate::error::EngineError;
@@ -88,7 +88,8 @@ impl Cache {
         Ok(at.reshape((1, 1, 1))?.broadcast_as((rows, 1, hd))?.contiguous()?)
     }
 
-    /// Stores keys and values `[sequences, kv_heads, hd]` at `indices`, and returns everything that their token attends to.
+    /// Stores keys and values `[sequences, kv_heads, hd]` at `indices`, and returns everything that their token attends
+    /// to.
     pub fn step<'a>(
         &'a self,
         layer: usize,

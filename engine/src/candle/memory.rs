@@ -1,5 +1,5 @@
-//! How much freed memory the CUDA driver keeps for the next tensor. Whenever the host waits for a device, the driver hands back what its pool holds beyond
-//! a threshold, and that counts live tensors too.
+//! How much freed memory the CUDA driver keeps for the next tensor. Whenever the host waits for a device, the driver
+//! hands back what its pool holds beyond a threshold, and that counts live tensors too.
 
 use candle_core::Device;
 use candle_core::cuda::cudarc::driver::sys::CUmemPool_attribute::{

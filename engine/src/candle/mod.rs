@@ -1,14 +1,16 @@
-//! The engine on a candle device: the same plan, batches and objective as the `cpu` backend, on tensors that live on a GPU (or, for
-//! tests, on the CPU). Forward and backward are explicit, without candle's autograd, so only what the backward pass reads
-//! is saved, and frozen weights cost no gradient.
+//! The engine on a candle device: the same plan, batches and objective as the `cpu` backend, on tensors that live on a
+//! GPU (or, for tests, on the CPU). Forward and backward are explicit, without candle's autograd, so only what the
+//! backward pass reads is saved, and frozen weights cost no gradient.
 //!
-//! Several devices may compute one model: `slices` assigns each its part, `group` runs them in parallel, `all_reduce` adds their activations.
+//! Several devices may compute one model: `slices` assigns each its part, `group` runs them in parallel, `all_reduce`
+//! adds their activations.
 //!
-//! A decoding step (`step`) keeps its shapes and its memory from token to token; on a GPU it is recorded once and repeated (`recording`, `graphs`).
+//! A decoding step (`step`) keeps its shapes and its memory from token to token; on a GPU it is recorded once and
+//! repeated (`recording`, `graphs`).
 //!
-//! `ops` is the seam for fused kernels: plain candle operations stand behind every function of it. What is not promised here is bit
-//! equality between batches: a device picks its kernels by shape. Tests compare with an independent model by automatic differentiation
-//! (`engine/tests/oracle`).
+//! `ops` is the seam for fused kernels: plain candle operations stand behind every function of it. What is not promised
+//! here is bit equality between batches: a device picks its kernels by shape. Tests compare with an independent model
+//! by automatic differentiation (`engine/tests/oracle`).
 
 mod all_reduce;
 mod attention;

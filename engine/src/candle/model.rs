@@ -1,5 +1,5 @@
-//! The whole model on a ragged batch of device tensors: embed, splice the images, run the blocks; and the gradient of all of it, as far
-//! down as a trained tensor lies.
+//! The whole model on a ragged batch of device tensors: embed, splice the images, run the blocks; and the gradient of
+//! all of it, as far down as a trained tensor lies.
 
 use super::block::{Keeping, Projected, Tape};
 use super::group::Peer;

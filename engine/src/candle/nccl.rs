@@ -1,5 +1,6 @@
-//! Sums between the GPUs of one engine over NCCL: a communicator a shard, formed at the first call and again after a call in which a shard failed.
-//! The shards meet on the host before each sum is queued, so that none waits on its GPU for one that failed elsewhere.
+//! Sums between the GPUs of one engine over NCCL: a communicator a shard, formed at the first call and again after a
+//! call in which a shard failed. The shards meet on the host before each sum is queued, so that none waits on its GPU
+//! for one that failed elsewhere.
 
 use super::group::Peer;
 use crate::device::Devices;
@@ -30,7 +31,8 @@ pub struct Ring {
 /// A communicator, used by one thread at a time.
 struct Held(Communicator);
 
-// SAFETY: NCCL and the driver take calls on a communicator from any thread, one at a time; the mutex around it sees to that.
+// SAFETY: NCCL and the driver take calls on a communicator from any thread, one at a time; the mutex around it sees to
+// that.
 unsafe impl Send for Held {}
 
 impl Ring {
@@ -97,7 +99,8 @@ impl Ring {
         let (address, _record) = view.device_ptr_mut(stream);
         let at = address as *mut c_void;
         let queued = group.begin("sum of activations", Instant::now(), |nccl, communicator, _| {
-            // SAFETY: `end - start` elements of this type lie there, and what reads them next is queued behind on the same stream.
+            // SAFETY: `end - start` elements of this type lie there, and what reads them next is queued behind on the
+            // same stream.
             unsafe { (nccl.all_reduce)(at, at, end - start, kind, SUM, communicator, stream.cu_stream()) }
         });
         queued.map_err(candle_core::Error::wrap)

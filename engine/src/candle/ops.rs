@@ -1,5 +1,6 @@
-//! The seam for fused kernels: what a block is made of besides matrix products, forward and backward, each as plain candle operations.
-//! Tensors are contiguous, in the compute type (f32 or bf16); statistics, softmax and gradients of weights are in f32.
+//! The seam for fused kernels: what a block is made of besides matrix products, forward and backward, each as plain
+//! candle operations. Tensors are contiguous, in the compute type (f32 or bf16); statistics, softmax and gradients of
+//! weights are in f32.
 
 pub use super::attention::{attend, attend_backward, attend_step};
 use candle_core::{D, DType, Result, Tensor};
@@ -67,7 +68,8 @@ pub fn layer_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Res
     Ok((dx.to_dtype(x.dtype())?, dw, db))
 }
 
-/// Rotates the pairs (i, i + hd / 2) of every head: x `[n, heads, hd]`, cos and sin `[n, hd / 2]` in f32. `sign` −1 turns back.
+/// Rotates the pairs (i, i + hd / 2) of every head: x `[n, heads, hd]`, cos and sin `[n, hd / 2]` in f32.
+/// `sign` −1 turns back.
 pub fn rotate(x: &Tensor, cos: &Tensor, sin: &Tensor, sign: f64) -> Result<Tensor> {
     #[cfg(feature = "cuda")]
     if super::fused::takes(x) {
@@ -153,8 +155,8 @@ pub fn policy_rows(logits: &Tensor, bias: Option<&Tensor>, inverse_temperature: 
     Ok(PolicyRows { z, p, max, sum, entropy })
 }
 
-/// Gradient of the logits `[n, vocab]` (f32) of Σ factor · log p(token): `index` and `factor` `[n, k]` name each row's targets (factor 0
-/// where there are fewer), `total` `[n]` is the sum of a row's factors.
+/// Gradient of the logits `[n, vocab]` (f32) of Σ factor · log p(token): `index` and `factor` `[n, k]` name each row's
+/// targets (factor 0 where there are fewer), `total` `[n]` is the sum of a row's factors.
 pub fn policy_backward(
     rows: &PolicyRows,
     total: &Tensor,

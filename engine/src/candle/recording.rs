@@ -1,5 +1,6 @@
-//! A step that a device records once and then repeats by one launch, instead of being handed each of its kernels again. A recording is
-//! compared with the step itself before it is trusted; where it cannot be had, the step goes on unrecorded.
+//! A step that a device records once and then repeats by one launch, instead of being handed each of its kernels again.
+//! A recording is compared with the step itself before it is trusted; where it cannot be had, the step goes on
+//! unrecorded.
 
 use crate::error::EngineError;
 use candle_core::{DType, Tensor};
@@ -7,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 type Result<T> = std::result::Result<T, EngineError>;
 
-/// Largest sum of differences between recorded and unrecorded results, as a share of the sum of the results themselves: what other kernels of
-/// the same library differ by, in f32 and in bf16.
+/// Largest sum of differences between recorded and unrecorded results, as a share of the sum of the results themselves:
+/// what other kernels of the same library differ by, in f32 and in bf16.
 const CLOSE: [f32; 2] = [1e-4, 1.0 / 64.0];
 
 /// What can record.
@@ -33,11 +34,13 @@ pub enum Recording<R> {
 }
 
 impl<R> Recording<R> {
-    /// Runs `work`, which writes all of `out`: itself the first time, recorded and for comparison itself the second time, by its recording
-    /// from then on. Where it cannot be recorded or launched, it runs itself, and nothing more is recorded on this device.
+    /// Runs `work`, which writes all of `out`: itself the first time, recorded and for comparison itself the second
+    /// time, by its recording from then on. Where it cannot be recorded or launched, it runs itself, and nothing more
+    /// is recorded on this device.
     ///
     /// # Errors
-    /// `work` fails, or the recording gives a different result, which may have corrupted the inputs of `work`. A mismatch disables recording.
+    /// `work` fails, or the recording gives a different result, which may have corrupted the inputs of `work`.
+    /// A mismatch disables recording.
     pub fn run<D>(&mut self, device: &D, out: &Tensor, work: &dyn Fn() -> Result<()>) -> Result<()>
     where
         D: Recorder<Recorded = R>,
@@ -102,8 +105,8 @@ mod tests {
     use candle_core::Device;
     use std::cell::Cell;
 
-    /// What a recording does: the step again, the same until its third launch, something else, nothing, nothing that is a number, or it
-    /// cannot be made.
+    /// What a recording does: the step again, the same until its third launch, something else, nothing, nothing that is
+    /// a number, or it cannot be made.
     #[derive(Debug, Clone, Copy, PartialEq)]
     enum Kind {
         Right,

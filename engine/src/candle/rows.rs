@@ -60,7 +60,8 @@ pub struct Rectangle {
 }
 
 impl Rectangle {
-    /// Additive mask `[len, len]`, or `None` if nothing is masked. Built on first use, because it is large and the GPU kernels do not need it.
+    /// Additive mask `[len, len]`, or `None` if nothing is masked.
+    /// Built on first use, because it is large and the GPU kernels do not need it.
     pub fn mask(&self) -> candle_core::Result<Option<&Tensor>> {
         if self.causal && self.mask.get().is_none() {
             let _ = self.mask.set(causal_mask(self.len, self.rows.device())?);

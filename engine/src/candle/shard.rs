@@ -82,7 +82,8 @@ impl Shard {
         if self.device.is_cuda() { GPU_ROWS } else { ROWS }
     }
 
-    /// Cuts packs into batches and runs each one that scores anything: `step` gets its packs' numbers and their scores to fill.
+    /// Cuts packs into batches and runs each one that scores anything: `step` gets its packs' numbers and their scores
+    /// to fill.
     pub fn run(
         &self,
         peer: Peer,
@@ -117,7 +118,8 @@ pub struct HostWeights<'a> {
     pub bf16: bool,
 }
 
-/// Packs validated by [`Engine::check_packs`]. `members` indexes the ones to compute, and `last` is their largest position.
+/// Packs validated by [`Engine::check_packs`].
+/// `members` indexes the ones to compute, and `last` is their largest position.
 pub struct Call<'a> {
     pub engine: &'a Engine,
     pub packs: &'a [Pack<'a>],

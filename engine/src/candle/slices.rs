@@ -1,5 +1,6 @@
-//! What one of several devices holds of a model: the heads and the hidden columns of the decoder's blocks that are its own. A shard has a
-//! plan of its own, whose blocks have its shapes. A parameter keeps its offset in the flat buffer, and [`Slices`] records which part the shard holds.
+//! What one of several devices holds of a model: the heads and the hidden columns of the decoder's blocks that are its
+//! own. A shard has a plan of its own, whose blocks have its shapes. A parameter keeps its offset in the flat buffer,
+//! and [`Slices`] records which part the shard holds.
 
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
@@ -35,8 +36,8 @@ impl Slice {
 #[derive(Debug, Default)]
 pub struct Slices {
     rank: usize,
-    /// Keyed by (trainable, start offset). A parameter without an entry is replicated on every shard, with the same gradient. One mapped to `None`
-    /// is replicated too, but the shards' gradients must be summed.
+    /// Keyed by (trainable, start offset). A parameter without an entry is replicated on every shard, with the same
+    /// gradient. One mapped to `None` is replicated too, but the shards' gradients must be summed.
     parts: HashMap<(bool, usize), Option<Slice>>,
 }
 
@@ -152,7 +153,8 @@ impl Cut {
         Mlp { up: self.rows(&mlp.up, &rows), act: mlp.act, down: self.columns(&mlp.down, own) }
     }
 
-    /// A layer whose outputs are shared out: some of its rows. An adapter's A is everywhere, and its gradient a sum over the shards.
+    /// A layer whose outputs are shared out: some of its rows.
+    /// An adapter's A is everywhere, and its gradient a sum over the shards.
     fn rows(&mut self, l: &Linear, selected: &[Range<usize>]) -> Linear {
         let slice = |rows: &[Range<usize>], width| Some(Slice { rows: rows.to_vec(), columns: 0..width, width });
         self.hold(&l.weight.param, slice(selected, l.n_in));
@@ -175,7 +177,8 @@ impl Cut {
         own
     }
 
-    /// A layer whose inputs are shared out: some of its columns. Its bias is everywhere; so is an adapter's B, whose gradient is a sum.
+    /// A layer whose inputs are shared out: some of its columns.
+    /// Its bias is everywhere; so is an adapter's B, whose gradient is a sum.
     fn columns(&mut self, l: &Linear, selected: Range<usize>) -> Linear {
         let slice = |rows, width| Some(Slice { rows: iter::once(0..rows).collect(), columns: selected.clone(), width });
         self.hold(&l.weight.param, slice(l.n_out, l.n_in));

@@ -1,5 +1,6 @@
-//! One decoding step of all sequences, from their newest tokens to the last block's output. Inputs and outputs keep their addresses
-//! and shapes from token to token, so that a GPU can record the step once and replay it with one launch.
+//! One decoding step of all sequences, from their newest tokens to the last block's output. Inputs and outputs keep
+//! their addresses and shapes from token to token, so that a GPU can record the step once and replay it with one
+//! launch.
 
 use super::kv::Cache;
 use super::model::OnDevice;

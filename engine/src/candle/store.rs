@@ -1,5 +1,5 @@
-//! Weights on the device and their gradients, summed in f32, both keyed by the parameter's offset in its flat buffer. With
-//! several devices, each has its own part of both.
+//! Weights on the device and their gradients, summed in f32, both keyed by the parameter's offset in its flat buffer.
+//! With several devices, each has its own part of both.
 
 use super::group::Peer;
 use super::slices::Slices;
@@ -97,7 +97,8 @@ impl<'a> Grads<'a> {
     }
 }
 
-/// The elements of an f32 tensor `[n]`. `into` keeps its memory from one to the next: gradients are as large as the model, and pages cost more than the way.
+/// The elements of an f32 tensor `[n]`. `into` keeps its memory from one to the next: gradients are as large as the
+/// model, and pages cost more than the way.
 fn fetch(x: &Tensor, into: &mut Vec<f32>) -> Result<()> {
     #[cfg(feature = "cuda")]
     {
@@ -154,7 +155,8 @@ fn block_norms<'a>(b: &'a Block, all: &mut Vec<(&'a Param, Vec<usize>)>) {
     all.extend(b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]).chain(&b.scales).map(|p| (p, vec![p.len()])));
 }
 
-/// Uploads a shard's part of the trainable weights in the compute type, rounded through bf16 if the policy computes with bf16 weights.
+/// Uploads a shard's part of the trainable weights in the compute type, rounded through bf16 if the policy computes
+/// with bf16 weights.
 pub fn upload(plan: &Plan, slices: &Slices, flat: &[f32], bf16: bool, dtype: DType, device: &Device) -> Result<Table> {
     let mut table = Table::new();
     for (p, shape) in params(plan).into_iter().filter(|(p, _)| p.trained()) {
@@ -200,7 +202,8 @@ impl Filler {
         Ok(())
     }
 
-    /// The table of the plan's frozen parameters, if every tensor came. Tensors that lie side by side in one parameter become one.
+    /// The table of the plan's frozen parameters, if every tensor came.
+    /// Tensors that lie side by side in one parameter become one.
     pub fn finish(mut self, plan: &Plan, partition: &Partition) -> Result<Table> {
         if let Some(e) = partition.frozen.entries().iter().find(|e| !self.pieces.contains_key(&e.range.start)) {
             return Err(EngineError::Tensor {

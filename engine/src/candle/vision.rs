@@ -1,4 +1,5 @@
-//! The vision tower of all families on device tensors. Its geometry comes from the same [`VisionRows`] as the `cpu` backend's.
+//! The vision tower of all families on device tensors.
+//! Its geometry comes from the same [`VisionRows`] as the `cpu` backend's.
 
 use super::block::{Keeping, Tape};
 use super::model::OnDevice;
@@ -62,7 +63,8 @@ pub fn host(x: &Tensor) -> Result<Vec<f32>> {
 }
 
 impl OnDevice<'_> {
-    /// The tokens of all images by the main projector, then by the deepstack ones; and what a backward pass reads, unless the tower is frozen.
+    /// The tokens of all images by the main projector, then by the deepstack ones; and what a backward pass reads,
+    /// unless the tower is frozen.
     pub fn see(&self, images: &[&EncodedImage], keep: Keeping) -> Result<(Vec<Tensor>, Option<Seen>)> {
         let (Some(v), false) = (&self.plan.vision, images.is_empty()) else { return Ok((Vec::new(), None)) };
         let run = |images: &[&EncodedImage]| {

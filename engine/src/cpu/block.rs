@@ -1,5 +1,5 @@
-//! One pre-norm transformer block, forward and explicit backward. All decoders and all vision towers are made of it; they differ in
-//! norms, biases, mixer, MLP, qk-norm, head counts, causality and in the tables of positions.
+//! One pre-norm transformer block, forward and explicit backward. All decoders and all vision towers are made of it;
+//! they differ in norms, biases, mixer, MLP, qk-norm, head counts, causality and in the tables of positions.
 
 use crate::cpu::mixer::Mixed;
 use crate::cpu::mlp::MlpScratch;
@@ -140,7 +140,8 @@ impl Block {
         });
     }
 
-    /// [`Block::forward`] for the last block of a prefill: keys and values of all rows, but of `x` only the last row of each prefix changes.
+    /// [`Block::forward`] for the last block of a prefill: keys and values of all rows, but of `x` only the last row of
+    /// each prefix changes.
     pub fn forward_ends(&self, w: &Weights, rows: Rows, x: &mut [f32], a: &mut Activations, s: &mut BlockScratch) {
         let d = self.norm1.width();
         let wide = self.out.n_in;

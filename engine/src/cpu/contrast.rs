@@ -1,4 +1,5 @@
-//! A contrastive model's embeddings of images and texts. Each depends on its own input alone, bit for bit, whatever else is in the batch.
+//! A contrastive model's embeddings of images and texts.
+//! Each depends on its own input alone, bit for bit, whatever else is in the batch.
 
 use crate::cpu::block::{Rows, keep};
 use crate::cpu::forward::Workspace;
@@ -16,7 +17,8 @@ use crate::plan::{Block, Plan, VisionPlan};
 use crate::schedule::side_by_side;
 use quorum_model::EncodedImage;
 
-/// Rows that pass the layers together: enough to outweigh reading the weights, and few enough to stay in the processor's cache.
+/// Rows that pass the layers together: enough to outweigh reading the weights, and few enough to stay in the
+/// processor's cache.
 const BATCH_ROWS: usize = 512;
 
 type Embeddings = Result<Vec<Vec<f32>>, EngineError>;

@@ -1,4 +1,5 @@
-//! Gated DeltaNet between its projections, head by head: over packs, backward, and one step of decoding. Rows of the input are q|k|v|z|b|a.
+//! Gated DeltaNet between its projections, head by head: over packs, backward, and one step of decoding.
+//! Rows of the input are q|k|v|z|b|a.
 
 use crate::cpu::tree::Tree;
 use crate::cpu::weights::{Grads, Weights};
@@ -10,10 +11,12 @@ use crate::plan::DeltaNet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Rows of a state that go through all tokens together. The backward pass recomputes and keeps only these for every token.
+/// Rows of a state that go through all tokens together.
+/// The backward pass recomputes and keeps only these for every token.
 const STRIP: usize = 16;
 
-/// What a layer remembers of a sequence: for each head its state, then the convolution's last inputs, newest first. It is copied when first written to.
+/// What a layer remembers of a sequence: for each head its state, then the convolution's last inputs, newest first.
+/// It is copied when first written to.
 pub type Memory = Arc<[f32]>;
 
 /// One head of v, with the heads of q and k that it reads.

@@ -1,5 +1,5 @@
-//! The whole model on a ragged batch: embed, splice the images, run the blocks; and the gradient of all of it, as far down as a
-//! trained tensor lies.
+//! The whole model on a ragged batch: embed, splice the images, run the blocks; and the gradient of all of it, as far
+//! down as a trained tensor lies.
 
 use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::head::{HeadBuffers, Policy};
@@ -80,8 +80,9 @@ impl Plan {
         Reach { from: if below { 0 } else { lowest }, vision, keep, ends_only: false }
     }
 
-    /// Runs the batch up to the last block, saving the activations that `reach` requires. `after_block` receives each layer's keys, values and memories.
-    /// Returns the geometry of the vision rows, if images went through a tower that is trained.
+    /// Runs the batch up to the last block, saving the activations that `reach` requires. `after_block` receives each
+    /// layer's keys, values and memories. Returns the geometry of the vision rows, if images went through a tower that
+    /// is trained.
     pub fn forward(
         &self,
         w: &Weights,

@@ -1,5 +1,6 @@
-//! Sampling with continuous batching: a prompt is prefilled once, its rows join whatever is being decoded, and each leaves with its memory when it ends.
-//! A row's tokens and log-probs are a function of weights, prompt and sample key alone.
+//! Sampling with continuous batching: a prompt is prefilled once, its rows join whatever is being decoded, and each
+//! leaves with its memory when it ends. A row's tokens and log-probs are a function of weights, prompt and sample key
+//! alone.
 
 use crate::cpu::forward::{Reach, Workspace};
 use crate::cpu::head::Policy;
@@ -41,13 +42,15 @@ impl Rollout {
         self.prefix.is_none()
     }
 
-    /// Most tokens whose keys and values it will hold from now on: the prompt's, and the longest response for each row that lives.
+    /// Most tokens whose keys and values it will hold from now on: the prompt's, and the longest response for each row
+    /// that lives.
     pub fn reserved(&self) -> usize {
         let living = self.rows.iter().filter(|(_, kv)| kv.is_some()).count();
         self.prefix.as_ref().map_or(0, |p| p.kv.len + living * p.sampling.max_new_tokens as usize)
     }
 
-    /// Notes that a decoder of other weights goes on with the responses that live. They keep the keys and values that the old ones made.
+    /// Notes that a decoder of other weights goes on with the responses that live.
+    /// They keep the keys and values that the old ones made.
     pub fn go_on_by(&mut self, version: u64) {
         self.living().for_each(|Living { row, .. }| row.spans.push(Span { start: row.tokens.len() as u32, version }));
     }
@@ -117,8 +120,9 @@ impl<'a> Decoder<'a> {
         Ok(Self { engine, params, panels, steps: Vec::new() })
     }
 
-    /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with the same prompt, such as
-    /// a greedy and a sampled one, share its prefill, and those that begin with the same images share theirs.
+    /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with
+    /// the same prompt, such as a greedy and a sampled one, share its prefill, and those that begin with the same
+    /// images share theirs.
     ///
     /// # Errors
     /// A request that does not fit the model, logits that are not finite, or [`EngineError::Cancelled`].
@@ -206,8 +210,8 @@ impl<'a> Decoder<'a> {
         Ok(rollouts)
     }
 
-    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, or up to eight where the rows are many.
-    /// `cancel` is polled once per token.
+    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, or up
+    /// to eight where the rows are many. `cancel` is polled once per token.
     ///
     /// # Errors
     /// Logits that are not finite, or [`EngineError::Cancelled`]. None of the rollouts can be used any more.

@@ -1,5 +1,5 @@
-//! The LM head and the policy distribution: final norm, logits in chunks of rows, log-probs, entropy, and their gradient.
-//! One function for rollout, training forward and reference scoring.
+//! The LM head and the policy distribution: final norm, logits in chunks of rows, log-probs, entropy, and their
+//! gradient. One function for rollout, training forward and reference scoring.
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
@@ -164,7 +164,8 @@ impl Plan {
     }
 
     /// Backpropagates Σ g · logp into `dx` (only this batch's rows are touched) and the parameter gradients.
-    /// `gradient(pack, completion, at)` is dL/dlogp. Follows [`Plan::head_scores`] of the same batch with the same buffers.
+    /// `gradient(pack, completion, at)` is dL/dlogp.
+    /// Follows [`Plan::head_scores`] of the same batch with the same buffers.
     pub fn head_backward(
         &self,
         w: &Weights,

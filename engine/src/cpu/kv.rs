@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 static STORED: AtomicUsize = AtomicUsize::new(0);
 static CAPACITY: AtomicUsize = AtomicUsize::new(0);
 
-/// Share of the rooms for keys and values of responses that is filled, over all batches of this process; 0 while nothing is decoded.
+/// Share of the rooms for keys and values of responses that is filled, over all batches of this process; 0 while
+/// nothing is decoded.
 pub fn kv_usage_ratio() -> f64 {
     let stored = STORED.load(Ordering::Relaxed);
     let capacity = CAPACITY.load(Ordering::Relaxed);
@@ -89,7 +90,8 @@ impl PrefixKv {
 /// Initial capacity of a response, in tokens.
 const PAGE: usize = 64;
 
-/// Keys and values of the tokens that one row generated. Capacity starts at one page and doubles up to the length limit, so memory follows what is sampled.
+/// Keys and values of the tokens that one row generated.
+/// Capacity starts at one page and doubles up to the length limit, so memory follows what is sampled.
 pub struct OwnKv {
     heads: Heads,
     layers: usize,

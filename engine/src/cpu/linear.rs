@@ -1,5 +1,5 @@
-//! A linear layer over flat parameters: forward, input gradient and weight gradient, with low-rank adapters on ranges of its rows.
-//! Weights are packed into panels once a version; the backward product reads the same ones.
+//! A linear layer over flat parameters: forward, input gradient and weight gradient, with low-rank adapters on ranges
+//! of its rows. Weights are packed into panels once a version; the backward product reads the same ones.
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;

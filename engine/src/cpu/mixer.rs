@@ -1,4 +1,5 @@
-//! The first half of a block up to its output projection, for each kind of mixer: project, mix tokens, gate; and backward.
+//! The first half of a block up to its output projection, for each kind of mixer: project, mix tokens, gate; and
+//! backward.
 
 use crate::cpu::block::{Rows, keep};
 use crate::cpu::delta::Memory;

@@ -1,5 +1,5 @@
-//! Two linear layers with an activation between, forward and backward: the MLP of a block. What comes before (a norm) and
-//! behind (a residual sum or not) belongs to the caller.
+//! Two linear layers with an activation between, forward and backward: the MLP of a block.
+//! What comes before (a norm) and behind (a residual sum or not) belongs to the caller.
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::act::{
@@ -58,7 +58,8 @@ impl Mlp {
         self.act.forward(&hidden[..wide], self.down.n_in, &mut act[..n]);
     }
 
-    /// `dx` ← gradient of the input, from the input `x`, what [`Mlp::inner`] left in `hidden`, and the output's gradient `dy`.
+    /// `dx` ← gradient of the input, from the input `x`, what [`Mlp::inner`] left in `hidden`, and the output's
+    /// gradient `dy`.
     pub fn backward(
         &self,
         w: &Weights,

@@ -1,4 +1,5 @@
-//! The fused optimiser pass over the flat parameters: gradient norm, clipping and AdamW as in torch (decay on all parameters).
+//! The fused optimiser pass over the flat parameters: gradient norm, clipping and AdamW as in torch (decay on all
+//! parameters).
 
 use crate::kernels::isa::simd;
 use crate::types::AdamW;
@@ -24,8 +25,8 @@ simd! {
     }
 }
 
-/// A running Σ g² in f64. Summing a buffer's chunks in order gives the same bits as one pass over the whole, provided that every
-/// chunk but the last is a multiple of 8 elements long.
+/// A running Σ g² in f64. Summing a buffer's chunks in order gives the same bits as one pass over the whole, provided
+/// that every chunk but the last is a multiple of 8 elements long.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct SquareSum([f64; LANES]);
 

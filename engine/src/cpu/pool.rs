@@ -163,7 +163,8 @@ fn fill<T: Element>(matrices: &[&Matrix], params: &[f32], panels: &mut [T], thre
 }
 
 simd! {
-    /// Hashes every element into 32 lanes. A single change always alters the result, and several changes collide with probability 2⁻³² per lane.
+    /// Hashes every element into 32 lanes. A single change always alters the result, and several changes collide with
+    /// probability 2⁻³² per lane.
     fn mix(params: &[f32], lanes: &mut [u32; 32]) {
         let chunks = params.chunks_exact(32);
         let rest = chunks.remainder();
@@ -181,7 +182,8 @@ simd! {
 /// Elements that one thread mixes.
 const PART: usize = 1 << 24;
 
-/// A non-cryptographic 128-bit fingerprint that distinguishes weight versions. It is needed on every call, so large buffers use all cores.
+/// A non-cryptographic 128-bit fingerprint that distinguishes weight versions.
+/// It is needed on every call, so large buffers use all cores.
 pub fn fingerprint(params: &[f32]) -> u128 {
     if params.len() <= PART {
         return mixed(params);

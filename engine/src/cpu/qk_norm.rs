@@ -1,4 +1,5 @@
-//! RMSNorm of every head of q and of k before rope, one weight for all heads of each: forward in place on rows of q|k|v, and backward.
+//! RMSNorm of every head of q and of k before rope, one weight for all heads of each: forward in place on rows of
+//! q|k|v, and backward.
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::attention::Heads;
@@ -17,8 +18,8 @@ impl QkNorm {
         [(&self.q, 0, h.heads), (&self.k, h.heads * h.hd, h.kv_heads)]
     }
 
-    /// Norms q and k of rows of q|k|v in place. `raw` receives q|k as they were, \[rows, (heads + kv_heads) · head_dim\];
-    /// `stats` one value a head, all of q, then all of k.
+    /// Norms q and k of rows of q|k|v in place. `raw` receives q|k as they were, \[rows, (heads + kv_heads) ·
+    /// head_dim\]; `stats` one value a head, all of q, then all of k.
     pub fn forward(
         &self,
         w: &Weights,
@@ -48,7 +49,8 @@ impl QkNorm {
         }
     }
 
-    /// Turns the gradient of normed q and k in rows of q|k|v into that of raw q and k; gradients of trained weights are added.
+    /// Turns the gradient of normed q and k in rows of q|k|v into that of raw q and k; gradients of trained weights are
+    /// added.
     pub fn backward(
         &self,
         w: &Weights,

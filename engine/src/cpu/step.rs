@@ -46,7 +46,8 @@ pub struct Living<'a> {
 }
 
 impl Living<'_> {
-    /// Whether it is the same response to the same prompt so far, with the same keys and values: what follows for one, follows for both.
+    /// Whether it is the same response to the same prompt so far, with the same keys and values: what follows for one,
+    /// follows for both.
     pub fn is_twin(&self, other: &Self) -> bool {
         std::ptr::eq(self.prefix, other.prefix) && self.row.tokens == other.row.tokens
     }
@@ -70,7 +71,8 @@ pub struct Step {
 }
 
 impl Step {
-    /// Gives every row its next token. Twins that stand together are computed once, and those that stay twins stay together.
+    /// Gives every row its next token. Twins that stand together are computed once, and those that stay twins stay
+    /// together.
     pub fn run(
         &mut self,
         plan: &Plan,
@@ -120,7 +122,8 @@ impl Step {
         }
     }
 
-    /// Advances the memories of DeltaNet number `layer`. Twins share one and all let go of it, so it is copied only after they part.
+    /// Advances the memories of DeltaNet number `layer`.
+    /// Twins share one and all let go of it, so it is copied only after they part.
     fn recur(&mut self, w: &Weights, delta: &DeltaNet, layer: usize, rows: &mut [Twins]) {
         let take = |living: &mut Living| std::mem::take(&mut living.kv.memories[layer]);
         let mut memories: Vec<_> =

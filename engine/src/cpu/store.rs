@@ -1,5 +1,5 @@
-//! A run's frozen weights, stored in one form only: linears as panels (f32, bf16 or int8), vectors in f32. Filled tensor by tensor, so that
-//! nothing is held twice.
+//! A run's frozen weights, stored in one form only: linears as panels (f32, bf16 or int8), vectors in f32.
+//! Filled tensor by tensor, so that nothing is held twice.
 
 use crate::error::EngineError;
 use crate::kernels::gemm::NR;

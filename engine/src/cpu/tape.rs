@@ -1,5 +1,5 @@
-//! What a run of blocks keeps between the forward and the backward pass: everything, each block's input only (gradient checkpointing:
-//! the forward pass is done again on the way back, bit for bit), or nothing.
+//! What a run of blocks keeps between the forward and the backward pass: everything, each block's input only (gradient
+//! checkpointing: the forward pass is done again on the way back, bit for bit), or nothing.
 
 use crate::cpu::block::{Activations, BlockScratch, Rows, keep};
 use crate::cpu::mixer::Mixed;

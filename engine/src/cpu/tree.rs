@@ -1,4 +1,5 @@
-//! The rows of packs as a forest, for a recurrence: a row goes on from its parent's state, which is copied where responses part.
+//! The rows of packs as a forest, for a recurrence: a row goes on from its parent's state, which is copied where
+//! responses part.
 
 use crate::kernels::norm::add_assign;
 use crate::kernels::packs::{PackRows, Run};

@@ -1,5 +1,5 @@
-//! The vision tower of all families: patch embedding, learned positions (if any), blocks, projectors. Forward and explicit backward.
-//! What differs between families is in the plan and in the rows.
+//! The vision tower of all families: patch embedding, learned positions (if any), blocks, projectors.
+//! Forward and explicit backward. What differs between families is in the plan and in the rows.
 
 use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::projector::ProjectorBuffers;
@@ -37,7 +37,8 @@ impl VisionBuffers {
 }
 
 impl Plan {
-    /// Fills the projectors' outputs with the tokens of all images. Returns the rows for a backward pass, unless the tower is frozen.
+    /// Fills the projectors' outputs with the tokens of all images.
+    /// Returns the rows for a backward pass, unless the tower is frozen.
     pub fn see(
         &self,
         w: &Weights,
@@ -175,8 +176,8 @@ impl VisionPlan {
         }
     }
 
-    /// Adds the tower's gradients, the projectors' buffers holding the gradients of the merged tokens. Follows [`VisionPlan::forward`]
-    /// on the same rows, which must have saved activations.
+    /// Adds the tower's gradients, the projectors' buffers holding the gradients of the merged tokens.
+    /// Follows [`VisionPlan::forward`] on the same rows, which must have saved activations.
     pub fn backward(
         &self,
         w: &Weights,

@@ -1,5 +1,5 @@
-//! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision projectors, and the two cheap GELUs
-//! of vision blocks.
+//! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision projectors, and
+//! the two cheap GELUs of vision blocks.
 
 use super::exp::{exp, exp_in_place, sigmoid, sigmoid_by};
 use super::isa::simd;

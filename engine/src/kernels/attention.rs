@@ -1,8 +1,10 @@
-//! The one attention kernel: a tile of query rows against a list of key segments. Prefill, decode, the training forward and the
-//! vision tower all call it with the same segments in the same order, so a row's result is the same bits in each of them.
+//! The one attention kernel: a tile of query rows against a list of key segments. Prefill, decode, the training forward
+//! and the vision tower all call it with the same segments in the same order, so a row's result is the same bits in
+//! each of them.
 //!
-//! Scores of segment s start at column Σ padded(len) of the earlier ones; a score is one chain over head_dim, the sum of
-//! exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked positions hold exactly 0.
+//! Scores of segment s start at column Σ padded(len) of the earlier ones; a score is one chain over head_dim, the sum
+//! of exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked
+//! positions hold exactly 0.
 
 use super::buffer::Buffer;
 use super::gemm::{Init, Left, Panels, gemm, padded, thin};
@@ -40,7 +42,8 @@ pub struct Segment<'a> {
 }
 
 impl Segment<'_> {
-    /// Hints that `next` is read soon after this segment. Decoding reads each key once, and would otherwise stall on memory.
+    /// Hints that `next` is read soon after this segment.
+    /// Decoding reads each key once, and would otherwise stall on memory.
     pub fn then(self, next: Self) -> Self {
         Self { k: self.k.then(next.k), v: self.v.then(next.v), ..self }
     }
@@ -74,7 +77,8 @@ fn scores(q: Left, m: usize, hd: usize, segments: &[Segment], s: &mut [f32], w: 
     }
 }
 
-/// O\[m, head_dim\] (rows `ldo` apart) = softmax(Q·K) · V. Q must be scaled already. `stats` receives (max, 1 / Σ) of each row.
+/// O\[m, head_dim\] (rows `ldo` apart) = softmax(Q·K) · V.
+/// Q must be scaled already. `stats` receives (max, 1 / Σ) of each row.
 pub fn attend(
     q: Left,
     m: usize,
@@ -100,7 +104,8 @@ pub fn attend(
 }
 
 /// One new token of each of `rows` branches that share a prefix: the same arithmetic as [`attend`] with the segments
-/// (prefix, own), the prefix part done for all rows at once. Row r's queries start at `q[r * ldq]`, its own keys are `own(r, kv head)`.
+/// (prefix, own), the prefix part done for all rows at once.
+/// Row r's queries start at `q[r * ldq]`, its own keys are `own(r, kv head)`.
 pub fn attend_step<'a>(
     q: &[f32],
     ldq: usize,
@@ -156,8 +161,8 @@ pub fn attend_step<'a>(
     }
 }
 
-/// Cuts rows × heads into products along rows (one a head) or along heads (one a row), whichever are fewer; the result is the same.
-/// Calls `product(first row, first head, count, along rows)`.
+/// Cuts rows × heads into products along rows (one a head) or along heads (one a row), whichever are fewer; the result
+/// is the same. Calls `product(first row, first head, count, along rows)`.
 fn by_rows_or_heads(rows: usize, rep: usize, mut product: impl FnMut(usize, usize, usize, bool)) {
     if rows < rep {
         (0..rows).for_each(|r| product(r, 0, rep, false));
@@ -182,7 +187,8 @@ pub struct SegmentGrad<'a> {
     pub vt: Panels<'a>,
     /// Keys: \[len, head_dim\].
     pub kr: Panels<'a>,
-    /// The rows of `dqkv` that its keys are of, in order, and the columns at which the gradients of key and value begin.
+    /// The rows of `dqkv` that its keys are of, in order, and the columns at which the gradients of key and value
+    /// begin.
     pub rows: &'a [Run],
     pub dk: usize,
     pub dv: usize,
@@ -198,8 +204,9 @@ pub struct BackwardScratch {
     do_rows: Buffer,
 }
 
-/// Gradients of one tile: dQ is written at `dqkv[dq..]`, dK and dV are added at the segments' offsets (all rows `ld` apart).
-/// `o` and `d_o` are the tile's output and its gradient, rows `ldo` apart; probabilities are recomputed from `stats`.
+/// Gradients of one tile: dQ is written at `dqkv[dq..]`, dK and dV are added at the segments' offsets (all rows `ld`
+/// apart). `o` and `d_o` are the tile's output and its gradient, rows `ldo` apart; probabilities are recomputed from
+/// `stats`.
 pub fn attend_backward(
     q: Left,
     m: usize,

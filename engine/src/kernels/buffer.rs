@@ -1,4 +1,5 @@
-//! Memory as the kernels like it: it begins at a cache line, so that no vector lies in two, and what is large lies on huge pages.
+//! Memory as the kernels like it: it begins at a cache line, so that no vector lies in two, and what is large lies on
+//! huge pages.
 
 use super::numbers::Element;
 use crate::alloc::advise_huge_pages;

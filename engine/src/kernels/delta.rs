@@ -1,4 +1,5 @@
-//! One token of one head of Gated DeltaNet. Prefill, decoding and training all go token by token through these, so they get the same bits.
+//! One token of one head of Gated DeltaNet. Prefill, decoding and training all go token by token through these, so they
+//! get the same bits.
 //!
 //! A state has a row of `key_dim` for each element of the value. Its rows do not depend on each other.
 
@@ -89,7 +90,8 @@ simd! {
 }
 
 simd! {
-    /// Takes `d_state` back through [`advance`] from the state `before` it. Adds the gradient of q|k, writes that of v, and returns those of β and the decay.
+    /// Takes `d_state` back through [`advance`] from the state `before` it.
+    /// Adds the gradient of q|k, writes that of v, and returns those of β and the decay.
     pub fn retreat(t: Token<'_>, before: &[f32], d_out: &[f32], d_state: &mut [f32], d_qk: &mut [f32], dv: &mut [f32]) -> [f32; 2] {
         let n = t.k.len();
         let (dq, dk) = d_qk[..2 * n].split_at_mut(n);

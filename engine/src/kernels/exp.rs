@@ -10,7 +10,8 @@ const HIGHEST: f32 = 88.376_26;
 /// Elements whose exponentials are worth computing side by side: each step of one waits for the step before.
 const ABREAST: usize = 32;
 
-/// e^x with a relative error below 2e-7; 0 below −87.3 (−∞ included), clamped above 88.4, NaN for NaN. Inlined into the caller's loop.
+/// e^x with a relative error below 2e-7; 0 below −87.3 (−∞ included), clamped above 88.4, NaN for NaN.
+/// Inlined into the caller's loop.
 #[inline(always)]
 pub fn exp(x: f32) -> f32 {
     exps([x])[0]

@@ -1,8 +1,9 @@
-//! Matrix products. Every output element is its start (zero, a bias or the old value) plus, one after another, the sums of at most
-//! `DEPTH` products; each sum is one chain of fused multiply-adds over k in rising order, from zero. Hence an element never depends on how
-//! many rows or columns are computed with it, on blocking of those, threads or the instruction set: batch invariance holds by
-//! construction. Sums from zero keep a large start (a residual stream, a bias) from rounding every step at its own magnitude.
-//! It is not a general BLAS; shapes and layouts are those of this engine.
+//! Matrix products. Every output element is its start (zero, a bias or the old value) plus, one after another, the sums
+//! of at most `DEPTH` products; each sum is one chain of fused multiply-adds over k in rising order, from zero. Hence
+//! an element never depends on how many rows or columns are computed with it, on blocking of those, threads or the
+//! instruction set: batch invariance holds by construction. Sums from zero keep a large start (a residual stream, a
+//! bias) from rounding every step at its own magnitude. It is not a general BLAS; shapes and layouts are those of this
+//! engine.
 
 use super::buffer::Buffer;
 use super::isa::isa;
@@ -45,14 +46,16 @@ impl<'a> Left<'a> {
     }
 }
 
-/// The right matrix as panels of `NR` columns: element (k, j) at `(j / NR) * stride + k * NR + j % NR`. Columns past n must exist (zeros).
+/// The right matrix as panels of `NR` columns: element (k, j) at `(j / NR) * stride + k * NR + j % NR`.
+/// Columns past n must exist (zeros).
 #[derive(Clone, Copy)]
 pub struct Panels<'a> {
     pub data: Values<'a>,
     stride: usize,
     /// The panels are those of the transpose: element (k, j) lies where (j, k) would.
     turned: bool,
-    /// Address of panels like these that are read soon after: a product fetches them meanwhile, instead of its own next ones.
+    /// Address of panels like these that are read soon after: a product fetches them meanwhile, instead of its own next
+    /// ones.
     then: Option<NonZero<usize>>,
 }
 
@@ -120,7 +123,8 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
         let init = if let Init::Bias(bias) = init { Init::Bias(&bias[columns.start..]) } else { init };
         let m = rows.len();
         let n = columns.len();
-        // SAFETY: `check` and the assertion above bound every row, column and k, and no two parts have an element of C in common.
+        // SAFETY: `check` and the assertion above bound every row, column and k, and no two parts have an element of C
+        // in common.
         unsafe {
             let c = c.at(rows.start * ldc + columns.start);
             match b.data.tail(first.min(b.data.len())) {
@@ -131,7 +135,8 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
     });
 }
 
-/// [`gemm`] for the attention of one new token, whose products are so small that finding their blocks would take as long as they do.
+/// [`gemm`] for the attention of one new token, whose products are so small that finding their blocks would take as
+/// long as they do.
 #[inline(always)]
 pub fn thin(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc: usize, init: Init) {
     let isa = isa();

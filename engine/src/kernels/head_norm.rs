@@ -1,11 +1,12 @@
-//! RMSNorm of single heads inside rows of q|k|v, in place, with one weight for all heads: qk-norm. Sums run in the lanes of `norm.rs`.
+//! RMSNorm of single heads inside rows of q|k|v, in place, with one weight for all heads: qk-norm.
+//! Sums run in the lanes of `norm.rs`.
 
 use super::isa::simd;
 use super::norm::{dot, dot_of_three};
 
 simd! {
-    /// Each of the heads (`w.len()` long, side by side at the start of each row of `x`, rows `ld` apart) ← x · rstd · w.
-    /// `rstd` receives one value a row and head.
+    /// Each of the heads (`w.len()` long, side by side at the start of each row of `x`, rows `ld` apart) ← x · rstd ·
+    /// w. `rstd` receives one value a row and head.
     pub fn head_norm(x: &mut [f32], ld: usize, heads: usize, w: &[f32], eps: f32, rstd: &mut [f32]) {
         let hd = w.len();
         for (row, rstd) in x.chunks_mut(ld).zip(rstd.chunks_exact_mut(heads)) {

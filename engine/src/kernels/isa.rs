@@ -67,8 +67,8 @@ pub(crate) fn available() -> &'static [Isa] {
     &[Isa::Neon, Isa::Baseline]
 }
 
-/// Uses `isa` from now on, for tests that compare instruction sets. Choosing one that the processor lacks is undefined behaviour,
-/// which is why this stays inside the crate.
+/// Uses `isa` from now on, for tests that compare instruction sets.
+/// Choosing one that the processor lacks is undefined behaviour, which is why this stays inside the crate.
 pub(crate) fn choose(isa: Isa) {
     CHOSEN.store(isa as u8, Ordering::Relaxed);
 }

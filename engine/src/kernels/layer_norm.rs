@@ -1,4 +1,5 @@
-//! LayerNorm forward and backward by row. Statistics are pairs (mean, 1 / deviation); sums run in the fixed lanes of `norm.rs`.
+//! LayerNorm forward and backward by row. Statistics are pairs (mean, 1 / deviation); sums run in the fixed lanes of
+//! `norm.rs`.
 
 use super::isa::simd;
 use super::norm::{LANES, fold};

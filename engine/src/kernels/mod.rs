@@ -1,4 +1,5 @@
-//! Arithmetic on plain slices: no model knowledge. Each kernel computes a row from that row alone, in a fixed order (D1, D2).
+//! Arithmetic on plain slices: no model knowledge.
+//! Each kernel computes a row from that row alone, in a fixed order (D1, D2).
 
 pub mod act;
 pub mod attention;

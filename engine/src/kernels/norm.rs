@@ -1,4 +1,5 @@
-//! Row kernels: RMSNorm forward and backward, bias gradients, sums. Sums run in 16 fixed lanes, whatever the vector width.
+//! Row kernels: RMSNorm forward and backward, bias gradients, sums.
+//! Sums run in 16 fixed lanes, whatever the vector width.
 
 use super::isa::simd;
 

@@ -1,4 +1,5 @@
-//! Weights as f32 or as bf16. Widening is exact, so a kernel gives the same bits for bf16 values as for the same values in f32.
+//! Weights as f32 or as bf16. Widening is exact, so a kernel gives the same bits for bf16 values as for the same values
+//! in f32.
 
 use super::buffer::Buffer;
 use super::isa::simd;

@@ -1,5 +1,5 @@
-//! Attention over packs: rows of a prefix followed by the rows of the branches that continue it. Walks heads and tiles; the
-//! arithmetic is `attention.rs`. A vision window is a pack without branches and without causality.
+//! Attention over packs: rows of a prefix followed by the rows of the branches that continue it. Walks heads and tiles;
+//! the arithmetic is `attention.rs`. A vision window is a pack without branches and without causality.
 
 pub use super::attention::Run;
 use super::attention::{BackwardScratch, Heads, Segment, SegmentGrad, TILE, attend, attend_backward};
@@ -158,7 +158,8 @@ pub fn attend_packs(
     }
 }
 
-/// `dqkv` from `datt`: dq is written, dk and dv are added, so they must be zero on entry. Runs are visited in a fixed order.
+/// `dqkv` from `datt`: dq is written, dk and dv are added, so they must be zero on entry.
+/// Runs are visited in a fixed order.
 pub fn attend_packs_backward(
     geo: &Geometry,
     packs: &[PackRows],

@@ -55,8 +55,8 @@ pub fn pack_panel<T: Element>(k: usize, first: usize, cols: usize, src: &[f32], 
     }
 }
 
-/// One panel of a matrix \[k, n\] from the panels of its transpose, `stride` apart, which begin at its first column; `cols` columns of
-/// it exist. `out` holds `padded(k) * NR`.
+/// One panel of a matrix \[k, n\] from the panels of its transpose, `stride` apart, which begin at its first column;
+/// `cols` columns of it exist. `out` holds `padded(k) * NR`.
 pub fn turn_panel<T: Load>(k: usize, cols: usize, src: &[T], stride: usize, out: &mut [f32]) {
     let (squares, _) = out[..padded(k) * NR].as_chunks_mut::<NR>().0.as_chunks_mut::<NR>();
     for (b, square) in squares.iter_mut().enumerate() {
@@ -83,7 +83,8 @@ fn turn_square<T: Load>(src: &[T], ld: usize, out: &mut Square) {
     }
 }
 
-/// Copies `tiles` × H rows of a matrix whose columns lie `cs` apart, so that each tile's lie in one stream, H elements a k.
+/// Copies `tiles` × H rows of a matrix whose columns lie `cs` apart, so that each tile's lie in one stream, H elements
+/// a k.
 ///
 /// # Safety
 /// `a` must hold these rows of `k` columns, and `out` must be large enough for them.

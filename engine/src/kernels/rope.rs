@@ -22,8 +22,9 @@ fn turn<const N: usize>(a: &mut [f32], b: &mut [f32], cos: &[f32], sin: &[f32], 
 }
 
 simd! {
-    /// Rotates `heads` heads of `hd` at the start of each row of `x` (rows `ld` apart), the first `scaled` heads times `scale`.
-    /// `sign` −1 rotates back (the gradient). cos and sin: \[rows, pairs\]; what a head has beyond those pairs is only scaled.
+    /// Rotates `heads` heads of `hd` at the start of each row of `x` (rows `ld` apart), the first `scaled` heads times
+    /// `scale`. `sign` −1 rotates back (the gradient). cos and sin: \[rows, pairs\]; what a head has beyond those pairs
+    /// is only scaled.
     pub fn rotate(x: &mut [f32], ld: usize, heads: usize, hd: usize, cos: &[f32], sin: &[f32], sign: f32, scaled: usize, scale: f32) {
         let Some(half) = cos.len().checked_div(x.len() / ld) else { return };
         for ((row, cos), sin) in x.chunks_exact_mut(ld).zip(cos.chunks_exact(half)).zip(sin.chunks_exact(half)) {

@@ -1,4 +1,5 @@
-//! Row softmax in the two forms the engine needs: attention rows with masked tails, and the policy distribution over a vocabulary.
+//! Row softmax in the two forms the engine needs: attention rows with masked tails, and the policy distribution over a
+//! vocabulary.
 
 use super::exp::{exp_in_place, rough_exp2};
 use super::isa::simd;
@@ -31,7 +32,8 @@ fn largest(x: &[f32]) -> f32 {
 }
 
 simd! {
-    /// x ← exp(x − max x) in every row of width `w`, so masked positions (−∞) become 0. `stats` receives each row's (max, 1 / Σ).
+    /// x ← exp(x − max x) in every row of width `w`, so masked positions (−∞) become 0.
+    /// `stats` receives each row's (max, 1 / Σ).
     pub fn softmax_rows(x: &mut [f32], w: usize, stats: &mut [[f32; 2]]) {
         let rows = STRETCH.div_ceil(w);
         for (x, stats) in x.chunks_mut(rows * w).zip(stats.chunks_mut(rows)) {
@@ -101,7 +103,8 @@ simd! {
 }
 
 simd! {
-    /// Rows of `w` scores become probabilities p again by the `stats` of [`softmax_rows`], and dp ← p (dp − the row's `delta`).
+    /// Rows of `w` scores become probabilities p again by the `stats` of [`softmax_rows`], and dp ← p (dp − the row's
+    /// `delta`).
     pub fn softmax_backward(p: &mut [f32], dp: &mut [f32], w: usize, stats: &[[f32; 2]], delta: &[f32]) {
         let rows = STRETCH.div_ceil(w);
         let parts = p.chunks_mut(rows * w).zip(dp.chunks_mut(rows * w));
@@ -192,8 +195,8 @@ simd! {
     }
 }
 
-/// Policy softmax of one row of logits: z ← logits / temperature with −∞ at the forbidden indices, p ← exp(z − max) (not normalised).
-/// `None` if a logit that counts is not finite.
+/// Policy softmax of one row of logits: z ← logits / temperature with −∞ at the forbidden indices, p ← exp(z − max)
+/// (not normalised). `None` if a logit that counts is not finite.
 pub fn policy_row(z: &mut [f32], p: &mut [f32], inverse_temperature: f32, forbidden: &[usize]) -> Option<PolicyRow> {
     temper(z, inverse_temperature, forbidden);
     let max = maximum(z);

@@ -1,4 +1,5 @@
-//! One block of a matrix product, tile by tile: what is copied before the tiles read it, and what they fetch meanwhile. No bit depends on it.
+//! One block of a matrix product, tile by tile: what is copied before the tiles read it, and what they fetch meanwhile.
+//! No bit depends on it.
 
 use super::buffer::Buffer;
 use super::gemm::{Init, MR, NR, padded};
@@ -32,10 +33,12 @@ pub struct Strip<'a> {
 }
 
 impl Strip<'_> {
-    /// Computes it. `b` holds panels `stride` apart, of B's transpose if `turned`; panels like them at `ahead` are fetched meanwhile.
+    /// Computes it. `b` holds panels `stride` apart, of B's transpose if `turned`; panels like them at `ahead` are
+    /// fetched meanwhile.
     ///
     /// # Safety
-    /// A, B and C hold m × k, k × n (whole panels) and m × n elements at their strides, m and n are not 0, the tile is that of `isa` for m rows.
+    /// A, B and C hold m × k, k × n (whole panels) and m × n elements at their strides, m and n are not 0, the tile is
+    /// that of `isa` for m rows.
     #[inline(always)]
     pub unsafe fn run<T: Load>(&self, b: &[T], stride: usize, turned: bool, ahead: *const T) {
         let Self { m, n, k, height, a, .. } = *self;
@@ -95,8 +98,8 @@ impl Strip<'_> {
         }
     }
 
-    /// Some tiles of the columns from `j` on, whose panels are `b`. `copy`, unless null, holds A's whole tiles side by side; where A lies
-    /// by rows the first columns make it.
+    /// Some tiles of the columns from `j` on, whose panels are `b`.
+    /// `copy`, unless null, holds A's whole tiles side by side; where A lies by rows the first columns make it.
     #[inline(always)]
     unsafe fn column<T: Load>(
         &self,

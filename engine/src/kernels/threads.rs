@@ -1,4 +1,5 @@
-//! Threads inside one matrix product, for models too large to give every thread a lane of its own. Rows or columns are shared out, so no bit depends on it.
+//! Threads inside one matrix product, for models too large to give every thread a lane of its own.
+//! Rows or columns are shared out, so no bit depends on it.
 
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 use std::cell::Cell;
@@ -6,7 +7,8 @@ use std::ops::Range;
 
 thread_local! {
     static THREADS: Cell<usize> = const { Cell::new(1) };
-    /// This thread's helper pool, started on its first parallel job. Rayon's global pool would have one thread per core, whatever the requested count.
+    /// This thread's helper pool, started on its first parallel job.
+    /// Rayon's global pool would have one thread per core, whatever the requested count.
     static HELPERS: Cell<Option<ThreadPool>> = const { Cell::new(None) };
 }
 
@@ -36,7 +38,8 @@ fn worth(parts: impl FnOnce() -> usize, work: usize) -> usize {
     if work < 2 * WORTH { 1 } else { THREADS.get().min(parts()).min(work / WORTH).max(1) }
 }
 
-/// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work` multiply-adds are worth.
+/// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work`
+/// multiply-adds are worth.
 #[inline(always)]
 pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sync) {
     let threads = worth(|| n / unit, work);
@@ -65,7 +68,8 @@ pub fn share_slices<const N: usize>(threads: usize, slices: [&mut [f32]; N], job
     all((0..n.div_ceil(share)).map(|_| chunks.each_mut().map(|c| c.next().unwrap_or_default())), &job);
 }
 
-/// The first part on this thread, the others on helpers that stay from one call to the next; all here if the system gives no threads.
+/// The first part on this thread, the others on helpers that stay from one call to the next; all here if the system
+/// gives no threads.
 pub fn all<P: Send>(parts: impl ExactSizeIterator<Item = P>, job: &(impl Fn(P) + Sync)) {
     let others = parts.len().saturating_sub(1);
     if others == 0 {

@@ -27,7 +27,8 @@ pub struct HeadRow {
 pub enum Sharing {
     #[default]
     Prompt,
-    /// Also the tokens that they begin with alike. Such a batch has [`PackRows::forks`], which the exact backend alone reads.
+    /// Also the tokens that they begin with alike.
+    /// Such a batch has [`PackRows::forks`], which the exact backend alone reads.
     Stems,
     /// Also the images, and the text around them, that adjacent prompts begin with. For the forward pass only.
     Images,
@@ -75,7 +76,8 @@ fn first_rows(runs: &[Run], mut len: usize) -> Vec<Run> {
     runs.iter().map_while(cut).collect()
 }
 
-/// A ragged batch. Packs lie one after another: prefix rows, then those rows of each completion that predict something and that no earlier one has.
+/// A ragged batch. Packs lie one after another: prefix rows, then those rows of each completion that predict something
+/// and that no earlier one has.
 #[derive(Default)]
 pub struct TokenBatch<'a> {
     pub sharing: Sharing,

@@ -1,4 +1,5 @@
-//! Binds the parts of a model's description, and their adapters, to ranges of the frozen and trainable parameters. It checks shapes and knows no tensor's name.
+//! Binds the parts of a model's description, and their adapters, to ranges of the frozen and trainable parameters.
+//! It checks shapes and knows no tensor's name.
 
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;

@@ -1,4 +1,5 @@
-//! A vision tower that is not trained: it runs on one image or tile at a time, so its output depends on nothing else and can be cached.
+//! A vision tower that is not trained: it runs on one image or tile at a time, so its output depends on nothing else
+//! and can be cached.
 
 use crate::device::{Device, Devices};
 use crate::error::EngineError;
@@ -8,8 +9,8 @@ use quorum_model::{EncodedImage, Entry, ModelConfig, Partition, RawTensor, Visio
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
-/// are thus never read.
+/// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current.
+/// Entries of a release that rounds differently are thus never read.
 const ARITHMETIC: &str = "1c14226b5d081e1e";
 /// The same for towers in 8 bits.
 const INT8_ARITHMETIC: &str = "b25be854eabe7a65";
@@ -28,8 +29,8 @@ pub struct FrozenTower {
 }
 
 impl FrozenTower {
-    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for each
-    /// image that is not cached, projector after projector.
+    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one.
+    /// `run` computes the same for each image that is not cached, projector after projector.
     pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
         let v = &self.config;
         let projectors = 1 + self.config.deepstack_blocks.len();
@@ -106,7 +107,8 @@ impl TowerLoader {
         Some(Self { config, cache: None, bf16, int8: false, backend, tensors })
     }
 
-    /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them converted.
+    /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them
+    /// converted.
     pub fn put(&mut self, entry: &Entry, tensor: &RawTensor) {
         let (Some(hash), Some(_)) = (self.tensors.get_mut(&entry.name), &self.cache) else { return };
         let mut hasher = blake3::Hasher::new();
@@ -125,7 +127,8 @@ impl TowerLoader {
 
     pub fn finish(self) -> FrozenTower {
         let Self { config, cache, int8, backend, tensors, .. } = self;
-        // A cache attached after some tensors were loaded lacks their hashes, so it cannot distinguish this tower from another.
+        // A cache attached after some tensors were loaded lacks their hashes, so it cannot distinguish this tower from
+        // another.
         let cache = cache.filter(|_| tensors.values().all(Option::is_some));
         let arithmetic = if int8 { INT8_ARITHMETIC } else { ARITHMETIC };
         let key = blake3::hash(format!("{arithmetic} {backend} {config:?} {tensors:?}").as_bytes());

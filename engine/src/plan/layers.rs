@@ -55,7 +55,8 @@ pub struct Adapter {
     pub scale: f32,
 }
 
-/// y\[rows, n_out\] = x\[rows, n_in\] · Wᵀ + b. Several checkpoint tensors that lie side by side may form one layer (q|k|v, gate|up).
+/// y\[rows, n_out\] = x\[rows, n_in\] · Wᵀ + b.
+/// Several checkpoint tensors that lie side by side may form one layer (q|k|v, gate|up).
 #[derive(Debug, Clone)]
 pub struct Linear {
     /// Weight \[n_out, n_in\].
@@ -210,7 +211,8 @@ pub struct VisionPlan {
 }
 
 impl VisionPlan {
-    /// Has the blocks compute in 8 bits, for which they must be frozen. The patch embedding and the projectors are a small part of the work.
+    /// Has the blocks compute in 8 bits, for which they must be frozen.
+    /// The patch embedding and the projectors are a small part of the work.
     pub fn use_int8(&mut self) {
         let linears = self.blocks.iter_mut().flat_map(|b| [&mut b.qkv, &mut b.out, &mut b.mlp.up, &mut b.mlp.down]);
         linears.enumerate().for_each(|(i, linear)| linear.weight.int8 = Some(i));

@@ -2,13 +2,14 @@
 
 use quorum_model::VisionConfig;
 
-/// Rows of the learned position table, with weights, for the patch at `position` (row, column) of a grid of `size` patches.
+/// Rows of the learned position table, with weights, for the patch at `position` (row, column) of a grid of `size`
+/// patches.
 pub fn learned(v: &VisionConfig, position: [usize; 2], size: [usize; 2]) -> Option<[(usize, f32); 4]> {
     (v.num_position_embeddings > 0).then(|| taps(v.position_grid(), position, size))
 }
 
-/// The four cells of a learned table of `side` × `side` around a patch's position when the table is stretched over `size` patches, corners
-/// on corners, with their bilinear weights, in the reference's order of roundings.
+/// The four cells of a learned table of `side` × `side` around a patch's position when the table is stretched over
+/// `size` patches, corners on corners, with their bilinear weights, in the reference's order of roundings.
 fn taps(side: usize, position: [usize; 2], size: [usize; 2]) -> [(usize, f32); 4] {
     let [rows, columns] = [0, 1].map(|axis| axis_taps(side, position[axis], size[axis]));
     [(0, 0), (0, 1), (1, 0), (1, 1)].map(|(i, j)| (rows[i].0 * side + columns[j].0, rows[i].1 * columns[j].1))

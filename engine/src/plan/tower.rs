@@ -26,8 +26,8 @@ pub fn tower(f: &mut Finder, c: &ModelConfig) -> Result<Option<VisionPlan>, Engi
     }))
 }
 
-/// Merge units (row, column) of a frame of `h` × `w` units in the order of the tower's rows, those of an attention window together; windows
-/// at the right and lower edge may be smaller.
+/// Merge units (row, column) of a frame of `h` × `w` units in the order of the tower's rows, those of an attention
+/// window together; windows at the right and lower edge may be smaller.
 pub fn windows(v: &VisionConfig, h: usize, w: usize) -> Vec<Vec<(usize, usize)>> {
     if v.window_size == 0 {
         return vec![raster(h, w).collect()];

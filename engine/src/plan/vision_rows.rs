@@ -1,5 +1,5 @@
-//! Rows of the vision tower for a list of images: their order, who attends to whom, 2-D rotary tables, taps of learned positions.
-//! No learned numbers. The order comes from the tower, the taps from its table of positions.
+//! Rows of the vision tower for a list of images: their order, who attends to whom, 2-D rotary tables, taps of learned
+//! positions. No learned numbers. The order comes from the tower, the taps from its table of positions.
 
 use crate::error::EngineError;
 use crate::kernels::packs::{PackRows, Run};
@@ -32,7 +32,8 @@ pub struct VisionRows {
 }
 
 impl VisionRows {
-    /// Lays out `images`; a grid that is empty, not divisible by the merge size or not as long as its patches is an error.
+    /// Lays out `images`; a grid that is empty, not divisible by the merge size or not as long as its patches is an
+    /// error.
     pub fn new(tower: &VisionPlan, images: &[&EncodedImage]) -> Result<Self, EngineError> {
         let mut rows = Self::default();
         for image in images {

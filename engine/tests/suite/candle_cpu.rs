@@ -1,6 +1,8 @@
-//! The `cpu` backend against the candle reference: log-probs, entropies and the gradients of every tensor on random packs.
+//! The `cpu` backend against the candle reference: log-probs, entropies and the gradients of every tensor on random
+//! packs.
 //!
-//! The two share no code below the request types: candle runs every completion as a sequence of its own and differentiates by itself.
+//! The two share no code below the request types: candle runs every completion as a sequence of its own and
+//! differentiates by itself.
 
 use crate::candle_support;
 use crate::oracle;

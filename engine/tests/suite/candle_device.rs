@@ -1,5 +1,5 @@
-//! The candle backend against the `cpu` backend on the CPU: logits, scores, gradients of every family, adapters and frozen parts, and the
-//! tokens that both sample. The code is that of the CUDA path; the device is not.
+//! The candle backend against the `cpu` backend on the CPU: logits, scores, gradients of every family, adapters and
+//! frozen parts, and the tokens that both sample. The code is that of the CUDA path; the device is not.
 
 use crate::candle_support;
 use crate::common;

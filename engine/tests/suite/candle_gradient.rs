@@ -1,4 +1,5 @@
-//! The candle reference's own gradient: no tensor is cut off from the graph, and each gradient matches finite differences in f64.
+//! The candle reference's own gradient: no tensor is cut off from the graph, and each gradient matches finite
+//! differences in f64.
 
 use crate::candle_support;
 use crate::oracle;

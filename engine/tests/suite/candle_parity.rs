@@ -1,4 +1,5 @@
-//! The candle reference against the published model: features, logits, log-probs and GRPO gradients computed by transformers.
+//! The candle reference against the published model: features, logits, log-probs and GRPO gradients computed by
+//! transformers.
 
 use crate::candle_support;
 use crate::oracle;
@@ -91,7 +92,8 @@ fn completion_log_probs_match_at_both_temperatures() {
     }
 }
 
-/// On-policy GRPO, loss = mean over completions of the mean over tokens of −ratio·advantage: its gradient by log-prob is −A / (n·tokens).
+/// On-policy GRPO, loss = mean over completions of the mean over tokens of −ratio·advantage: its gradient by log-prob
+/// is −A / (n·tokens).
 #[test]
 fn grpo_gradient_matches_tensor_by_tensor() {
     let fixture = Fixture::open();

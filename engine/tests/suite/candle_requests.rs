@@ -1,4 +1,5 @@
-//! Scores of the candle reference at the borders: forbidden tokens, temperatures, entropies, independence of completions, refused requests.
+//! Scores of the candle reference at the borders: forbidden tokens, temperatures, entropies, independence of
+//! completions, refused requests.
 
 use crate::candle_support;
 use crate::oracle;

@@ -1,4 +1,5 @@
-//! One model on several devices against the same model on one, all of them on the CPU: scores, gradients, tokens, and what each device holds.
+//! One model on several devices against the same model on one, all of them on the CPU: scores, gradients, tokens, and
+//! what each device holds.
 
 use crate::candle_support;
 use crate::common;

@@ -1,5 +1,6 @@
-//! Checkpoints as people have them give the logits transformers gives (`tests/fixtures/checkpoints/make.py`): keys and tensors that no module reads,
-//! windows that never hide a token, tied embeddings in every state of the files, rotary scalings.
+//! Checkpoints as people have them give the logits transformers gives (`tests/fixtures/checkpoints/make.py`): keys and
+//! tensors that no module reads, windows that never hide a token, tied embeddings in every state of the files, rotary
+//! scalings.
 
 use crate::common;
 

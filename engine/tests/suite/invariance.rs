@@ -1,4 +1,5 @@
-//! D1 and D2: a sample does not depend on batch, order or threads, and its log-probs are the training forward's, bit for bit.
+//! D1 and D2: a sample does not depend on batch, order or threads, and its log-probs are the training forward's, bit
+//! for bit.
 
 use crate::common;
 
@@ -140,7 +141,8 @@ fn responses_that_begin_alike_are_scored_as_they_are_alone() {
 #[test]
 fn responses_that_begin_alike_are_sampled_as_they_are_alone() {
     for (m, threads) in SHAPES.map(model_of).iter().zip([1, 2, 3, 2, 2]) {
-        // Two tokens to choose from: each step parts about half of those that were alike. The same prompt twice is two prompts.
+        // Two tokens to choose from: each step parts about half of those that were alike.
+        // The same prompt twice is two prompts.
         let mut groups = [m.request(0, 40, 12), m.request(0, 9, 12)];
         groups.iter_mut().for_each(|g| g.sampling.top_k = 2);
         groups[1].policy.temperature = 0.5;

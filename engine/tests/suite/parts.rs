@@ -1,5 +1,5 @@
-//! Frozen parts and adapters: what learns gets the gradient it would get in full training, what does not costs none, and every bit of the
-//! forward pass is the same in rollout, scoring and training.
+//! Frozen parts and adapters: what learns gets the gradient it would get in full training, what does not costs none,
+//! and every bit of the forward pass is the same in rollout, scoring and training.
 
 use crate::common;
 

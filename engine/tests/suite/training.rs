@@ -1,4 +1,5 @@
-//! Gradients and the optimiser: every tensor is trained, differences agree, results do not depend on threads, state can be restored.
+//! Gradients and the optimiser: every tensor is trained, differences agree, results do not depend on threads, state can
+//! be restored.
 
 use crate::common;
 

@@ -1,5 +1,5 @@
-//! Broadcasts a large byte stream from rank 0 with double buffering: while one half of the device buffer is being sent, the
-//! other is filled or drained. The bytes are not verified here.
+//! Broadcasts a large byte stream from rank 0 with double buffering: while one half of the device buffer is being sent,
+//! the other is filled or drained. The bytes are not verified here.
 
 use super::{BYTE, Communicator, at};
 use crate::collective::CollectiveError;
@@ -17,7 +17,8 @@ pub enum Way<'a> {
     Take(&'a mut dyn FnMut(&[u8])),
 }
 
-/// Sends or receives `total` bytes, which must be the same on all ranks. The group's deadline, counted from `start`, covers the whole call.
+/// Sends or receives `total` bytes, which must be the same on all ranks.
+/// The group's deadline, counted from `start`, covers the whole call.
 ///
 /// # Errors
 /// A rank is late or lost, or the device fails; the group has ended.

@@ -79,7 +79,8 @@ impl Device {
         self.driver.check("cuMemsetD8Async", unsafe { (self.driver.fill)(to, 0, bytes, self.stream) })
     }
 
-    /// Queues a copy to offset `at`, before the operations that follow. The driver has read pageable memory, such as a slice's, by the time it returns.
+    /// Queues a copy to offset `at`, before the operations that follow.
+    /// The driver has read pageable memory, such as a slice's, by the time it returns.
     ///
     /// # Errors
     /// As for `zero`.

@@ -1,5 +1,6 @@
 //! The CUDA driver and NCCL functions that Quorum calls directly, loaded from the system's libraries on first use.
-//! The types are cudarc's; its loader is not used, because it does not look for `libnccl.so.2` and panics where there is no library.
+//! The types are cudarc's; its loader is not used, because it does not look for `libnccl.so.2` and panics where there
+//! is no library.
 
 use super::error::GpuError;
 use cudarc::driver::sys::{CUcontext, CUdevice, CUdeviceptr, CUstream};
@@ -35,7 +36,8 @@ macro_rules! table {
             fn load() -> Result<Self, GpuError> {
                 let library = open(&$names)?;
                 let table = Self {
-                    // SAFETY: the symbol has this signature in every release of the library since the one the constants here name.
+                    // SAFETY: the symbol has this signature in every release of the library since the one the constants
+                    // here name.
                     $($field: *unsafe { library.get($symbol) }.map_err(|e| {
                         GpuError::NoFunction { library: $names[0], reason: e.to_string() }
                     })?,)*

@@ -1,5 +1,5 @@
-//! NCCL communicators, with one GPU per rank. They are non-blocking: every wait polls until a deadline and then aborts, so a
-//! lost or missing rank causes an error instead of a hang. The libraries are loaded at run time.
+//! NCCL communicators, with one GPU per rank. They are non-blocking: every wait polls until a deadline and then aborts,
+//! so a lost or missing rank causes an error instead of a hang. The libraries are loaded at run time.
 //!
 //! NCCL does not report which rank is late. With two ranks it is the other one; with more, the coordinator names them.
 
@@ -114,7 +114,8 @@ impl Communicator {
         }
         let mut group = Self { functions, handle: std::ptr::null_mut(), device, rank, world, timeout };
         let mut config = configuration();
-        // SAFETY: writes the communicator; the device's context is current on this thread; NCCL copies the configuration.
+        // SAFETY: writes the communicator; the device's context is current on this thread; NCCL copies the
+        // configuration.
         let code = unsafe { (functions.init)(&mut group.handle, world as c_int, unique, rank as c_int, &mut config) };
         let formed = group.settle(FORM, start, code);
         formed.inspect_err(|_| group.abort())?;
@@ -220,8 +221,8 @@ impl Communicator {
         Ok(())
     }
 
-    /// Leaves a group whose work is done on all ranks, after flushing this rank's pending sends, which an abort could lose.
-    /// The group's deadline, counted from `start`, applies here too.
+    /// Leaves a group whose work is done on all ranks, after flushing this rank's pending sends, which an abort could
+    /// lose. The group's deadline, counted from `start`, applies here too.
     ///
     /// # Errors
     /// As for `call`; the group has ended all the same.
@@ -237,12 +238,14 @@ impl Communicator {
         Ok(())
     }
 
-    /// Ends the communicator with its kernels on the device, so that no other rank waits for this one. Later calls are errors.
+    /// Ends the communicator with its kernels on the device, so that no other rank waits for this one.
+    /// Later calls are errors.
     pub fn abort(&mut self) {
         self.end(self.functions.abort);
     }
 
-    /// Runs `with` on a separate thread, because it may wait for NCCL's threads. On timeout the buffer is leaked, as it may still be in use.
+    /// Runs `with` on a separate thread, because it may wait for NCCL's threads.
+    /// On timeout the buffer is leaked, as it may still be in use.
     fn end(&mut self, with: unsafe extern "C" fn(ncclComm_t) -> Code) {
         let handle = std::mem::replace(&mut self.handle, std::ptr::null_mut()) as usize;
         if handle == 0 {

@@ -1,4 +1,7 @@
-"""The files of a checkpoint, written in the background. The learner adds the manifest and gives the directory its name."""
+"""The files of a checkpoint, written in the background.
+
+The learner adds the manifest and gives the directory its name.
+"""
 
 import hashlib
 import json

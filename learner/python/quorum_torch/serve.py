@@ -142,7 +142,10 @@ def _floats(data: bytes) -> Tensor:
 
 
 def serve(requests: Channel, checkpoints: Channel, device: str) -> None:
-    """Answers until the learner is gone. It stays after an error, so that other ranks do not report errors of their own."""
+    """Answers until the learner is gone.
+
+    It stays after an error, so that other ranks do not report errors of their own.
+    """
     rank = Rank(device, checkpoints)
     while True:
         try:

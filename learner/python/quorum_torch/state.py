@@ -54,7 +54,10 @@ class State:
             weight.grad = None
 
     def step(self, rate: float, steps: int) -> tuple[float | None, bool]:
-        """Takes Adam's step after `steps` earlier ones. Returns the gradient's norm, if finite, and if it was clipped."""
+        """Takes Adam's step after `steps` earlier ones.
+
+        Returns the gradient's norm, if finite, and if it was clipped.
+        """
         # A tensor that was not used still decays and follows its momentum.
         grads = local(torch.zeros_like(w) if w.grad is None else w.grad for w in self.trainable.values())
         self.clear()

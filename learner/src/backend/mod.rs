@@ -1,4 +1,5 @@
-//! The boundary to whatever holds the weights and computes gradients. Batches, objectives, the schedule and commits stay on this side of it.
+//! The boundary to whatever holds the weights and computes gradients.
+//! Batches, objectives, the schedule and commits stay on this side of it.
 
 pub(crate) mod native;
 pub(crate) mod torch;
@@ -19,13 +20,15 @@ use std::time::Duration;
 
 /// All ranks make the same calls in the same order, also those that have no packs.
 pub(crate) trait Backend {
-    /// Takes weights, optimiser and teacher from the first of `named` that verifies on every rank, else from the start model. Returns their step.
+    /// Takes weights, optimiser and teacher from the first of `named` that verifies on every rank, else from the start
+    /// model. Returns their step.
     fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError>;
 
     /// Log-probs of this rank's packs. A reference without weights of its own is the policy.
     fn score(&mut self, cx: Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError>;
 
-    /// Scores `packs`, asks `objective` for dL/dlogp of each, and adds the gradient. Numbers that are not finite are [`EngineError::NotFinite`].
+    /// Scores `packs`, asks `objective` for dL/dlogp of each, and adds the gradient.
+    /// Numbers that are not finite are [`EngineError::NotFinite`].
     fn backward(
         &mut self,
         cx: Context<'_>,
@@ -36,7 +39,8 @@ pub(crate) trait Backend {
     /// Drops the gradient.
     fn clear(&mut self) -> Result<(), LearnerError>;
 
-    /// Clips the gradient and takes one AdamW step. Also returns the time spent communicating with other ranks, if it is measured separately.
+    /// Clips the gradient and takes one AdamW step.
+    /// Also returns the time spent communicating with other ranks, if it is measured separately.
     fn step(&mut self, cx: Context<'_>, part: &Part, rate: f32) -> Result<(StepStats, Duration), LearnerError>;
 
     /// Moves a teacher's weights towards the policy's.
@@ -45,7 +49,8 @@ pub(crate) trait Backend {
     /// Prepares the weights for publishing as version `cx.step`, and returns their digest.
     fn seal(&mut self, cx: Context<'_>) -> Result<String, LearnerError>;
 
-    /// Hands the sealed version to the coordinator. A teacher goes first, so that it is there whenever the version's leases are granted.
+    /// Hands the sealed version to the coordinator.
+    /// A teacher goes first, so that it is there whenever the version's leases are granted.
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError>;
 
     /// Writes the checkpoint of `cx.step`, or begins to. The one before it is finished.

@@ -69,7 +69,8 @@ impl Backend for Native {
     fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         let config = cx.config;
         let owned = self.zero.owned();
-        // Free the old state first, or a rollback would hold two copies. Zeros use no memory until written, and are the start model's moments.
+        // Free the old state first, or a rollback would hold two copies.
+        // Zeros use no memory until written, and are the start model's moments.
         self.weights = Default::default();
         self.reference = Default::default();
         self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine(e))?;

@@ -1,5 +1,5 @@
-//! Checkpoints of format 2, the torch backend's: f32 weights as safetensors shards, which `export` reads without Python, and Adam's moments as files of
-//! `torch.distributed.checkpoint`. Any number of ranks can load them.
+//! Checkpoints of format 2, the torch backend's: f32 weights as safetensors shards, which `export` reads without
+//! Python, and Adam's moments as files of `torch.distributed.checkpoint`. Any number of ranks can load them.
 
 use super::{Entry, Origin, State, check_files, first_usable, open};
 use crate::error::LearnerError;

@@ -1,4 +1,5 @@
-//! Writing a checkpoint: temporary directory → files, each durable → directory → MANIFEST.json with sizes and digests → rename → parent directory.
+//! Writing a checkpoint: temporary directory → files, each durable → directory → MANIFEST.json with sizes and digests →
+//! rename → parent directory.
 
 use super::{
     CheckpointError, Contents, Entry, MANIFEST, MOMENTS, Manifest, OPTIMIZER, STATE, State, TEACHER, Written, damaged,
@@ -18,7 +19,8 @@ use std::path::{Path, PathBuf};
 /// Files that the moments of a large model are written to at once.
 const STRETCHES: usize = 8;
 
-/// Writes `run_dir/checkpoints/step-NNNNNN`. One that is there already was never committed (or is this very one again) and is replaced.
+/// Writes `run_dir/checkpoints/step-NNNNNN`. One that is there already was never committed (or is this very one again)
+/// and is replaced.
 ///
 /// # Errors
 /// Names the file that could not be written; nothing under the final name has changed then.
@@ -34,7 +36,8 @@ pub fn write(run_dir: &Path, held: Contents<'_>, optim: OptimState<'_>) -> Resul
     draft.finish(held, moments)
 }
 
-/// A checkpoint while it is written. One that gets no name leaves nothing behind: a disk that is full must not get fuller.
+/// A checkpoint while it is written. One that gets no name leaves nothing behind: a disk that is full must not get
+/// fuller.
 pub(crate) struct Draft {
     parent: PathBuf,
     pub(super) temporary: PathBuf,

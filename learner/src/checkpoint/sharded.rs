@@ -1,5 +1,6 @@
-//! Checkpoints of several ranks: each writes the moments of its stretch, `optimizer-00002-of-00004.safetensors` with the flat tensors `m` and `v`;
-//! rank 0 writes the rest, and the manifest when all are done. The run directory is one that all ranks see.
+//! Checkpoints of several ranks: each writes the moments of its stretch, `optimizer-00002-of-00004.safetensors` with
+//! the flat tensors `m` and `v`; rank 0 writes the rest, and the manifest when all are done. The run directory is one
+//! that all ranks see.
 
 use super::draft::Draft;
 use super::{Contents, Entry, Written, damaged, measure};

@@ -1,7 +1,9 @@
-//! Communication between learner ranks, behind one small trait. Every implementation delegates the algorithms to a library.
+//! Communication between learner ranks, behind one small trait.
+//! Every implementation delegates the algorithms to a library.
 //!
-//! All ranks make the same calls in the same order, with matching arguments. A call returns a result, or fails at its deadline or as
-//! soon as the run no longer needs this process. After an error the group is unusable and must be formed again.
+//! All ranks make the same calls in the same order, with matching arguments. A call returns a result, or fails at its
+//! deadline or as soon as the run no longer needs this process. After an error the group is unusable and must be formed
+//! again.
 
 #[cfg(feature = "mpi")]
 mod mpi;
@@ -22,7 +24,8 @@ use std::ops::Range;
 /// Elements that are never split between two ranks; a multiple of what the optimiser's kernels take at once.
 pub const BLOCK: usize = 4096;
 
-/// Splits `total` flat parameters into one range per rank, each with the same number of whole blocks. The last ranges may be shorter or empty.
+/// Splits `total` flat parameters into one range per rank, each with the same number of whole blocks.
+/// The last ranges may be shorter or empty.
 pub fn shares(total: usize, world: usize) -> Vec<Range<usize>> {
     let share = total.div_ceil(BLOCK).div_ceil(world.max(1)) * BLOCK;
     (0..world).map(|rank| (rank * share).min(total)..((rank + 1) * share).min(total)).collect()
@@ -40,7 +43,8 @@ pub trait Collective {
     fn world(&self) -> usize;
 
     /// Sums `input` (the same length on every rank) over all ranks; `out` gets the stretch `ranges[rank]` of the sum.
-    /// `ranges` holds one stretch a rank, the same on every rank, in order and without overlap. The order of addition is the library's.
+    /// `ranges` holds one stretch a rank, the same on every rank, in order and without overlap.
+    /// The order of addition is the library's.
     ///
     /// # Errors
     /// A rank is lost or late, or the arguments do not fit.
@@ -51,14 +55,16 @@ pub trait Collective {
         out: &mut [f32],
     ) -> Result<(), CollectiveError>;
 
-    /// Copies every rank's shard of `params` to all ranks: afterwards `params[ranges[r]]` holds rank r's values everywhere.
+    /// Copies every rank's shard of `params` to all ranks: afterwards `params[ranges[r]]` holds rank r's values
+    /// everywhere.
     ///
     /// # Errors
     /// As for `reduce_scatter`.
     fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError>;
 
-    /// `send[r]` goes to rank r, and `receive[r]` is what rank r sent here. Both hold one slice a rank; lengths are agreed on beforehand
-    /// (what rank a sends to b is as long as what b receives from a; it may be empty). The own part is copied.
+    /// `send[r]` goes to rank r, and `receive[r]` is what rank r sent here. Both hold one slice a rank; lengths are
+    /// agreed on beforehand (what rank a sends to b is as long as what b receives from a; it may be empty). The own
+    /// part is copied.
     ///
     /// # Errors
     /// As for `reduce_scatter`.
@@ -76,7 +82,8 @@ pub trait Collective {
     /// As for `reduce_scatter`.
     fn barrier(&mut self, name: &str) -> Result<(), CollectiveError>;
 
-    /// Ends the group so that no other rank waits for this one. Called once, after an error of any kind; must not block.
+    /// Ends the group so that no other rank waits for this one.
+    /// Called once, after an error of any kind; must not block.
     fn abort(&mut self, why: &str);
 
     /// Whether this process can be part of a new group after the old one ended (otherwise it must be started anew).

@@ -1,5 +1,5 @@
-//! Ranks over MPI: the library's non-blocking collectives, polled under a deadline. Buffers that the library still writes to after a call was given
-//! up are never freed, and a group that broke ends its processes: MPI has no way back.
+//! Ranks over MPI: the library's non-blocking collectives, polled under a deadline. Buffers that the library still
+//! writes to after a call was given up are never freed, and a group that broke ends its processes: MPI has no way back.
 
 mod waiting;
 
@@ -117,7 +117,8 @@ impl Collective for Mpi {
             let own = lengths.get(self.rank).map_or(0, |n| *n as usize);
             let (back, sum) =
                 self.staged(CALL, started, send, own, vec![lengths], |s, r, t, comm, request| unsafe {
-                    // SAFETY: the buffers hold the sum of the lengths, and the own length, f32 values; they live until the request completes.
+                    // SAFETY: the buffers hold the sum of the lengths, and the own length, f32 values; they live until
+                    // the request completes.
                     ffi::MPI_Ireduce_scatter(s, r, t[0], ffi::RSMPI_FLOAT, ffi::RSMPI_SUM, comm, request)
                 })?;
             send = back;

@@ -1,4 +1,5 @@
-//! Worker and learner on the candle backend (on the CPU), whole and in two parts, against both on our own kernels: the same step, to a tolerance.
+//! Worker and learner on the candle backend (on the CPU), whole and in two parts, against both on our own kernels: the
+//! same step, to a tolerance.
 
 use crate::learning;
 

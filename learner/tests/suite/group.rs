@@ -1,4 +1,5 @@
-//! Learners of several ranks, as threads of this process: the sums are those of one rank, each holds its part of the optimiser, and a lost rank is named.
+//! Learners of several ranks, as threads of this process: the sums are those of one rank, each holds its part of the
+//! optimiser, and a lost rank is named.
 
 use crate::learning;
 use crate::ranks;

@@ -113,7 +113,8 @@ fn dropped_and_quarantined_groups_move_nothing() {
     let start = params_digest(&checkpoint().load_weights().unwrap());
     assert_eq!(outcome.digest(0), start, "nothing to learn leaves the weights as they are");
     assert_eq!((outcome.metric(0, "groups_dropped"), outcome.metric(0, "groups_zero_variance")), (1.0, 2.0));
-    // Under majority vote, unboxed answers give no reward signal. A step that trains no token has no token metrics, but still makes a version.
+    // Under majority vote, unboxed answers give no reward signal. A step that trains no token has no token metrics, but
+    // still makes a version.
     config.rollout.reward = RewardSource::Majority;
     let outcome = one_step(&config, &items, 1);
     assert_eq!((outcome.metric(0, "groups_dropped"), outcome.metric(0, "tokens")), (3.0, 0.0));
@@ -296,8 +297,8 @@ fn a_group_in_several_passes_has_the_same_gradient() {
     config.objective.beta = 0.05;
     config.optim.gradient_batches = 1;
     config.optim.grad_clip = 0.0;
-    // A part that is split into as many passes as it has sequences, into some, and not at all; large epsilon: Adam's first step does not turn
-    // rounding of near-zero gradients into signs.
+    // A part that is split into as many passes as it has sequences, into some, and not at all; large epsilon: Adam's
+    // first step does not turn rounding of near-zero gradients into signs.
     config.optim.epsilon = 1.0;
     config.optim.learning_rate = 1.0;
     let items = sample(&config);

@@ -1,5 +1,5 @@
-//! A contrastive model with only the tokens that a run's captions use. SigLIP 2's 256,000 token embeddings are half of its weights, and its
-//! tokenizer takes 400 MB, so workers get neither.
+//! A contrastive model with only the tokens that a run's captions use.
+//! SigLIP 2's 256,000 token embeddings are half of its weights, and its tokenizer takes 400 MB, so workers get neither.
 
 use super::{CONFIG, Checkpoint};
 use crate::error::ModelError;
@@ -39,7 +39,8 @@ impl Pruned {
 }
 
 impl Checkpoint {
-    /// The same contrastive model, with embeddings for these tokens alone. Its processor numbers them from 0, and refuses captions with others.
+    /// The same contrastive model, with embeddings for these tokens alone.
+    /// Its processor numbers them from 0, and refuses captions with others.
     ///
     /// # Errors
     /// The model is not contrastive, or there are no tokens.

@@ -1,4 +1,5 @@
-//! A run's settings written into the side files, so that any program that loads them prompts and decodes as the run did.
+//! A run's settings written into the side files, so that any program that loads them prompts and decodes as the run
+//! did.
 
 use super::Checkpoint;
 use crate::error::ModelError;
@@ -45,7 +46,8 @@ impl Checkpoint {
         Ok(files)
     }
 
-    /// The same checkpoint with the generation settings of a greedy evaluation. Penalties and sampling settings are dropped: no run applies them.
+    /// The same checkpoint with the generation settings of a greedy evaluation.
+    /// Penalties and sampling settings are dropped: no run applies them.
     ///
     /// # Errors
     /// generation_config.json is not a JSON object.

@@ -1,4 +1,5 @@
-//! Reads and checks `config.json`: flat (hub), nested with `rope_scaling` (transformers 4.5x) and nested with `rope_parameters` (5.x).
+//! Reads and checks `config.json`: flat (hub), nested with `rope_scaling` (transformers 4.5x) and nested with
+//! `rope_parameters` (5.x).
 
 mod delta;
 mod quantized;
@@ -24,7 +25,8 @@ impl ModelConfig {
     /// Reads the text of a `config.json`, flat or nested.
     ///
     /// # Errors
-    /// Names the key and what it should be: unsupported family, activation or rope, sizes that do not divide, ids outside the vocabulary.
+    /// Names the key and what it should be: unsupported family, activation or rope, sizes that do not divide, ids
+    /// outside the vocabulary.
     pub fn from_json(json: impl AsRef<[u8]>) -> Result<Self, ModelError> {
         let map = parse_object(FILE, json.as_ref())?;
         let root = Object::new(FILE, "", &map);
@@ -86,7 +88,8 @@ fn elements(config: &ModelConfig) -> u128 {
     config.spec().tensors().fold(0, |sum, tensor| sum.saturating_add(product(&tensor.shape)))
 }
 
-/// Reads a special token id of a vision-language model. If the key is absent and its default is outside the vocabulary, the model has no such token.
+/// Reads a special token id of a vision-language model.
+/// If the key is absent and its default is outside the vocabulary, the model has no such token.
 fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Result<Option<u32>, ModelError> {
     match root.token(key)? {
         Some(id) if id as usize >= vocab_size => {

@@ -18,7 +18,8 @@ pub enum RopeScaling {
         high_freq_factor: f64,
         original_max_positions: f64,
     },
-    /// YaRN (Peng et al. 2023): pairs are blended by how often they turn within the original context, and cos and sin grow by `attention_factor`.
+    /// YaRN (Peng et al. 2023): pairs are blended by how often they turn within the original context, and cos and sin
+    /// grow by `attention_factor`.
     Yarn {
         factor: f64,
         attention_factor: f64,
@@ -37,7 +38,8 @@ impl RopeScaling {
             Self::None => plain,
             Self::Linear { factor } => plain / factor,
             Self::Llama3 { factor, low_freq_factor: low, high_freq_factor: high, original_max_positions } => {
-                // Rotations within the original context: above `high` the frequency is unchanged, below `low` it is stretched.
+                // Rotations within the original context: above `high` the frequency is unchanged, below `low` it is
+                // stretched.
                 let turns = original_max_positions * plain / TAU;
                 let keep = ((turns - low) / (high - low)).clamp(0.0, 1.0);
                 (1.0 - keep) * plain / factor + keep * plain

@@ -1,4 +1,5 @@
-//! Why a GGUF file cannot be imported, sorted by what helps: the same file again, another file of the model, or another model.
+//! Why a GGUF file cannot be imported, sorted by what helps: the same file again, another file of the model, or another
+//! model.
 
 /// What stands behind the file's name in the message.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

@@ -1,5 +1,6 @@
-//! SigLIP (with SigLIP 2 at a fixed image size) and CLIP: an image encoder and a text encoder whose embeddings are compared. They generate
-//! nothing and are never trained; they vote. In the model's description, the text encoder stands in for the decoder.
+//! SigLIP (with SigLIP 2 at a fixed image size) and CLIP: an image encoder and a text encoder whose embeddings are
+//! compared. They generate nothing and are never trained; they vote. In the model's description, the text encoder
+//! stands in for the decoder.
 
 use super::vision::{MAX_PATCH, activation, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};
@@ -54,7 +55,8 @@ const fn family(model_type: &'static str, activation: Activation, patch_size: us
     }
 }
 
-/// CLIP reads text causally, has a class token and projects both embeddings. SigLIP pads text, and pools patches by attention.
+/// CLIP reads text causally, has a class token and projects both embeddings.
+/// SigLIP pads text, and pools patches by attention.
 pub(crate) fn is_clip(tower: &Tower) -> bool {
     tower.design.name == CLIP.model_type
 }

@@ -1,4 +1,5 @@
-//! InternVL3 as transformers has it (`-hf`): a ViT with a class token and layer scale on square tiles, a pixel shuffle and an MLP, then a Qwen2 decoder.
+//! InternVL3 as transformers has it (`-hf`): a ViT with a class token and layer scale on square tiles, a pixel shuffle
+//! and an MLP, then a Qwen2 decoder.
 
 use super::vision::{MAX_PATCH, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, qwen2};

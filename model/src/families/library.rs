@@ -1,5 +1,5 @@
-//! Families that only PyTorch and inference servers compute. Their tensors are those of the checkpoint's files, and their images go to the checkpoint's
-//! own processor, unless they have the tower of a family that we compute.
+//! Families that only PyTorch and inference servers compute. Their tensors are those of the checkpoint's files, and
+//! their images go to the checkpoint's own processor, unless they have the tower of a family that we compute.
 
 use super::{Arithmetic, Decoder, DecoderDefaults, Family, HeadDim, Tower, qwen3_5, qwen3_vl};
 

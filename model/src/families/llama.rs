@@ -1,4 +1,5 @@
-//! Llama-style text (SmolLM2, TinyLlama, Llama 3): no biases unless `attention_bias` asks for them. Frequencies of rope may be scaled.
+//! Llama-style text (SmolLM2, TinyLlama, Llama 3): no biases unless `attention_bias` asks for them.
+//! Frequencies of rope may be scaled.
 
 use super::{Arithmetic, Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
 

@@ -1,5 +1,5 @@
-//! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts ([`crate::spec`]), and what GGUF
-//! calls them.
+//! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts
+//! ([`crate::spec`]), and what GGUF calls them.
 
 pub(crate) mod contrastive;
 mod decoder;
@@ -74,7 +74,8 @@ impl Family {
         CONTRASTIVE.iter().any(|family| family.model_type == self.model_type)
     }
 
-    /// Whether images go as they are to the checkpoint's processor, in the server and in the torch learner. Our prompts then have one token an image.
+    /// Whether images go as they are to the checkpoint's processor, in the server and in the torch learner.
+    /// Our prompts then have one token an image.
     pub fn has_own_processor(&self) -> bool {
         self.arithmetic == Arithmetic::Library && self.tower.is_none()
     }
@@ -84,8 +85,8 @@ impl Family {
         FAMILIES.map(|family| family.model_type).join(", ")
     }
 
-    /// What the names of the vision encoder's tensors start with at the hub; `None` for text families. A projector may lie elsewhere: see
-    /// [`crate::spec::ModelSpec::vision_names`].
+    /// What the names of the vision encoder's tensors start with at the hub; `None` for text families.
+    /// A projector may lie elsewhere: see [`crate::spec::ModelSpec::vision_names`].
     pub fn vision_prefix(&self) -> Option<&'static str> {
         self.tower.as_ref().map(|tower| tower.prefix)
     }
@@ -94,8 +95,8 @@ impl Family {
 /// RMSNorm, grouped-query attention with rope and SwiGLU, as in all families, and what differs.
 #[derive(Debug, PartialEq)]
 pub struct Decoder {
-    /// What the names of its tensors start with at the hub, e.g. `model.` before `layers.0.…`, `embed_tokens.weight`, `norm.weight`.
-    /// `lm_head.weight` has no prefix in any family.
+    /// What the names of its tensors start with at the hub, e.g. `model.` before `layers.0.…`, `embed_tokens.weight`,
+    /// `norm.weight`. `lm_head.weight` has no prefix in any family.
     pub prefix: &'static str,
     pub bias: Bias,
     pub head_dim: HeadDim,
@@ -107,7 +108,8 @@ pub struct Decoder {
     pub interleaved_rope: bool,
     /// Switches that would change the arithmetic and that the engine does not have: they must be off.
     pub refused: &'static [&'static str],
-    /// As in Qwen3.5: Gated DeltaNet in most layers, gated attention with partial rope in the others, and norms that scale by 1 + w.
+    /// As in Qwen3.5: Gated DeltaNet in most layers, gated attention with partial rope in the others, and norms that
+    /// scale by 1 + w.
     pub hybrid: bool,
     pub defaults: DecoderDefaults,
 }
@@ -132,8 +134,8 @@ pub enum HeadDim {
     Quotient,
 }
 
-/// What a key has that config.json leaves out: the defaults of the configuration classes of transformers 5.23. Versions 4.45 to 4.49 write a
-/// nested configuration without the keys that equal them.
+/// What a key has that config.json leaves out: the defaults of the configuration classes of transformers 5.23.
+/// Versions 4.45 to 4.49 write a nested configuration without the keys that equal them.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct DecoderDefaults {
     pub vocab_size: usize,
@@ -168,7 +170,8 @@ impl DecoderDefaults {
     };
 }
 
-/// Patch embedding, blocks with attention and an MLP, and a merger of neighbouring patches, as in all towers, and what differs.
+/// Patch embedding, blocks with attention and an MLP, and a merger of neighbouring patches, as in all towers, and what
+/// differs.
 #[derive(Debug, PartialEq)]
 pub struct Tower {
     /// Reads and describes the tower, by the fields below.
@@ -188,7 +191,8 @@ pub struct Tower {
     pub learned_positions: bool,
     /// Further mergers (norm after the merge) feed early decoder layers.
     pub deepstack: bool,
-    /// The file calls the tower's width `embed_dim` and the decoder's `hidden_size`, and gives the MLP's width as `mlp_ratio`.
+    /// The file calls the tower's width `embed_dim` and the decoder's `hidden_size`, and gives the MLP's width as
+    /// `mlp_ratio`.
     pub embed_dim: bool,
     /// Inside the blocks' MLP, if the file is silent.
     pub activation: Activation,

@@ -1,5 +1,5 @@
-//! Qwen2.5-VL: a ViT with RMSNorm and SwiGLU whose blocks attend inside windows, except a few that see the whole frame; 2-D rope, one merger.
-//! The decoder is Qwen2-VL's.
+//! Qwen2.5-VL: a ViT with RMSNorm and SwiGLU whose blocks attend inside windows, except a few that see the whole frame;
+//! 2-D rope, one merger. The decoder is Qwen2-VL's.
 
 use super::{Activation, Arithmetic, Family, Tower, TowerDefaults, TowerMlp, qwen_vision, qwen2_vl};
 

@@ -1,5 +1,5 @@
-//! Qwen2-VL: a ViT with LayerNorm, a two-layer MLP with the quick GELU and full attention inside a frame, 2-D rope, one merger.
-//! The decoder is Qwen2's with three axes of positions.
+//! Qwen2-VL: a ViT with LayerNorm, a two-layer MLP with the quick GELU and full attention inside a frame, 2-D rope, one
+//! merger. The decoder is Qwen2's with three axes of positions.
 
 use super::{
     Activation, Arithmetic, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp,

@@ -1,4 +1,5 @@
-//! Qwen3 text, dense: every head of q and k is normed before rope, and the heads together need not be as wide as the residual stream.
+//! Qwen3 text, dense: every head of q and k is normed before rope, and the heads together need not be as wide as the
+//! residual stream.
 
 use super::{Arithmetic, Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
 

@@ -1,6 +1,6 @@
-//! Qwen3-VL, dense: a ViT with LayerNorm and the tanh GELU, learned positions (interpolated to the image's grid) besides 2-D rope, one merger,
-//! and further mergers ("deepstack") whose outputs are added to the image tokens' states behind the decoder's first layers.
-//! The decoder is Qwen3's with three axes of positions that take turns.
+//! Qwen3-VL, dense: a ViT with LayerNorm and the tanh GELU, learned positions (interpolated to the image's grid)
+//! besides 2-D rope, one merger, and further mergers ("deepstack") whose outputs are added to the image tokens' states
+//! behind the decoder's first layers. The decoder is Qwen3's with three axes of positions that take turns.
 
 use super::{
     Activation, Arithmetic, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp,

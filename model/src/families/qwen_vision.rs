@@ -1,4 +1,5 @@
-//! The vision tower that the Qwen-VL families share: its keys in config.json, and its parts. Each family's [`Tower`] describes the differences.
+//! The vision tower that the Qwen-VL families share: its keys in config.json, and its parts.
+//! Each family's [`Tower`] describes the differences.
 
 use super::vision::{MAX_MERGE, MAX_PATCH, activation};
 use super::{Activation, Tower, TowerDefaults, VisionDesign};

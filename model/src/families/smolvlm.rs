@@ -1,5 +1,5 @@
-//! SmolVLM and Idefics3, for still images: a SigLIP encoder on square tiles, a pixel shuffle and one linear layer, then a Llama decoder with
-//! sequential positions.
+//! SmolVLM and Idefics3, for still images: a SigLIP encoder on square tiles, a pixel shuffle and one linear layer, then
+//! a Llama decoder with sequential positions.
 
 use super::vision::{MAX_MERGE, MAX_PATCH, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};

@@ -6,7 +6,8 @@ use crate::error::ModelError;
 use crate::json::Object;
 use crate::spec::{Linear, Mlp, Norm, VisionSpec};
 
-/// Pixels a patch may be wide, and patches a merged cell or a moment may be: an image is at least one merged cell large.
+/// Pixels a patch may be wide, and patches a merged cell or a moment may be: an image is at least one merged cell
+/// large.
 pub(super) const MAX_PATCH: usize = 256;
 pub(super) const MAX_MERGE: usize = 16;
 

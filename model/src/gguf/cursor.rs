@@ -1,4 +1,5 @@
-//! Values of a GGUF file, read little-endian from bytes that are not trusted: nothing is allocated and nothing panics, whatever they claim.
+//! Values of a GGUF file, read little-endian from bytes that are not trusted: nothing is allocated and nothing panics,
+//! whatever they claim.
 
 use crate::error::GgufError;
 

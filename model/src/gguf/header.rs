@@ -1,5 +1,5 @@
-//! Header of a GGUF file, version 2 or 3: metadata and where each tensor lies. Every count, length and offset is checked against the
-//! file before it is used.
+//! Header of a GGUF file, version 2 or 3: metadata and where each tensor lies.
+//! Every count, length and offset is checked against the file before it is used.
 
 use super::cursor::Cursor;
 use super::quant::{self, Quant};

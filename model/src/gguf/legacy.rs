@@ -51,7 +51,8 @@ pub(super) fn q8_0(block: &[u8; 34], out: &mut [f32; 32]) {
     }
 }
 
-/// Scale, 16 bytes of two indices into a fixed table each. K-quantised models have it where rows are no multiple of 256.
+/// Scale, 16 bytes of two indices into a fixed table each.
+/// K-quantised models have it where rows are no multiple of 256.
 pub(super) fn iq4_nl(block: &[u8; 18], out: &mut [f32; 32]) {
     const TABLE: [i8; 16] = [-127, -104, -83, -65, -49, -35, -22, -10, 1, 13, 25, 38, 53, 69, 89, 113];
     let scale = half(block, 0);

@@ -53,7 +53,8 @@ pub struct Imported {
 /// tokenizer_config.json and safetensors (sharded when large). Memory: the tokenizer and a few rows of one tensor.
 ///
 /// # Errors
-/// Names the file and what is damaged, missing or not supported in it. `dir` appears whole or not at all; it must not exist, or be empty.
+/// Names the file and what is damaged, missing or not supported in it.
+/// `dir` appears whole or not at all; it must not exist, or be empty.
 pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, ModelError> {
     let first = map(file)?;
     let blame = |problem: GgufError| ModelError::gguf(file, problem);
@@ -96,8 +97,8 @@ fn map(file: &Path) -> Result<Mmap, ModelError> {
         let source = std::io::Error::new(std::io::ErrorKind::IsADirectory, "it is a directory; give a .gguf file");
         return Err(ModelError::io(file, "import", source));
     }
-    // SAFETY: the mapping is read-only and private to this import; as for safetensors, only a writer that truncates the file meanwhile
-    // would end the process with SIGBUS.
+    // SAFETY: the mapping is read-only and private to this import; as for safetensors, only a writer that truncates the
+    // file meanwhile would end the process with SIGBUS.
     unsafe { Mmap::map(&handle) }.map_err(|e| ModelError::io(file, "map", e))
 }
 

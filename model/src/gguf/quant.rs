@@ -1,4 +1,5 @@
-//! Element types of GGUF tensors: their block sizes, and the way back to float32. The formulas are ggml's, term by term.
+//! Element types of GGUF tensors: their block sizes, and the way back to float32.
+//! The formulas are ggml's, term by term.
 
 use super::{kquant, legacy};
 use half::{bf16, f16};

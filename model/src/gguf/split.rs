@@ -1,4 +1,5 @@
-//! Models split over several GGUF files (`split.count`). All parts are read as one file, or the error names the missing ones and how to merge them.
+//! Models split over several GGUF files (`split.count`).
+//! All parts are read as one file, or the error names the missing ones and how to merge them.
 
 use super::header::Gguf;
 use super::value::Metadata;

@@ -1,4 +1,5 @@
-//! Which GGUF tensor becomes which Hugging Face tensor, and its values row by row. Nothing is dequantised before it is written.
+//! Which GGUF tensor becomes which Hugging Face tensor, and its values row by row.
+//! Nothing is dequantised before it is written.
 
 use super::header::{Gguf, Stored};
 use super::rope;
@@ -112,7 +113,8 @@ fn block(s: &Shapes, layer: usize) -> Vec<TensorSpec> {
 }
 
 impl Planned<'_> {
-    /// The row of the file that is row `row` here. In a head of size d, the file has row `2j + half` where the hub has `half·d/2 + j`.
+    /// The row of the file that is row `row` here.
+    /// In a head of size d, the file has row `2j + half` where the hub has `half·d/2 + j`.
     fn source_row(&self, row: usize) -> usize {
         match self.interleaved {
             None => row,

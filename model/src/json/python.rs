@@ -1,5 +1,6 @@
-//! JSON as Python's `json` writes it, where NaN, Infinity and -Infinity are numbers. They are stored as marked strings, so that unused keys may
-//! hold them, a key that must be a number is rejected by name, and rewriting the file preserves them.
+//! JSON as Python's `json` writes it, where NaN, Infinity and -Infinity are numbers. They are stored as marked strings,
+//! so that unused keys may hold them, a key that must be a number is rejected by name, and rewriting the file preserves
+//! them.
 
 use serde_json::{Map, Value};
 

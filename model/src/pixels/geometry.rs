@@ -5,7 +5,8 @@ use crate::error::ModelError;
 /// Longest side over shortest side beyond which the reference refuses an image.
 const MAX_ASPECT: f64 = 200.0;
 
-/// The (height, width) an image is resized to: multiples of `factor` (patch × merge), area within the two bounds in pixels, aspect ratio nearly preserved.
+/// The (height, width) an image is resized to: multiples of `factor` (patch × merge), area within the two bounds in
+/// pixels, aspect ratio nearly preserved.
 ///
 /// # Errors
 /// An empty image, or one whose sides differ by more than 200 times.

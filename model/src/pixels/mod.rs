@@ -1,4 +1,5 @@
-//! Images as the reference processor sees them: colour conversion, target size, tiles, PIL's resize, patches. Decoding files is the data crate's.
+//! Images as the reference processor sees them: colour conversion, target size, tiles, PIL's resize, patches.
+//! Decoding files is the data crate's.
 
 mod color;
 mod geometry;

@@ -9,7 +9,8 @@ use image::RgbImage;
 pub struct EncodedImage {
     /// Patches along time, height and width, before merging.
     pub grid: [usize; 3],
-    /// `[t·h·w, channels·temporal·patch·patch]` row-major; rows are ordered by merge window (window row, window column, row, column inside).
+    /// `[t·h·w, channels·temporal·patch·patch]` row-major; rows are ordered by merge window (window row, window column,
+    /// row, column inside).
     pub patches: Patches,
 }
 
@@ -31,7 +32,8 @@ impl EncodedImage {
         (by.tiling.is_none() && by.target_size(size.0, size.1).ok()? == size).then_some(image)
     }
 
-    /// Its key in the cache of the tower whose hash is `tower`. It covers the resized pixels and how they are normalised and cut.
+    /// Its key in the cache of the tower whose hash is `tower`.
+    /// It covers the resized pixels and how they are normalised and cut.
     pub fn key(&self, tower: &Key) -> Key {
         let bytes = |numbers: &[f32]| Vec::from_iter(numbers.iter().flat_map(|x| x.to_le_bytes()));
         let mut hasher = blake3::Hasher::new_keyed(tower.as_bytes());
@@ -47,7 +49,8 @@ impl EncodedImage {
     }
 }
 
-/// The values of an image's patches. A processor's output is stored as pixels, an eighth of the size, because the learner holds every augmentation of a step.
+/// The values of an image's patches. A processor's output is stored as pixels, an eighth of the size, because the
+/// learner holds every augmentation of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Patches(Held);
 

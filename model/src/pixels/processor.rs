@@ -10,7 +10,8 @@ use crate::spec::ImageLayout;
 use image::RgbImage;
 use std::sync::Arc;
 
-/// Bounds on untrusted settings: small images are enlarged to `min_pixels`, so that one decides how much memory an image takes.
+/// Bounds on untrusted settings: small images are enlarged to `min_pixels`, so that one decides how much memory an
+/// image takes.
 const MAX_PIXELS: usize = 1 << 40;
 const MAX_MIN_PIXELS: usize = 1 << 24;
 
@@ -49,7 +50,8 @@ pub struct ImageProcessor {
 }
 
 impl ImageProcessor {
-    /// Reads `preprocessor_config.json`, or `processor_config.json` of transformers 5, which nests the same under `image_processor`.
+    /// Reads `preprocessor_config.json`, or `processor_config.json` of transformers 5, which nests the same under
+    /// `image_processor`.
     ///
     /// # Errors
     /// Names the key: an operation we do not do, inconsistent bounds, or sizes that differ from the vision tower's.
@@ -167,7 +169,8 @@ impl ImageProcessor {
         self.tiling.map(|tiling| tiling.split)
     }
 
-    /// If it cuts no tiles, or fewer than its checkpoint says: the settings that make transformers' processor do the same.
+    /// If it cuts no tiles, or fewer than its checkpoint says: the settings that make transformers' processor do the
+    /// same.
     pub fn untiled_settings(&self) -> Option<serde_json::Value> {
         self.tiling?.fewer_tiles()
     }
@@ -185,7 +188,8 @@ impl ImageProcessor {
         self.encode_crops(image).map(|mut crops| crops.swap_remove(crops.len() - 1))
     }
 
-    /// The image's tiles, if any, then the whole of it. They are resized here, and normalised and cut when their patches are read.
+    /// The image's tiles, if any, then the whole of it.
+    /// They are resized here, and normalised and cut when their patches are read.
     ///
     /// # Errors
     /// As for [`smart_resize`].
@@ -207,7 +211,8 @@ fn resample(c: &Object, number: u8, name: &str) -> Result<(), ModelError> {
     }
 }
 
-/// Normalised value of every grey level per channel, in the reference's order of roundings. `mean` and `std` are the defaults.
+/// Normalised value of every grey level per channel, in the reference's order of roundings.
+/// `mean` and `std` are the defaults.
 fn levels(c: &Object, mean: [f32; 3], std: [f32; 3]) -> Result<[[f32; 256]; 3], ModelError> {
     let mean = triple(c, "image_mean", mean)?;
     let std = triple(c, "image_std", std)?;

@@ -1,4 +1,5 @@
-//! Bilinear, bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass, rounding to u8, the other pass.
+//! Bilinear, bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass,
+//! rounding to u8, the other pass.
 
 #[cfg_attr(not(target_arch = "x86_64"), path = "resize/no_wide.rs")]
 mod wide;
@@ -26,7 +27,8 @@ pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage
     resize(image, width, height, BICUBIC)
 }
 
-/// The same with any filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much as the width.
+/// The same with any filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much
+/// as the width.
 pub(super) fn resize_with(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbImage {
     let in_w = image.width() as usize;
     let in_h = image.height() as usize;
@@ -119,7 +121,8 @@ fn taps(from: usize, to: usize, (kernel, support): Filter) -> Vec<Taps> {
     (0..to)
         .map(|i| {
             let center = (i as f64 + 0.5) * scale;
-            // `as usize` truncates towards zero and clamps negatives, which is what the reference's casts and checks do.
+            // `as usize` truncates towards zero and clamps negatives, which is what the reference's casts and checks
+            // do.
             let first = (center - support + 0.5) as usize;
             let end = ((center + support + 0.5) as usize).min(from);
             let raw: Vec<f64> = (first..end).map(|x| kernel((x as f64 - center + 0.5) * (1.0 / stretch))).collect();

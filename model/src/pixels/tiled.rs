@@ -1,4 +1,5 @@
-//! An image as square tiles and a thumbnail of the whole, with the sizes and roundings of transformers' image processors.
+//! An image as square tiles and a thumbnail of the whole, with the sizes and roundings of transformers' image
+//! processors.
 
 use super::resize::{BICUBIC, BILINEAR, LANCZOS, resize_with};
 use crate::config::VisionConfig;
@@ -18,7 +19,8 @@ enum Rule {
     Cover(usize),
     /// InternVL: it is nearest to the image's aspect ratio among those of so many tiles, at least and at most.
     Aspect(usize, usize),
-    /// Contrastive models see no tiles. The image is stretched to the square, or its shorter side is resized to `shortest` and its middle cut out.
+    /// Contrastive models see no tiles. The image is stretched to the square, or its shorter side is resized to
+    /// `shortest` and its middle cut out.
     Square { shortest: Option<usize>, bilinear: bool },
 }
 
@@ -65,7 +67,8 @@ impl Tiling {
         Ok(Self { rule, tile, seen: tile, split: most > 1, is_limited: false })
     }
 
-    /// The same for SigLIP and CLIP. `crops` is the default for cropping (true for CLIP), which the settings may override.
+    /// The same for SigLIP and CLIP. `crops` is the default for cropping (true for CLIP), which the settings may
+    /// override.
     pub fn read_square(c: &Object, vision: &VisionConfig, crops: bool) -> Result<Self, ModelError> {
         let edge = |key: &str, of: &str| match c.object(key, "")? {
             None => Ok(224),

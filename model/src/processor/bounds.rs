@@ -5,11 +5,12 @@ use crate::error::ModelError;
 use quorum_core::config::DataSection;
 
 impl Processor {
-    /// The same processor with its bounds replaced by `data.min_pixels` and `data.max_pixels`, where they are not 0, and without
-    /// tiles or with fewer, as `data.tiles` and `data.max_tiles` say. A text model has neither.
+    /// The same processor with its bounds replaced by `data.min_pixels` and `data.max_pixels`, where they are not 0,
+    /// and without tiles or with fewer, as `data.tiles` and `data.max_tiles` say. A text model has neither.
     ///
     /// # Errors
-    /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that sees tiles.
+    /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that
+    /// sees tiles.
     pub fn with_bounds(mut self, section: &DataSection) -> Result<Self, ModelError> {
         if self.own_tokens.is_some() && (section.min_pixels > 0 || section.max_pixels > 0) {
             let problem = "data.min_pixels and data.max_pixels do not apply to this model, whose own processor sizes its images; set both to 0";

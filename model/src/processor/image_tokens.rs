@@ -1,4 +1,5 @@
-//! The tokens that stand for an image: the chat template writes one, and the model's image layout determines its expansion.
+//! The tokens that stand for an image: the chat template writes one, and the model's image layout determines its
+//! expansion.
 
 use super::{EncodedPrompt, Processor, blind};
 use crate::error::ModelError;
@@ -43,12 +44,14 @@ impl Processor {
         Ok(frame.into_iter().flat_map(repeated).collect())
     }
 
-    /// The ids of a prompt as the chat template wrote them, one token an image: for servers, which expand them themselves.
+    /// The ids of a prompt as the chat template wrote them, one token an image: for servers, which expand them
+    /// themselves.
     pub fn unexpanded_ids(&self, prompt: &EncodedPrompt) -> Vec<u32> {
         let mut out = Vec::new();
         let mut rest = &prompt.ids[..];
         for image in &prompt.images {
-            // With or without tiles, an image starts with the first id of its untiled form and ends with that form's remaining ids.
+            // With or without tiles, an image starts with the first id of its untiled form and ends with that form's
+            // remaining ids.
             let whole = self.image_ids(&Crops { grid: image.grid, tiles: [0, 0] }).unwrap_or_default();
             let Some(start) = rest.iter().position(|id| Some(id) == whole.first()) else { break };
             let end = &whole[usize::from(matches!(self.layout, ImageLayout::Tiled { .. }))..];

@@ -1,5 +1,5 @@
-//! How long a prompt will be, from its text and the sizes of its images alone: no pixel is touched. For planning, and for finding prompts that
-//! a model cannot take before a run begins.
+//! How long a prompt will be, from its text and the sizes of its images alone: no pixel is touched.
+//! For planning, and for finding prompts that a model cannot take before a run begins.
 
 use super::Processor;
 use crate::error::ModelError;
@@ -16,10 +16,12 @@ pub struct PromptLength {
 }
 
 impl Processor {
-    /// The length of what [`Processor::encode_prompt`] makes of `text` and images of these (width, height), also where that is too long for the model.
+    /// The length of what [`Processor::encode_prompt`] makes of `text` and images of these (width, height), also where
+    /// that is too long for the model.
     ///
     /// # Errors
-    /// Marks and images differ in number, an image has an impossible shape, or the text does not render as a prompt with these images.
+    /// Marks and images differ in number, an image has an impossible shape, or the text does not render as a prompt
+    /// with these images.
     pub fn prompt_length(&self, text: &str, images: &[(u32, u32)]) -> Result<PromptLength, ModelError> {
         self.prompt_length_with_system(None, text, images)
     }

@@ -3,7 +3,8 @@
 use quorum_core::config::{TemplateSection, Thinking};
 use serde_json::{Map, Value};
 
-/// Variables of the chat template that are a choice of the run, not of the checkpoint. Templates ignore those they do not know.
+/// Variables of the chat template that are a choice of the run, not of the checkpoint.
+/// Templates ignore those they do not know.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TemplateOptions {
     /// System turn before every prompt; `None` leaves it to the template (some have a default one).

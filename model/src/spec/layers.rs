@@ -26,7 +26,8 @@ impl Tensor {
     }
 }
 
-/// y = x·Wᵀ + b. Modules that read the same input (q, k and v; gate and up) are one layer: their rows follow each other.
+/// y = x·Wᵀ + b. Modules that read the same input (q, k and v; gate and up) are one layer: their rows follow each
+/// other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Linear {
     pub weights: Vec<Tensor>,

@@ -1,5 +1,5 @@
-//! A model described by its parts. A family writes the description; the parameter layout, the engine's plan and the memory estimate are read
-//! from it, so a tensor's name and shape are defined only once.
+//! A model described by its parts. A family writes the description; the parameter layout, the engine's plan and the
+//! memory estimate are read from it, so a tensor's name and shape are defined only once.
 
 mod contrast;
 mod layers;
@@ -94,8 +94,9 @@ impl VisionSpec {
 pub enum ImageLayout {
     /// One grid of patches, as close to the image's own size as the pixel bounds allow.
     Dynamic,
-    /// Square tiles and a thumbnail of the whole image, each a pass of the encoder. `markup` writes the text of an image with the given rows and columns
-    /// of tiles, with one image token for each pass. `by_aspect`: the grid is the one nearest to the image's aspect ratio, not the one that covers it.
+    /// Square tiles and a thumbnail of the whole image, each a pass of the encoder. `markup` writes the text of an
+    /// image with the given rows and columns of tiles, with one image token for each pass. `by_aspect`: the grid is the
+    /// one nearest to the image's aspect ratio, not the one that covers it.
     Tiled { markup: fn([usize; 2]) -> String, by_aspect: bool },
 }
 

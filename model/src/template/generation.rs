@@ -1,5 +1,6 @@
-//! `{% generation %}` … `{% endgeneration %}`, which marks the assistant's output in training templates. transformers renders the inside as it is, in a scope
-//! of its own, and so does `{% with %}`. Only the two keywords are exchanged; comments, raw blocks and strings are left alone.
+//! `{% generation %}` … `{% endgeneration %}`, which marks the assistant's output in training templates. transformers
+//! renders the inside as it is, in a scope of its own, and so does `{% with %}`. Only the two keywords are exchanged;
+//! comments, raw blocks and strings are left alone.
 
 const EXCHANGED: [(&str, &str); 2] = [("generation", "with"), ("endgeneration", "endwith")];
 

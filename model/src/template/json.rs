@@ -107,7 +107,8 @@ impl Style {
         }
     }
 
-    /// JSON string with only the escapes JSON demands; the two encoders agree on them except for DEL, which neither escapes.
+    /// JSON string with only the escapes JSON demands; the two encoders agree on them except for DEL, which neither
+    /// escapes.
     fn quoted(&self, s: &str) -> String {
         let text = Json::from(s).to_string();
         if !self.ensure_ascii || text.is_ascii() {

@@ -10,9 +10,9 @@ const MAX_SOURCE: usize = 1 << 20;
 /// The file that is a template.
 const RAW: &str = "chat_template.jinja";
 
-/// The chat template, from the first file that has one. Vision-language models (`vision`) have it with their processor, as in transformers:
-/// processor_config.json, chat_template.json, chat_template.jinja, tokenizer_config.json; text models with their tokenizer:
-/// chat_template.jinja, tokenizer_config.json, chat_template.json.
+/// The chat template, from the first file that has one. Vision-language models (`vision`) have it with their processor,
+/// as in transformers: processor_config.json, chat_template.json, chat_template.jinja, tokenizer_config.json; text
+/// models with their tokenizer: chat_template.jinja, tokenizer_config.json, chat_template.json.
 ///
 /// # Errors
 /// A file is damaged (the error names it), or no file has a template.

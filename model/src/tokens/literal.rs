@@ -1,7 +1,9 @@
-//! Text of users and data sets must not act as control tokens: a special token spelled out in it is tokenised as the characters it is made of.
+//! Text of users and data sets must not act as control tokens: a special token spelled out in it is tokenised as the
+//! characters it is made of.
 //!
-//! [`shield`] marks such spellings before a conversation is rendered; [`LiteralEncoder`] then tokenises the rendered text so that only what
-//! the template itself wrote becomes special. Conversations without such spellings never come here and are tokenised as in the reference.
+//! [`shield`] marks such spellings before a conversation is rendered; [`LiteralEncoder`] then tokenises the rendered
+//! text so that only what the template itself wrote becomes special. Conversations without such spellings never come
+//! here and are tokenised as in the reference.
 
 use crate::error::ModelError;
 use serde_json::{Map, Value};
@@ -12,7 +14,8 @@ const MARK: char = '\u{FDD0}';
 /// Encloses the stand-in of a special token the template wrote.
 const ALIAS: char = '\u{FDD1}';
 
-/// The messages with [`MARK`] inside every special spelling, or `None` if there is none. Roles and part types are left alone.
+/// The messages with [`MARK`] inside every special spelling, or `None` if there is none.
+/// Roles and part types are left alone.
 ///
 /// # Errors
 /// The text holds one of the two characters that this module uses.

@@ -1,4 +1,5 @@
-//! What special tokens are for: which end an answer, which are never part of one. Read from the checkpoint's side files.
+//! What special tokens are for: which end an answer, which are never part of one.
+//! Read from the checkpoint's side files.
 
 use crate::config::ModelConfig;
 use crate::error::ModelError;
@@ -71,8 +72,8 @@ pub(super) fn stop_tokens(
     Ok(stop)
 }
 
-/// Ids that are never sampled, ascending: turn and image marks, bos, pad and unknown, every special token where the family forbids them, and ids
-/// without a token; never one that stops.
+/// Ids that are never sampled, ascending: turn and image marks, bos, pad and unknown, every special token where the
+/// family forbids them, and ids without a token; never one that stops.
 pub(super) fn forbidden_tokens(
     config: &ModelConfig,
     tokenizer: &Tokenizer,

@@ -12,11 +12,11 @@ const RESIDUAL_SCALE: f64 = 0.5;
 const RESIDUAL: [&str; 5] =
     ["self_attn.o_proj.weight", "attn.proj.weight", "down_proj.weight", "mlp.fc2.weight", "mlp.linear_fc2.weight"];
 
-/// Fresh weights as a flat buffer: matrices N(0, 1/fan_in), half that deviation where they write into the residual stream,
-/// the embeddings of tokens and positions N(0, 0.02²), norms 1, biases 0.
+/// Fresh weights as a flat buffer: matrices N(0, 1/fan_in), half that deviation where they write into the residual
+/// stream, the embeddings of tokens and positions N(0, 0.02²), norms 1, biases 0.
 ///
-/// Small models leave the plateau before they read images several times sooner with this than with N(0, 0.02²) throughout.
-/// A tensor's values depend only on the seed, its name and its size, not on its position in the layout.
+/// Small models leave the plateau before they read images several times sooner with this than with N(0, 0.02²)
+/// throughout. A tensor's values depend only on the seed, its name and its size, not on its position in the layout.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
     let spec = config.spec();
     let layout = Layout::of(config);

@@ -1,4 +1,5 @@
-//! One tensor as it lies in a file or came over the wire: little-endian bytes of a known type, widened piece by piece where it is needed.
+//! One tensor as it lies in a file or came over the wire: little-endian bytes of a known type, widened piece by piece
+//! where it is needed.
 
 use super::SaveDtype;
 use half::f16;
@@ -37,7 +38,8 @@ impl<'a> RawTensor<'a> {
         self.bytes
     }
 
-    /// Widens `out.len()` elements from element `from` on; every conversion is exact. Elements past the end are left alone.
+    /// Widens `out.len()` elements from element `from` on; every conversion is exact.
+    /// Elements past the end are left alone.
     pub fn read(&self, from: usize, out: &mut [f32]) {
         let bytes = self.bytes.get(from * self.dtype.size()..).unwrap_or_default();
         match self.dtype {

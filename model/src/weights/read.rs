@@ -1,4 +1,5 @@
-//! Reads safetensors (single or sharded; f32, f16, bf16). Headers are untrusted: every claim is checked before anything is allocated for it.
+//! Reads safetensors (single or sharded; f32, f16, bf16).
+//! Headers are untrusted: every claim is checked before anything is allocated for it.
 
 use super::RawTensor;
 use super::files::weight_files;
@@ -21,12 +22,14 @@ const PIECE: usize = 1 << 20;
 /// Threads that widen at most; more do not read memory faster.
 const MAX_THREADS: usize = 8;
 
-/// Loads the weights of a checkpoint directory: `model.safetensors`, or the shards `model.safetensors.index.json` names.
+/// Loads the weights of a checkpoint directory: `model.safetensors`, or the shards `model.safetensors.index.json`
+/// names.
 ///
 /// `tied` allows an `lm_head.weight` that the layout does not have: it is the embedding where the files hold no other.
 ///
 /// # Errors
-/// One error that names the file and the tensors: missing, duplicate, of another shape or type, not finite; or a damaged file.
+/// One error that names the file and the tensors: missing, duplicate, of another shape or type, not finite; or a
+/// damaged file.
 pub fn load_model(dir: &Path, layout: &Layout, tied: bool) -> Result<Vec<f32>, ModelError> {
     StoredWeights::open(dir, layout, tied)?.load_prefixed("", layout)
 }
@@ -49,8 +52,9 @@ pub fn load_buffers(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<V
 }
 
 impl StoredWeights {
-    /// Maps the files of a checkpoint directory and checks that they hold the tensors of `layout`, under the hub's names or another tool's.
-    /// What else they hold is not read, and named in [`Self::notes`]. `tied`: see [`load_model`].
+    /// Maps the files of a checkpoint directory and checks that they hold the tensors of `layout`, under the hub's
+    /// names or another tool's. What else they hold is not read, and named in [`Self::notes`]. `tied`: see
+    /// [`load_model`].
     ///
     /// # Errors
     /// As for [`load_model`], but for values that are not finite.
@@ -95,8 +99,8 @@ impl StoredWeights {
         &self.notes
     }
 
-    /// Whether the files of `dir` hold an output matrix whose values differ from the embedding's, although the model of `layout` ties them.
-    /// Both are read only up to the first difference. Returns false if the files cannot be read.
+    /// Whether the files of `dir` hold an output matrix whose values differ from the embedding's, although the model of
+    /// `layout` ties them. Both are read only up to the first difference. Returns false if the files cannot be read.
     pub(crate) fn heads_differ(dir: &Path, layout: &Layout) -> bool {
         let Some(embedding) = layout.entries().iter().find(|e| e.name.ends_with("embed_tokens.weight")) else {
             return false;
@@ -152,7 +156,8 @@ impl StoredWeights {
         self.tensor(&entry.name)
     }
 
-    /// Loads a flat buffer for `layout`, which may be a subset of the layout it was opened with. Several threads convert to f32.
+    /// Loads a flat buffer for `layout`, which may be a subset of the layout it was opened with.
+    /// Several threads convert to f32.
     ///
     /// # Errors
     /// Values that are not finite, or a buffer that does not fit in memory.
@@ -160,7 +165,8 @@ impl StoredWeights {
         self.load_prefixed("", layout)
     }
 
-    /// Reads every byte of the files once, in order, hands it to `sink`, and keeps none. Values of `layout` must be finite.
+    /// Reads every byte of the files once, in order, hands it to `sink`, and keeps none.
+    /// Values of `layout` must be finite.
     ///
     /// # Errors
     /// Names the first tensor, in the order of `layout`, with values that are not finite.
@@ -189,8 +195,8 @@ impl StoredWeights {
         bad.map_or(Ok(()), |entry| Err(self.not_finite("", entry)))
     }
 
-    /// Looks at no more than about `budget` bytes for values that are not finite: all of them where they are fewer, else pieces of every tensor,
-    /// evenly spaced, its ends among them. Returns the bytes looked at.
+    /// Looks at no more than about `budget` bytes for values that are not finite: all of them where they are fewer,
+    /// else pieces of every tensor, evenly spaced, its ends among them. Returns the bytes looked at.
     ///
     /// # Errors
     /// Names a tensor with values that are not finite.
@@ -258,7 +264,8 @@ impl StoredWeights {
         Some(RawTensor::new(found.dtype, self.files.get(found.file)?.1.get(found.bytes.clone())?))
     }
 
-    /// Loads a flat buffer for `layout`, all of whose tensors must be present under `prefix`. Several threads convert to f32.
+    /// Loads a flat buffer for `layout`, all of whose tensors must be present under `prefix`.
+    /// Several threads convert to f32.
     fn load_prefixed(&self, prefix: &str, layout: &Layout) -> Result<Vec<f32>, ModelError> {
         // The sizes match the files, so a failed allocation means too little memory, not a bad configuration.
         let bytes = layout.total().saturating_mul(size_of::<f32>());

@@ -1,4 +1,5 @@
-//! Maps safetensors files one after another, validates their headers, and finally reports missing tensors. Does not check the values.
+//! Maps safetensors files one after another, validates their headers, and finally reports missing tensors.
+//! Does not check the values.
 
 use super::SaveDtype;
 use super::files::{damage, reject_duplicate_keys};
@@ -42,8 +43,8 @@ impl Reader {
         shape: &ShapeLookup<'_, 'l>,
     ) -> Result<(), ModelError> {
         let file = File::open(path).map_err(|e| ModelError::io(path, "open", e))?;
-        // SAFETY: the mapping is read-only. A writer that truncates the file meanwhile would end the process with SIGBUS;
-        // our own writers replace files by rename and never change one in place.
+        // SAFETY: the mapping is read-only. A writer that truncates the file meanwhile would end the process with
+        // SIGBUS; our own writers replace files by rename and never change one in place.
         let bytes = unsafe { Mmap::map(&file) }.map_err(|e| ModelError::io(path, "map", e))?;
         if let Some(what) = not_the_file(bytes.get(..64.min(bytes.len())).unwrap_or_default()) {
             return Err(ModelError::weights(path, what));

@@ -1,4 +1,5 @@
-//! How weights are cut into files that ranks write and hash side by side. Digests in ledgers and checkpoints of format 2 depend on it.
+//! How weights are cut into files that ranks write and hash side by side.
+//! Digests in ledgers and checkpoints of format 2 depend on it.
 
 use super::StoredWeights;
 use crate::layout::{Entry, Layout};
@@ -17,7 +18,8 @@ pub struct Shard<'a> {
     pub range: Range<usize>,
 }
 
-/// The files `STEM-…` of a layout, whatever the precision and the number of ranks: about 64, and fewer for a tiny model.
+/// The files `STEM-…` of a layout, whatever the precision and the number of ranks: about 64, and fewer for a tiny
+/// model.
 pub fn shards<'a>(stem: &str, layout: &'a Layout) -> Vec<Shard<'a>> {
     let size = layout.total().div_ceil(64).max(1 << 18);
     let runs: Vec<&[Entry]> = layout.entries().chunk_by(|a, b| a.range.start / size == b.range.start / size).collect();

@@ -1,4 +1,5 @@
-//! Writes flat buffers as safetensors: exact f32 for checkpoints, f32/f16/bf16 (sharded when large) for model directories.
+//! Writes flat buffers as safetensors: exact f32 for checkpoints, f32/f16/bf16 (sharded when large) for model
+//! directories.
 
 use crate::durable::{WriteError, write_file};
 use crate::error::ModelError;
@@ -96,12 +97,14 @@ impl Default for ShardLimit {
 /// Writes one flat buffer as exact f32 under the layout's names. The file is durable on return.
 ///
 /// # Errors
-/// The buffer's length differs from the layout's, a value is not finite, or the file cannot be written. An existing file stays intact.
+/// The buffer's length differs from the layout's, a value is not finite, or the file cannot be written.
+/// An existing file stays intact.
 pub fn save_safetensors(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelError> {
     save_buffers(path, layout, &[("", flat)])
 }
 
-/// Writes several flat buffers of one layout into one file. Each buffer's tensors carry its prefix, e.g. `("m.", m)`, `("v.", v)`.
+/// Writes several flat buffers of one layout into one file.
+/// Each buffer's tensors carry its prefix, e.g. `("m.", m)`, `("v.", v)`.
 ///
 /// # Errors
 /// As for [`save_safetensors`].

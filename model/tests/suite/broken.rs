@@ -1,4 +1,5 @@
-//! A table of broken inputs: each gives one clear error line that names the thing; none panics, hangs or allocates without bound.
+//! A table of broken inputs: each gives one clear error line that names the thing; none panics, hangs or allocates
+//! without bound.
 
 use crate::fixture;
 use quorum_model::{Checkpoint, ModelConfig, ModelError};

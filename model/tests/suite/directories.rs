@@ -1,4 +1,5 @@
-//! Directories as people have them: what is not quite a model is refused with what to do, and what transformers reads is read.
+//! Directories as people have them: what is not quite a model is refused with what to do, and what transformers reads
+//! is read.
 
 use crate::fixture;
 use crate::weights::{Tensors, tensors, write};

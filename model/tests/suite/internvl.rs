@@ -1,4 +1,5 @@
-//! InternVL's tiles in prompts and exports. The engine's parity test holds its token ids and pixels against transformers.
+//! InternVL's tiles in prompts and exports. The engine's parity test holds its token ids and pixels against
+//! transformers.
 
 use crate::fixture;
 use image::RgbImage;

@@ -1,4 +1,5 @@
-//! Published vision-language configurations as ten versions of transformers write them (`tests/fixtures/saved_configs/make.py`).
+//! Published vision-language configurations as ten versions of transformers write them
+//! (`tests/fixtures/saved_configs/make.py`).
 
 use crate::fixture;
 use quorum_model::{Layout, ModelConfig};

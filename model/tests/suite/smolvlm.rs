@@ -1,4 +1,5 @@
-//! SmolVLM's tiles, prompts and saved settings. The engine's parity test holds its token ids and pixels against transformers.
+//! SmolVLM's tiles, prompts and saved settings.
+//! The engine's parity test holds its token ids and pixels against transformers.
 
 use crate::fixture;
 use image::RgbImage;

@@ -1,4 +1,5 @@
-//! Special tokens and the text of users, other kinds of tokenizer, where templates are found, and the options a run may pass to them.
+//! Special tokens and the text of users, other kinds of tokenizer, where templates are found, and the options a run may
+//! pass to them.
 
 use crate::{FIXTURES, fixture, json, rgb};
 use quorum_model::{Checkpoint, TemplateOptions};
@@ -201,7 +202,8 @@ fn a_sentencepiece_tokenizer_works() {
     let open = 264;
     let close = 265;
     let i = 266;
-    // The first piece gets the visible space; what has no piece becomes bytes; the file's truncation to 4 is not obeyed.
+    // The first piece gets the visible space; what has no piece becomes bytes; the file's truncation to 4 is not
+    // obeyed.
     assert_eq!(processor.encode_text("ab ab é").unwrap(), [space_ab, space_ab, space, byte(0xc3), byte(0xa9)]);
     assert_eq!(processor.decode(&[space_ab, space, byte(0xc3), byte(0xa9)], true).unwrap(), " ab é");
     // After <s> there is no such space.

@@ -91,7 +91,8 @@ impl RelayCache {
         self.changed.subscribe()
     }
 
-    /// Whether a stream of `total` bytes can be relayed. Size never rules out a version, which can be served from its weights.
+    /// Whether a stream of `total` bytes can be relayed.
+    /// Size never rules out a version, which can be served from its weights.
     pub fn keeps(&self, stream: Stream, total: u64) -> bool {
         let large = total > IN_MEMORY && self.dir.is_none();
         self.open && self.inside().fanout > 0 && !(large && stream == Stream::Frozen)
@@ -143,7 +144,8 @@ fn newest(stream: Stream) -> u64 {
     stream.version().unwrap_or(u64::MAX)
 }
 
-/// A sink that caches a stream. If it is dropped before the transfer finishes, its readers must switch to another source.
+/// A sink that caches a stream. If it is dropped before the transfer finishes, its readers must switch to another
+/// source.
 pub struct Tee {
     cache: RelayCache,
     passive: bool,
@@ -162,7 +164,8 @@ impl Tee {
         }
     }
 
-    /// Marks the transfer as complete and verified. `weights` is the resulting version, or `None` for the frozen weights.
+    /// Marks the transfer as complete and verified.
+    /// `weights` is the resulting version, or `None` for the frozen weights.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
         let Some(cached) = self.cached.take() else { return };
         let precision = self.cache.inside().precision;

@@ -148,7 +148,8 @@ fn address(listen: &str, wrong: &dyn Fn(String) -> WorkerError) -> Result<Socket
     found.next().ok_or_else(|| wrong("the name has no address".to_owned()))
 }
 
-/// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from the same CA.
+/// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from
+/// the same CA.
 fn tls(
     link: &LinkOptions,
     client_auth: bool,

@@ -1,4 +1,5 @@
-//! The Relay service: serves cached streams, even while they are still arriving. Clients trust only the coordinator's digest, not the relay's.
+//! The Relay service: serves cached streams, even while they are still arriving.
+//! Clients trust only the coordinator's digest, not the relay's.
 
 use super::cache::RelayCache;
 use super::stream::{CachedStream, Read};

@@ -1,5 +1,5 @@
-//! One cached stream, readable while it arrives. The last chunk is withheld until the digest is verified, so an honest relay
-//! never serves a complete stream of wrong bytes.
+//! One cached stream, readable while it arrives. The last chunk is withheld until the digest is verified, so an honest
+//! relay never serves a complete stream of wrong bytes.
 
 use bytes::Bytes;
 use quorum_cluster::weights::{PolicyVersion, Shards, Stream};
@@ -13,7 +13,8 @@ use tokio::sync::watch;
 
 /// Maximum bytes per outgoing chunk.
 pub const CHUNK: u64 = 1 << 20;
-/// Streams up to this many bytes are buffered in memory while they arrive. Larger ones go to a file, if a directory is configured.
+/// Streams up to this many bytes are buffered in memory while they arrive.
+/// Larger ones go to a file, if a directory is configured.
 pub const IN_MEMORY: u64 = 64 << 20;
 
 enum Store {

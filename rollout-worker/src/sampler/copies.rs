@@ -1,4 +1,5 @@
-//! On-disk copies of weight versions. This worker's servers share one copy per version, which lasts while any of them uses it.
+//! On-disk copies of weight versions. This worker's servers share one copy per version, which lasts while any of them
+//! uses it.
 
 use crate::options::host;
 use anyhow::Context;

@@ -1,4 +1,5 @@
-//! What differs between kinds of servers: request and response formats, and weight loading. Validation is shared (`server.rs`).
+//! What differs between kinds of servers: request and response formats, and weight loading.
+//! Validation is shared (`server.rs`).
 
 use super::copies::Copy;
 use super::http::{CallError, Http};
@@ -173,7 +174,8 @@ impl Wrong {
         }
     }
 
-    /// Reclassifies the error of a weight update: after a 5xx, the model may be half loaded, and loading again may not repair it.
+    /// Reclassifies the error of a weight update: after a 5xx, the model may be half loaded, and loading again may not
+    /// repair it.
     pub fn midway(self) -> Self {
         match self {
             Self::Passing(reason) if reason.contains("status 5") => Self::Invalid(reason),
@@ -188,8 +190,8 @@ pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, 
 }
 
 impl DialectSpec {
-    /// Loads an adapter, replacing one of that name: the server would reread that one from its old files, which may be gone. vLLM's `load_inplace` is
-    /// no substitute, because it makes every later batch reread the files.
+    /// Loads an adapter, replacing one of that name: the server would reread that one from its old files, which may be
+    /// gone. vLLM's `load_inplace` is no substitute, because it makes every later batch reread the files.
     pub async fn load_adapter(&self, http: &Http, name: &str, copy: &Copy) -> Result<(), Wrong> {
         let (route, _, missing) = self.adapters;
         let body = json!({"lora_name": name, "lora_path": copy.dir().to_string_lossy()});

@@ -1,5 +1,5 @@
-//! The frozen weights as a model directory. A server loads them before it samples: it may have been started with another model, or changed by an
-//! earlier run, and cannot tell us which weights it holds.
+//! The frozen weights as a model directory. A server loads them before it samples: it may have been started with
+//! another model, or changed by an earlier run, and cannot tell us which weights it holds.
 
 use super::copies::{Copies, Copy};
 use super::dialect::Wrong;
@@ -43,7 +43,8 @@ impl FrozenFiles {
         Ok(Self { digest, copy, _copies: copies.clone() })
     }
 
-    /// Refuses a server that would answer with another model's output head. Without a learner, no mismatch of log-probs would show it.
+    /// Refuses a server that would answer with another model's output head.
+    /// Without a learner, no mismatch of log-probs would show it.
     pub(super) async fn check_head(&self, server: &Server, model: &Checkpoint) -> Result<(), Wrong> {
         let tied = model.layout.get(&model.config.head_name()).filter(|_| model.config.tie_word_embeddings);
         let Some(head) = tied else { return Ok(()) };

@@ -93,7 +93,8 @@ impl Sampler {
     /// Returns one answer per request, in order. `cancel` is polled frequently.
     ///
     /// # Errors
-    /// The whole batch failed: the built-in engine does not report which prompt caused an error, and a server may be unusable.
+    /// The whole batch failed: the built-in engine does not report which prompt caused an error, and a server may be
+    /// unusable.
     pub fn generate(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -118,7 +119,8 @@ impl Sampler {
     /// Returns the self-certainty at each token of a prompt's responses, in nats.
     ///
     /// # Errors
-    /// An engine error, or the sampler is a server. Servers cannot compute it, so runs that need it refuse them at startup.
+    /// An engine error, or the sampler is a server.
+    /// Servers cannot compute it, so runs that need it refuse them at startup.
     pub fn certainty(
         &self,
         weights: &PolicyVersion,

@@ -19,8 +19,8 @@ const FREE: Duration = Duration::from_secs(30);
 /// Launches allowed without a completed batch in between.
 const STARTS: u32 = 3;
 
-/// A shell that leads the server's process group. When the worker's end of its standard input closes, for whatever reason, it sends
-/// SIGTERM to the group, and SIGKILL 10 s later.
+/// A shell that leads the server's process group. When the worker's end of its standard input closes, for whatever
+/// reason, it sends SIGTERM to the group, and SIGKILL 10 s later.
 const KEEPER: &str = r#"exec 3<&0 </dev/null
 trap : TERM
 (eval "$1") 3<&- & server=$!

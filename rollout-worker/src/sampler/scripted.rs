@@ -16,7 +16,8 @@ const GENERATE: &str = "/inference/v1/generate";
 
 type Calls = Arc<Mutex<Vec<(String, Value)>>>;
 
-/// Starts a server whose `route` replies with `status` and `answer(request)`. Other routes give a minimal reply. As SGLang, its limit is 9 tokens.
+/// Starts a server whose `route` replies with `status` and `answer(request)`.
+/// Other routes give a minimal reply. As SGLang, its limit is 9 tokens.
 async fn scripted(
     (kind, adapters): (ServerKind, bool),
     (route, status): (&'static str, u16),

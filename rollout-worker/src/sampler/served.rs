@@ -46,9 +46,11 @@ pub struct Served {
     copy: Mutex<Option<Arc<Copy>>>,
     /// Dropped after the copies, whose parent directory it owns.
     way: Way,
-    /// The server's last known version. Requests that need exactly this version hold the read lock; weight updates take the write lock.
+    /// The server's last known version. Requests that need exactly this version hold the read lock; weight updates take
+    /// the write lock.
     held: Arc<RwLock<Held>>,
-    /// Read-locked instead of `held` by requests that may continue with newer weights. Any other weight update waits for them.
+    /// Read-locked instead of `held` by requests that may continue with newer weights.
+    /// Any other weight update waits for them.
     partial: RwLock<()>,
     /// Signals those requests to give up, because a failed weight update may have left the server paused.
     stranded: watch::Sender<()>,
@@ -57,7 +59,8 @@ pub struct Served {
     doubted: AtomicBool,
     /// Whether the server may be asleep.
     asleep: AtomicBool,
-    /// Held while waiting for `held`. Otherwise a writer queued behind another with the same version would wait for all its responses.
+    /// Held while waiting for `held`. Otherwise a writer queued behind another with the same version would wait for all
+    /// its responses.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -76,7 +79,8 @@ type Held = Option<Known>;
 struct Known {
     version: u64,
     digest: String,
-    /// Alive while these weights are this session's policy at `version`. A teacher has versions too, and the run may have been rewound.
+    /// Alive while these weights are this session's policy at `version`.
+    /// A teacher has versions too, and the run may have been rewound.
     policy: Weak<PolicyVersion>,
 }
 
@@ -388,7 +392,8 @@ impl Served {
         }
     }
 
-    /// Returns the version's files. The previous version's are released first, because they are large and no longer read.
+    /// Returns the version's files. The previous version's are released first, because they are large and no longer
+    /// read.
     fn copy_of(&self, copies: &Copies, weights: &PolicyVersion) -> anyhow::Result<Arc<Copy>> {
         let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
         copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));

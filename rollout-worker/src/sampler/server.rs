@@ -1,4 +1,5 @@
-//! A token-level client for any kind of server. It validates every reply, and its errors name the missing server setting.
+//! A token-level client for any kind of server.
+//! It validates every reply, and its errors name the missing server setting.
 
 use super::SampleRequest;
 use super::authors::Authors;
@@ -23,7 +24,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// A client for `url`, with `key` as bearer token. `adapters`: versions are loaded as adapters on top of the server's model.
+    /// A client for `url`, with `key` as bearer token.
+    /// `adapters`: versions are loaded as adapters on top of the server's model.
     pub fn new(kind: ServerKind, url: &str, key: Option<&str>, adapters: bool) -> Self {
         Self { http: Http::new(url, key), dialect: kind.dialect(), adapters, longest: AtomicUsize::new(0) }
     }
@@ -32,7 +34,8 @@ impl Server {
         self.http.base()
     }
 
-    /// Whether running responses can continue with new weights. Never with adapters, because a request is bound to its adapter.
+    /// Whether running responses can continue with new weights.
+    /// Never with adapters, because a request is bound to its adapter.
     pub(super) fn goes_on(&self) -> bool {
         self.dialect.goes_on() && !self.adapters
     }
@@ -42,7 +45,8 @@ impl Server {
         self.dialect.fused()
     }
 
-    /// Loads versions in order, each on top of the last. Must run to completion even if the caller is cancelled, or the server may stay paused.
+    /// Loads versions in order, each on top of the last.
+    /// Must run to completion even if the caller is cancelled, or the server may stay paused.
     pub(super) async fn load(&self, versions: &[Version]) -> Result<(), Wrong> {
         let Some(last) = versions.last() else { return Ok(()) };
         self.identify().await?;
@@ -147,7 +151,8 @@ impl Server {
         Ok(top)
     }
 
-    /// Checks that log-probs come from the sampled distribution: the gap between the top two tokens must grow at a lower temperature.
+    /// Checks that log-probs come from the sampled distribution: the gap between the top two tokens must grow at a
+    /// lower temperature.
     async fn check_log_probs(&self, label: &str) -> Result<(), Wrong> {
         let mut gaps = Vec::new();
         for temperature in [0.5, 2.0] {
@@ -220,7 +225,8 @@ impl Server {
         )))
     }
 
-    /// Decides whether a rejection is due to this prompt or to the sampling settings, in which case a trivial prompt is rejected too.
+    /// Decides whether a rejection is due to this prompt or to the sampling settings, in which case a trivial prompt is
+    /// rejected too.
     async fn blame(&self, ask: Ask, reason: String, label: &str) -> Wrong {
         match self.generate(&trivial(ask.samples, ask.sampling, ask.policy), label).await {
             Ok(_) => Wrong::Prompt(reason),

@@ -120,7 +120,8 @@ impl Dialect for Sglang {
 async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Version) -> Result<(), Wrong> {
     let admin = |path, body, limit| post(http, path, body, limit, ADMIN);
     if *fresh {
-        // A killed worker may have left the server paused. It also listens during warm-up, which a pause would interrupt.
+        // A killed worker may have left the server paused.
+        // It also listens during warm-up, which a pause would interrupt.
         admin("/continue_generation", json!({}), SHORT).await?;
         http.get("/health", SHORT).await.map_err(|_| Wrong::Passing("it is not ready".into()))?;
     }

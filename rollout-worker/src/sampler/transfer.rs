@@ -1,5 +1,6 @@
-//! Sends weights to vLLM over NCCL instead of files (`--engine-nccl`). The worker is rank 0 of a group with the server's ranks, formed for each
-//! version so that either side may restart. The order of calls follows `vllm/distributed/weight_transfer/nccl_engine.py`.
+//! Sends weights to vLLM over NCCL instead of files (`--engine-nccl`). The worker is rank 0 of a group with the
+//! server's ranks, formed for each version so that either side may restart. The order of calls follows
+//! `vllm/distributed/weight_transfer/nccl_engine.py`.
 
 use super::dialect::{LONG, SHORT, Wrong, post};
 use super::http::Http;

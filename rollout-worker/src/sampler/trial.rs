@@ -13,7 +13,8 @@ const ALIKE: f32 = 0.05;
 const LABEL: &str = "doctor";
 const CHANGED: &str = "reload: it answers differently after reloading its own model; restart it, and if that happens again, do not train with this server and model";
 
-/// Tests the first server of `options` and returns a summary of what worked. Waits for a launched server as long as a run would.
+/// Tests the first server of `options` and returns a summary of what worked.
+/// Waits for a launched server as long as a run would.
 ///
 /// # Errors
 /// The first failure, and how to fix it.

@@ -1,4 +1,5 @@
-//! Fetches versions straight into the servers' directory, bypassing this worker's memory. The learner's files are linked if they are accessible.
+//! Fetches versions straight into the servers' directory, bypassing this worker's memory.
+//! The learner's files are linked if they are accessible.
 
 use super::copies::{Copies, Copy};
 use super::files::{self, FileSink};
@@ -47,7 +48,8 @@ impl VersionFiles {
         self.held().iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(weights)).map(|(_, copy)| copy.clone())
     }
 
-    /// Fetches a version to disk; the result's `slab` is empty. The files remain until the first fetch after the result is dropped.
+    /// Fetches a version to disk; the result's `slab` is empty.
+    /// The files remain until the first fetch after the result is dropped.
     pub async fn fetch(
         &self,
         session: &Session,

@@ -73,7 +73,8 @@ impl Dialect for Vllm {
 
     fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value {
         let images: Vec<Value> = ask.images.iter().map(|url| json!({"type": "image_url", "url": url})).collect();
-        // No seed: with one, vLLM draws each sample separately, which is slow on GPUs and fails on CPUs with chunked prefill.
+        // No seed: with one, vLLM draws each sample separately, which is slow on GPUs and fails on CPUs with chunked
+        // prefill.
         let mut body = json!({
             "token_ids": ask.ids,
             "content_parts": images,
@@ -127,7 +128,8 @@ impl Dialect for Vllm {
     }
 }
 
-/// The flags for a server on a GPU whose command has the words `given`. On CPUs, vLLM refuses sleep mode, and sleeps without it.
+/// The flags for a server on a GPU whose command has the words `given`.
+/// On CPUs, vLLM refuses sleep mode, and sleeps without it.
 pub(super) fn gpu_flags(needs: &Needs, given: &[&str]) -> Vec<(&'static str, String)> {
     let mut flags = Vec::from_iter(needs.colocated.then(|| ("--enable-sleep-mode", String::new())));
     // A flag would override what the user's file says.

@@ -1,5 +1,5 @@
-//! Tests of `rollout.reward = "judge"` and `"self_certainty"`. They use the bundled model, which sometimes outputs a boxed
-//! number as long as the responses are too short to confuse it.
+//! Tests of `rollout.reward = "judge"` and `"self_certainty"`. They use the bundled model, which sometimes outputs a
+//! boxed number as long as the responses are too short to confuse it.
 
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::load;

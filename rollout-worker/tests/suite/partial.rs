@@ -1,4 +1,5 @@
-//! Partial rollouts in the built-in engine: running responses continue with a later step's weights and record where they switched.
+//! Partial rollouts in the built-in engine: running responses continue with a later step's weights and record where
+//! they switched.
 
 use crate::support;
 
@@ -13,7 +14,8 @@ use support::{checkpoint, config};
 
 const QUESTION: &str = "Why?";
 
-/// Versions differ only in the final norm, so they share a KV cache and a response's log-probs can be checked by scoring it.
+/// Versions differ only in the final norm, so they share a KV cache and a response's log-probs can be checked by
+/// scoring it.
 fn weights(version: u64) -> Arc<PolicyVersion> {
     let model = checkpoint();
     let mut params = model.load_weights().unwrap();
@@ -52,7 +54,8 @@ async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generate
     futures::future::try_join_all(answers).await.unwrap()
 }
 
-/// Returns the distinct sequences of versions that sampled the responses, after checking every log-prob against its version.
+/// Returns the distinct sequences of versions that sampled the responses, after checking every log-prob against its
+/// version.
 fn authors(answer: &Generated) -> Vec<Vec<u64>> {
     let Generated::Group(group) = answer else { panic!("{answer:?}") };
     let model = checkpoint();

@@ -1,4 +1,5 @@
-//! Who may fetch weights from a worker whose relay listens beyond this machine: kinds of certificate × tokens × both of its calls.
+//! Who may fetch weights from a worker whose relay listens beyond this machine: kinds of certificate × tokens × both of
+//! its calls.
 
 use crate::support;
 

@@ -164,7 +164,8 @@ async fn ended_responses_make_room_for_the_next_leases_and_change_no_bit() {
         let other = fake.inside().weights[&0].iter().map(|w| w * 1.5).collect();
         fake.inside().weights.insert(1, other);
         (0..9).for_each(|id| lease(&fake, id, "img_56x56.png"));
-        // A long lease, one that the engine rejects, and one with other weights, as an older coordinator would send in a top-up.
+        // A long lease, one that the engine rejects, and one with other weights, as an older coordinator would send in
+        // a top-up.
         for (id, tokens) in [(0, 400), (4, 0)] {
             fake.inside().leases[id].sampling.as_mut().unwrap().max_new_tokens = tokens;
         }

@@ -87,7 +87,8 @@ pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Opens the ledger and puts the directory in order. On a full disk a start fails, and is tried again as a supervisor would.
+/// Opens the ledger and puts the directory in order.
+/// On a full disk a start fails, and is tried again as a supervisor would.
 async fn resume(dir: &RunDir) -> anyhow::Result<(Ledger, Recovery)> {
     let (ledger, history, writer) = loop {
         match Ledger::open_with_writer(&dir.ledger()) {

@@ -1,4 +1,5 @@
-//! Torn, bit-flipped, swapped and stale ledger and checkpoint files: a resumed run reports the damage, and either ends bit-identically or stops.
+//! Torn, bit-flipped, swapped and stale ledger and checkpoint files: a resumed run reports the damage, and either ends
+//! bit-identically or stops.
 
 use quorum_tests::{Cluster, coordinator, report};
 use std::fs;

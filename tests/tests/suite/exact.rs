@@ -1,4 +1,5 @@
-//! The end state is a function of configuration, data and seed: not of the number of workers, and not of who was killed when.
+//! The end state is a function of configuration, data and seed: not of the number of workers, and not of who was killed
+//! when.
 
 use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;
@@ -54,7 +55,8 @@ fn another_seed_ends_elsewhere() {
     assert_ne!(runs[0], runs[1]);
 }
 
-/// Asserts that a run ends identically undisturbed with one worker, and with two when each of its parts is killed. Returns the step metrics.
+/// Asserts that a run ends identically undisturbed with one worker, and with two when each of its parts is killed.
+/// Returns the step metrics.
 fn survives(set: &[&str]) -> Vec<Value> {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let dir = scratch.path().join("whole");

@@ -1,4 +1,5 @@
-//! Relays and weight differences change nothing that is learned: whole runs end with the same bits without them, with them, and with a relay killed.
+//! Relays and weight differences change nothing that is learned: whole runs end with the same bits without them, with
+//! them, and with a relay killed.
 
 use quorum_tests::{Cluster, kill, repository};
 use serde_json::Value;

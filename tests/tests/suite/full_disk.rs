@@ -1,5 +1,6 @@
-//! A run whose disk fills up pauses, reports it, and ends bit-identically once space is freed. The test mounts a small file system in a user
-//! namespace. On machines that forbid this, only the ledger and checkpoint tests cover full disks.
+//! A run whose disk fills up pauses, reports it, and ends bit-identically once space is freed. The test mounts a small
+//! file system in a user namespace. On machines that forbid this, only the ledger and checkpoint tests cover full
+//! disks.
 
 use quorum_tests::{Cluster, executable, repository};
 use std::process::Command;

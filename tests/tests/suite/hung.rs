@@ -1,5 +1,5 @@
-//! A child that hangs (stopped, so that its connections stay open) is noticed by its missing heartbeats, killed and started again; the result is the same.
-//! A coordinator that hangs ends itself.
+//! A child that hangs (stopped, so that its connections stay open) is noticed by its missing heartbeats, killed and
+//! started again; the result is the same. A coordinator that hangs ends itself.
 
 use quorum_tests::{Cluster, signal, stop};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Failing to print must never end a run: it finishes normally when its outputs are full, closed or unread, or its terminal is gone.
+//! Failing to print must never end a run: it finishes normally when its outputs are full, closed or unread, or its
+//! terminal is gone.
 
 use quorum_tests::{Cluster, executable, small};
 use std::fs::File;

@@ -7,8 +7,8 @@ use std::time::Duration;
 fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
-    // Leases of 4 in steps of 10 hold prompts of two versions, and groups so large are still being sampled when the newer has been fetched. Little is
-    // trained, so that the next version is there by then.
+    // Leases of 4 in steps of 10 hold prompts of two versions, and groups so large are still being sampled when the
+    // newer has been fetched. Little is trained, so that the next version is there by then.
     let slow = ["rollout.group_size=128", "rollout.train_size=2", "rollout.max_new_tokens=48"];
     let mixed = ["cluster.prompts_per_lease=4", "rollout.temperature=1.5", "rollout.max_lag=2", "rollout.partial=true"];
     let set = [&slow[..], &mixed, &["run.steps=12", "eval.every=6"]].concat();

@@ -1,5 +1,6 @@
-//! Runs in which not everything learns, or in another precision, keep the promises of full training: the same end whatever the number of
-//! workers and whoever was killed, and no difference between the log-probs of workers and learner.
+//! Runs in which not everything learns, or in another precision, keep the promises of full training: the same end
+//! whatever the number of workers and whoever was killed, and no difference between the log-probs of workers and
+//! learner.
 
 use quorum_tests::Cluster;
 use serde_json::Value;

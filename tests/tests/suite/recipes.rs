@@ -1,4 +1,5 @@
-//! The methods that a table compares, by their names: each keeps the promise of exactness, and so does the table with its stages.
+//! The methods that a table compares, by their names: each keeps the promise of exactness, and so does the table with
+//! its stages.
 
 use quorum_tests::{Cluster, coordinator, repository};
 use serde_json::Value;

@@ -8,7 +8,8 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(120);
 const SETS: [&str; 2] = ["eval.enabled=false", "run.steps=5"];
 
-/// Starts a small run with `action` as its SIGHUP disposition, overriding the inherited one: the tests may themselves run under `nohup`.
+/// Starts a small run with `action` as its SIGHUP disposition, overriding the inherited one: the tests may themselves
+/// run under `nohup`.
 fn started(dir: &Path, action: libc::sighandler_t) -> Cluster {
     let mut command = small(dir, 1, &SETS);
     // SAFETY: signal(2) is async-signal-safe; `nohup` does the same.

@@ -1,4 +1,5 @@
-//! Thousands of idle connections to both listeners of a coordinator with few file descriptors: members still join and the run finishes.
+//! Thousands of idle connections to both listeners of a coordinator with few file descriptors: members still join and
+//! the run finishes.
 
 use quorum_tests::{Cluster, executable, small};
 use std::collections::VecDeque;

@@ -1,4 +1,5 @@
-//! `bundle-data`: the four parts of the bundled data set, disjoint by digit scan, as parquet in the Hugging Face layout. The same parameters give the same bytes.
+//! `bundle-data`: the four parts of the bundled data set, disjoint by digit scan, as parquet in the Hugging Face
+//! layout. The same parameters give the same bytes.
 
 mod compose;
 mod draw;

@@ -12,7 +12,8 @@ struct Command {
     args: Args,
 }
 
-/// Two idx pairs of `n` scans: scan i of file f is a 20 × 20 block whose grey level and top row encode (f, i); its digit is i % 10.
+/// Two idx pairs of `n` scans: scan i of file f is a 20 × 20 block whose grey level and top row encode (f, i); its
+/// digit is i % 10.
 fn mnist(n: usize) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     for name in ["train", "t10k"] {

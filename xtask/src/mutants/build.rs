@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The function that the branches ask; `QUORUM_MUTANT` holds the number of the mutant that is on. With `QUORUM_MUTANTS_SEEN` each one that is reached
-/// adds its number to that file.
+/// The function that the branches ask; `QUORUM_MUTANT` holds the number of the mutant that is on.
+/// With `QUORUM_MUTANTS_SEEN` each one that is reached adds its number to that file.
 const SWITCH: &str = r#"
 #[allow(dead_code)]
 #[inline(never)]
@@ -36,7 +36,8 @@ pub(crate) fn mutant_is_on(number: u16) -> bool {
 }
 "#;
 
-/// Writes the sources with the branches of the `chosen` mutants and compiles them, without those that do not compile: their numbers.
+/// Writes the sources with the branches of the `chosen` mutants and compiles them, without those that do not compile:
+/// their numbers.
 pub fn build(
     tree: &Path,
     mutants: &[Mutant],

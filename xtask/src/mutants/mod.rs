@@ -1,5 +1,5 @@
-//! Mutants of cargo-mutants, all in one build: each becomes a branch that an environment variable takes, so that a mutant costs a run of the tests
-//! that reach it and no build (mutant schemata, Untch et al. 1993).
+//! Mutants of cargo-mutants, all in one build: each becomes a branch that an environment variable takes, so that a
+//! mutant costs a run of the tests that reach it and no build (mutant schemata, Untch et al. 1993).
 
 mod build;
 mod source;
@@ -51,7 +51,8 @@ pub struct Args {
 #[derive(Deserialize)]
 struct Mutant {
     name: String,
-    /// The name without line and column, which drift; from the second of one such name on with its count, as in `… in raised (2)`.
+    /// The name without line and column, which drift; from the second of one such name on with its count, as in
+    /// `… in raised (2)`.
     #[serde(skip)]
     key: String,
     function: Option<Function>,

@@ -22,7 +22,8 @@ struct Wrap {
     after: String,
 }
 
-/// `text` with a branch for each of `numbers`; mutants of kinds that have no branch, or whose code a macro hides, are left out.
+/// `text` with a branch for each of `numbers`; mutants of kinds that have no branch, or whose code a macro hides, are
+/// left out.
 pub fn branched(text: &str, mutants: &[Mutant], numbers: &[usize]) -> Result<(String, Vec<Branch>)> {
     let mut index = SourceIndex { lines: lines(text), text, expressions: HashMap::new(), arms: HashMap::new() };
     index.visit_file(&syn::parse_file(text)?);
@@ -85,7 +86,8 @@ impl SourceIndex<'_> {
         let span = self.offset(mutant.span.start)..self.offset(mutant.span.end);
         let on = format!("crate::mutant_is_on({number})");
         let other = &mutant.replacement;
-        // The original comes first, so that types that differ are blamed on the change and not on a mutant inside the original.
+        // The original comes first, so that types that differ are blamed on the change and not on a mutant inside the
+        // original.
         let either = |part, changed: &str| (part, format!("(if !{on} {{ "), format!(" }} else {{ {changed} }})"));
         let (part, before, after) = match mutant.genre.as_str() {
             // Two branches cannot return two types.
@@ -108,7 +110,8 @@ impl SourceIndex<'_> {
     }
 }
 
-/// Whether it is a `let` or a chain with one. A branch around it would hide its names, and the mutants that use them would be blamed.
+/// Whether it is a `let` or a chain with one.
+/// A branch around it would hide its names, and the mutants that use them would be blamed.
 fn binds(e: &syn::Expr) -> bool {
     matches!(e, syn::Expr::Let(_)) || matches!(e, syn::Expr::Binary(chain) if binds(&chain.left) || binds(&chain.right))
 }

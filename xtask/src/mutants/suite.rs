@@ -39,7 +39,8 @@ const UNTIMED_SECONDS: f64 = 240.0;
 /// Of memory for one process: a mutant may fill a vector without end.
 const MOST_BYTES: u64 = 6 << 30;
 
-/// Runs each test without a mutant. Results are cached beside the test executable until it, or an executable that it may start, is rebuilt.
+/// Runs each test without a mutant. Results are cached beside the test executable until it, or an executable that it
+/// may start, is rebuilt.
 pub fn survey(programs: &[Program], jobs: usize) -> Result<Vec<Test>> {
     let tests = parallel(jobs, programs.len(), anyhow::Error::msg, |i| tests_of(&programs[i]))?;
     let tests: Vec<Test> = tests.into_iter().flatten().collect();

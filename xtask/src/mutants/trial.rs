@@ -77,7 +77,8 @@ impl Record<'_> {
         }
     }
 
-    /// That it sees this mutant: its share in the function, with its share in the file as one trial more, and a guess as one more there.
+    /// That it sees this mutant: its share in the function, with its share in the file as one trial more, and a guess
+    /// as one more there.
     fn chance(&self, mutant: &Mutant) -> f64 {
         let at_home = Path::new(&self.test.program.name).parent().is_some_and(|home| mutant.file.starts_with(home));
         let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);

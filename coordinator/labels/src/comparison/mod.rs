@@ -25,7 +25,8 @@ pub fn differ(grader: &Grader, a: Option<&str>, b: Option<&str>) -> bool {
     }
 }
 
-/// Picks the rows to judge, as indices in display order. For a given seed, a smaller sample is a prefix of a larger one.
+/// Picks the rows to judge, as indices in display order.
+/// For a given seed, a smaller sample is a prefix of a larger one.
 pub fn draw(differing: usize, judgements: usize, seed: u64) -> Vec<usize> {
     let mut order = Stream::named("compared rows", &[seed]).permutation(differing);
     order.truncate(judgements);
@@ -67,7 +68,8 @@ impl Tally {
         tally
     }
 
-    /// Counts a seeded sample of `differing` (all judgements, in row order), like `compare --by-labels --judgements N --seed S`.
+    /// Counts a seeded sample of `differing` (all judgements, in row order), like
+    /// `compare --by-labels --judgements N --seed S`.
     pub fn drawn(rows: usize, differing: &[Judgement], judgements: usize, seed: u64) -> Self {
         let sample = draw(differing.len(), judgements, seed).into_iter().map(|at| differing[at]);
         Self::of(rows, differing.len(), sample)
@@ -82,8 +84,8 @@ impl Tally {
     /// The gain at the `look`-th comparison (from 1) of one pair of models. Each look halves the error rate, so all
     /// looks together report an equal model as improved at most 5 % of the time.
     ///
-    /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged. The delta method adds the variances
-    /// of the two factors.
+    /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged.
+    /// The delta method adds the variances of the two factors.
     pub fn gain_at(&self, look: u32) -> Gain {
         let [rows, differing, judged, wins, losses] =
             [self.rows, self.differing, self.judged, self.wins, self.losses].map(|count| count as f64);
@@ -96,7 +98,8 @@ impl Tally {
         // The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
         let z = (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt();
         let margin = z * (of_sample + of_share).sqrt();
-        // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to all rows.
+        // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to
+        // all rows.
         let net = differing * (wins - losses) / judged.max(1.0);
         let pulled = share * mean;
         let whole = net / (rows + 4.0);

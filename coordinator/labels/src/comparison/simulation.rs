@@ -1,4 +1,5 @@
-//! Seeded simulations of the comparison interval's coverage, false-alarm rate and power. `--nocapture` prints the results.
+//! Seeded simulations of the comparison interval's coverage, false-alarm rate and power.
+//! `--nocapture` prints the results.
 
 use super::{JUDGEMENTS, Judgement, Level, Tally};
 use quorum_core::seed::Stream;
@@ -43,7 +44,8 @@ fn quantile(distribution: &[f64], u: f64) -> usize {
     distribution.partition_point(|below| *below <= u).min(distribution.len() - 1)
 }
 
-/// For each (rows, judgements), the fractions of trials that cover `gain` and that report improved. Draws only counts, for speed.
+/// For each (rows, judgements), the fractions of trials that cover `gain` and that report improved.
+/// Draws only counts, for speed.
 fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], f64, f64)> {
     let wins = binomials(MOST_JUDGED, world.win);
     let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));

@@ -1,5 +1,5 @@
-//! Known labels: the few rows that a person has labelled. They replace those rows' pseudo-labels, spread to similar images and weigh the
-//! voters. This stage follows the pool's, and is pure.
+//! Known labels: the few rows that a person has labelled. They replace those rows' pseudo-labels, spread to similar
+//! images and weigh the voters. This stage follows the pool's, and is pure.
 
 mod earlier;
 mod estimate;

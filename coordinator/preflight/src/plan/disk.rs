@@ -42,7 +42,8 @@ impl Disk {
     }
 }
 
-/// Estimates disk use. A checkpoint holds `copies` arrays of `trainable` elements, and a response at most `tokens` tokens.
+/// Estimates disk use. A checkpoint holds `copies` arrays of `trainable` elements, and a response at most `tokens`
+/// tokens.
 pub fn disk(
     elements: u64,
     (trainable, copies): (u64, u64),

@@ -177,7 +177,8 @@ pub fn on_gpu(devices: &[String]) -> bool {
     devices.first().is_some_and(|d| d.starts_with("cuda"))
 }
 
-/// The part of `all` elements that one of `joined` devices holds: its share of the decoder's blocks, and all of the rest.
+/// The part of `all` elements that one of `joined` devices holds: its share of the decoder's blocks, and all of the
+/// rest.
 fn share(s: &Shapes, all: u64, joined: u64) -> u64 {
     let rest = s.elements - s.parts.decoder;
     let own = rest + s.parts.decoder.div_ceil(joined.max(1));
@@ -191,7 +192,8 @@ fn weights(s: &Shapes, d: &Demand, joined: u64) -> u64 {
     share(s, versions * d.trainable + frozen, joined) * d.panel_bytes + s.largest * F32
 }
 
-/// Elements per row saved for a block's backward pass: input, q, k, v, attention output, mid-block residual and first MLP product.
+/// Elements per row saved for a block's backward pass: input, q, k, v, attention output, mid-block residual and first
+/// MLP product.
 fn saved_activations(b: &Blocks) -> u64 {
     let raw = if b.qk_norm { (b.heads + b.kv_heads) * b.head_dim } else { 0 };
     2 * b.width + b.qkv() + raw + b.attended() + b.up
@@ -212,7 +214,8 @@ fn tower(b: &Blocks, n: u64, trained: bool, d: &Demand) -> u64 {
     n * ((held + saved_activations(b)) * d.panel_bytes + passing(b) * F32)
 }
 
-/// Bytes for both towers and the head. The largest pack has `rows` rows, and small packs are batched up to `limit` rows.
+/// Bytes for both towers and the head. The largest pack has `rows` rows, and small packs are batched up to `limit`
+/// rows.
 pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool) -> u64 {
     let n = rows.max(limit);
     let images = (limit / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;

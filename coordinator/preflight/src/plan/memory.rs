@@ -38,7 +38,8 @@ fn saved_activations(b: &Blocks, n: u64, reached: bool, checkpointing: bool) -> 
     }
 }
 
-/// Elements of one block's `block::BlockScratch` on `n` rows, including a packed copy of the longest sequence for attention.
+/// Elements of one block's `block::BlockScratch` on `n` rows, including a packed copy of the longest sequence for
+/// attention.
 fn scratch(b: &Blocks, n: u64, backward: bool) -> u64 {
     let packed = 2 * padded(n) * b.head_dim;
     let forward = n * (b.width + b.ffn) + packed;

@@ -162,7 +162,8 @@ fn a_gpu_holds_what_computes_on_it() {
     let s = &m.shapes;
     let elements = m.shapes.elements;
     let plan = GpuPlan::of(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
-    // Weights in bf16, plus the largest tensor while loading. Gradients in f32, plus the largest twice while accumulating.
+    // Weights in bf16, plus the largest tensor while loading.
+    // Gradients in f32, plus the largest twice while accumulating.
     assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);
     assert_eq!((plan.learner.gradients, plan.learner.kv), (4 * elements + 8 * s.largest, 0));
     // 28 layers × 4 heads × 128 × 2 bytes, keys and values: 160 responses of 2,048 tokens, 16 prompts of 700 twice.

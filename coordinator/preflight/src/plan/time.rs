@@ -1,4 +1,5 @@
-//! How long a run takes on this machine's CPUs: its arithmetic, at the speed that a short trial of the engine's matrix products shows.
+//! How long a run takes on this machine's CPUs: its arithmetic, at the speed that a short trial of the engine's matrix
+//! products shows.
 
 use super::prompts::{self, Prompts};
 use super::shapes::Model;
@@ -112,8 +113,8 @@ impl Job<'_> {
         self.time(&config, &prompts::measure(&config, &processor, self.train, SAMPLE))
     }
 
-    /// A note for a run without a recipe whose answers look short and recurring. With `on_cpus`, it has the time of both ways.
-    /// `own` is the run's time, if that is known already.
+    /// A note for a run without a recipe whose answers look short and recurring.
+    /// With `on_cpus`, it has the time of both ways. `own` is the run's time, if that is known already.
     pub fn better_recipe(
         &self,
         request: &RunRequest,

@@ -1,4 +1,5 @@
-//! Memory of the torch backend and of the vLLM servers beside it, by phase. From what FSDP2 and vLLM allocate, not from measurements.
+//! Memory of the torch backend and of the vLLM servers beside it, by phase.
+//! From what FSDP2 and vLLM allocate, not from measurements.
 
 use super::estimate::{Demand, F32, Footprint};
 use super::gpus::{DRIVER, OnGpu, pass};

@@ -125,7 +125,8 @@ impl<'a> Asked<'a> {
             self.tower(unseen(sampled, train) * f64::from(taught == 0.0 || !is_cached) + sampled * (views - 1.0)),
         );
 
-        // A backward pass costs one forward pass for the activations, and another for the weights unless only adapters learn.
+        // A backward pass costs one forward pass for the activations, and another for the weights unless only adapters
+        // learn.
         let backward = if c.train.lora.rank > 0 { 1.0 } else { 2.0 };
         let scoring = f64::from(c.objective.beta > 0.0) + f64::from(sampled > 0.0 && c.optim.gradient_batches > 1);
         let passes = 1.0 + backward + scoring;

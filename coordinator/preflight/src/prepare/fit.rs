@@ -71,7 +71,8 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     (c, notes)
 }
 
-/// Lowers any response limit that leaves no space for a prompt to half the context length. Returns a note for each change.
+/// Lowers any response limit that leaves no space for a prompt to half the context length.
+/// Returns a note for each change.
 pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<String>) {
     let max_response = u32::try_from(positions / 2).unwrap_or(u32::MAX).max(1);
     let limits = [

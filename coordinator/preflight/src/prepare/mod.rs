@@ -309,7 +309,8 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
     if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
         return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
     }
-    // Bad weights are reported before the data is read, which can take minutes. A contrastive model must wait to be pruned to the data's captions.
+    // Bad weights are reported before the data is read, which can take minutes.
+    // A contrastive model must wait to be pruned to the data's captions.
     let early = match checkpoint.processor.is_contrastive() {
         true => checkpoint.stored().map(|_| None)?,
         false => Some(weights(&config, &checkpoint, sample_only.is_none())?),

@@ -99,7 +99,8 @@ pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
     Ok(replace(dir, CONFIG, &stored(dir)?.config)?)
 }
 
-/// The configuration to resume with: as given, or fitted to the data as at the start. Fails with the relevant keys that differ.
+/// The configuration to resume with: as given, or fitted to the data as at the start.
+/// Fails with the relevant keys that differ.
 pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
     let mut then = config::from_toml(&stored.config, "the ledger")?;
     // A run that began before labels could be lists keeps its records.

@@ -4,7 +4,8 @@ use quorum_core::RunConfig;
 use quorum_core::answer::opened_thought;
 use quorum_model::Processor;
 
-/// Sets `vote.open_thought`, so that workers and `rescore` need not look at the template. Returns a note if it opens a thought.
+/// Sets `vote.open_thought`, so that workers and `rescore` need not look at the template.
+/// Returns a note if it opens a thought.
 pub(super) fn fit_thought(config: &mut RunConfig, processor: &Processor) -> Option<String> {
     config.vote.open_thought = false;
     let prompt = processor.render_prompt(None, "?", 0).ok()?;

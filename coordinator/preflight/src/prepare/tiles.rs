@@ -12,7 +12,8 @@ const SLOWEST_PASS: f64 = 20.0;
 /// The learner's cost per image, in tower passes: old and reference log-probs, forward and backward.
 const LEARNER_PASSES: f64 = 5.0;
 
-/// Lengthens the deadlines that are not set, which otherwise count generated tokens alone. Returns the note, if images are split.
+/// Lengthens the deadlines that are not set, which otherwise count generated tokens alone.
+/// Returns the note, if images are split.
 pub(crate) fn fit_tiles(c: &mut RunConfig, processor: &Processor, data: &Dataset) -> Option<String> {
     let images = processor.image_processor().filter(|p| p.splits().is_some())?;
     let limits = Limits::from(&c.data);

@@ -41,7 +41,8 @@ enum State {
     Over,
 }
 
-/// When it exited, and its message if it failed by itself within `SOON`. A child that ran for longer may well succeed again.
+/// When it exited, and its message if it failed by itself within `SOON`.
+/// A child that ran for longer may well succeed again.
 type Death = (Instant, Option<String>);
 
 pub(super) struct Child {
@@ -71,8 +72,8 @@ impl Child {
         Self { launch, log, state, deaths, started, tail, roster, suspect: None, hung: false, kills }
     }
 
-    /// Reports that process `pid` does not respond. If it is this child or one of its ranks, the child is killed, unless the process
-    /// still uses CPU time: then it was only starved, and will recover.
+    /// Reports that process `pid` does not respond. If it is this child or one of its ranks, the child is killed,
+    /// unless the process still uses CPU time: then it was only starved, and will recover.
     pub(super) fn suspect(&mut self, pid: u32) {
         let State::Running(process, _) = &self.state else { return };
         let own = |life: &os::Process| process.id() == pid || (self.launch.group && life.parent == process.id());

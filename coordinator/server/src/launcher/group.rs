@@ -1,5 +1,5 @@
-//! Starts the learner's ranks on this machine: a single process, several under `mpirun`, or one process per rank connected by NCCL or PyTorch.
-//! Unsupported setups are rejected before anything starts.
+//! Starts the learner's ranks on this machine: a single process, several under `mpirun`, or one process per rank
+//! connected by NCCL or PyTorch. Unsupported setups are rejected before anything starts.
 
 use super::launch::{Launch, LaunchError};
 use super::probe::{features, has_torch};
@@ -63,7 +63,8 @@ impl Transport {
         Ok(())
     }
 
-    /// The processes to start for `ranks` ranks. `common` holds their shared arguments (without `--id` and `--threads`).
+    /// The processes to start for `ranks` ranks.
+    /// `common` holds their shared arguments (without `--id` and `--threads`).
     pub(super) fn launches(
         self,
         learner: &Path,

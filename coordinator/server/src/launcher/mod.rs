@@ -1,5 +1,6 @@
-//! Starts the workers and the learner from this executable's directory and keeps them running. One OS thread owns the children, because a parent-death
-//! signal is tied to the thread that spawned the child. The launcher knows nothing of the run: it reports deaths and gives up after too many.
+//! Starts the workers and the learner from this executable's directory and keeps them running. One OS thread owns the
+//! children, because a parent-death signal is tied to the thread that spawned the child. The launcher knows nothing of
+//! the run: it reports deaths and gives up after too many.
 
 mod child;
 mod group;
@@ -66,7 +67,8 @@ impl Roster {
 pub struct Hung(mpsc::Sender<u32>);
 
 impl Hung {
-    /// Kills the child with this process id if it shows no activity, and restarts it as after any death. Other process ids are ignored.
+    /// Kills the child with this process id if it shows no activity, and restarts it as after any death.
+    /// Other process ids are ignored.
     pub fn process(&self, pid: u32) {
         // If the launcher is gone, so are its children.
         let _ = self.0.send(pid);

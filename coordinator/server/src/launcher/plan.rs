@@ -61,7 +61,8 @@ impl Devices {
     }
 }
 
-/// Plans the learner's ranks and the rollout workers. Each side divides all the cores, because the workers idle while the learner trains.
+/// Plans the learner's ranks and the rollout workers.
+/// Each side divides all the cores, because the workers idle while the learner trains.
 ///
 /// # Errors
 /// An executable is missing.

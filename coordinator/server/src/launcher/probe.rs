@@ -1,5 +1,5 @@
-//! Queries the coordinator's sibling executables before a run: which features they were built with, and whether they can use a
-//! device. The coordinator itself does not link the engine.
+//! Queries the coordinator's sibling executables before a run: which features they were built with, and whether they
+//! can use a device. The coordinator itself does not link the engine.
 
 use super::launch::LaunchError;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! The task that owns the run: handles commands one at a time, ticks, and announces changes. `state` makes the decisions, `ledger` persists them.
+//! The task that owns the run: handles commands one at a time, ticks, and announces changes.
+//! `state` makes the decisions, `ledger` persists them.
 
 use super::answers::Answers;
 use super::command::{Command, Handle, RunEnd};
@@ -161,7 +162,8 @@ fn recalled(recovered: Recovered, inputs: &RunInputs, dir: &RunDir, weights: &We
     let digests = recovered.digests.clone();
     let mut state = state_of(inputs, recovered);
     if inputs.samples_ahead() {
-        // A teacher's own weights are not stored: the learner publishes them again, with the policy's weights of that version.
+        // A teacher's own weights are not stored: the learner publishes them again, with the policy's weights of that
+        // version.
         let end = committed + u64::from(!inputs.config.average_answers(committed));
         for version in inputs.config.sampled_by(committed)..end {
             let digest = digests.get(&version).map_or("", String::as_str);
@@ -278,7 +280,8 @@ impl Actor {
         self.react().await;
     }
 
-    /// Checks that the caller belongs to this run and epoch, and that the run has neither failed nor halted. The state machine checks membership.
+    /// Checks that the caller belongs to this run and epoch, and that the run has neither failed nor halted.
+    /// The state machine checks membership.
     pub(super) fn known(&self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
         self.not_failed()

@@ -1,4 +1,5 @@
-//! Pending ledger writes of answers, and the callers waiting for each. One transaction holds many answers and wakes the actor once.
+//! Pending ledger writes of answers, and the callers waiting for each.
+//! One transaction holds many answers and wakes the actor once.
 
 use super::command::Reply;
 use quorum_core::Task;

@@ -120,7 +120,8 @@ pub struct Handle {
     pub(super) end: watch::Receiver<Option<RunEnd>>,
 }
 
-/// Maps a refusal to gRPC: FAILED_PRECONDITION = join again, PERMISSION_DENIED = do not retry, ABORTED = the run has failed, UNAVAILABLE = retry later.
+/// Maps a refusal to gRPC: FAILED_PRECONDITION = join again, PERMISSION_DENIED = do not retry, ABORTED = the run has
+/// failed, UNAVAILABLE = retry later.
 pub fn status_of(refusal: Refusal) -> Status {
     match refusal {
         Refusal::Rejoin(reason) => Status::failed_precondition(reason),
@@ -187,7 +188,8 @@ impl Handle {
         self.ask(|reply| Command::WorkOf { caller, lease, reply }).await
     }
 
-    /// Keeps a lease alive while a user program processes its submitted group. Returns false if the group is no longer needed.
+    /// Keeps a lease alive while a user program processes its submitted group.
+    /// Returns false if the group is no longer needed.
     pub async fn hold(&self, caller: &v1::Caller, lease: u64) -> Result<bool, Status> {
         let caller = caller.clone();
         self.ask(|reply| Command::Hold { caller, lease, reply }).await
@@ -270,7 +272,8 @@ impl Handle {
         let _ = self.commands.send(Command::Preempt).await;
     }
 
-    /// Ends the run and stops granting leases. If it failed, members get the reason; otherwise they wait for it to be resumed.
+    /// Ends the run and stops granting leases.
+    /// If it failed, members get the reason; otherwise they wait for it to be resumed.
     pub async fn stop(&self, end: RunEnd) {
         let _ = self.commands.send(Command::Stop { end }).await;
     }

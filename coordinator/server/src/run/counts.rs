@@ -1,5 +1,5 @@
-//! Metrics of leases, submissions and groups. Every counter is initialised to zero, because one that first appears with an event hides that
-//! event from rates.
+//! Metrics of leases, submissions and groups.
+//! Every counter is initialised to zero, because one that first appears with an event hides that event from rates.
 
 use quorum_core::group::Group;
 use quorum_core::health::GRAVE;

@@ -67,7 +67,8 @@ impl Actor {
         }
     }
 
-    /// Counts a skipped prompt, and returns whether all of its step's prompts have failed. Then the model or the machine is at fault, not the data.
+    /// Counts a skipped prompt, and returns whether all of its step's prompts have failed.
+    /// Then the model or the machine is at fault, not the data.
     fn whole_step_failed(&mut self, task: Task) -> bool {
         let prompt_count = match task.purpose {
             TaskKind::Train => self.inputs.config.rollout.prompts_per_step,

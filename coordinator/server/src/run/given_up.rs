@@ -1,4 +1,5 @@
-//! Tracks training prompts that no worker could answer, to skip them in later steps and to detect a step whose prompts all failed.
+//! Tracks training prompts that no worker could answer, to skip them in later steps and to detect a step whose prompts
+//! all failed.
 
 use quorum_core::Task;
 use quorum_core::task::TaskKind;
@@ -24,7 +25,8 @@ impl GivenUp {
         self.rows.is_empty()
     }
 
-    /// Whether `step` skips `row`. The first `max_lag` steps never do, whatever the timing, since they may have been sampled before the row failed.
+    /// Whether `step` skips `row`. The first `max_lag` steps never do, whatever the timing, since they may have been
+    /// sampled before the row failed.
     pub(super) fn spares(&self, row: u64, step: u64, max_lag: u64) -> bool {
         self.rows.get(&row).is_some_and(|since| step >= since + max_lag)
     }

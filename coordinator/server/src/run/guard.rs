@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 /// A run's sentinel, and the checkpoint it chose earlier.
 pub(super) struct Guard {
     pub sentinel: Sentinel,
-    /// The step count of the checkpoint that the sentinel recommended when it halted the run. That checkpoint is never pruned.
+    /// The step count of the checkpoint that the sentinel recommended when it halted the run.
+    /// That checkpoint is never pruned.
     pub named: Option<u64>,
 }
 
@@ -23,7 +24,8 @@ impl Guard {
         guard
     }
 
-    /// Adds the committed `step` (from 0). Evaluations of later versions are ignored, as they did not exist when it was first committed.
+    /// Adds the committed `step` (from 0). Evaluations of later versions are ignored, as they did not exist when it was
+    /// first committed.
     pub fn add(&mut self, point: Point, step: u64, probes: &[Probe], config: &RunConfig) {
         let known: Vec<Probe> = probes.iter().filter(|probe| probe.version <= step).copied().collect();
         self.sentinel.add(point, &known, config);

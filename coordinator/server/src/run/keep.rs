@@ -22,13 +22,15 @@ impl Actor {
         Ok(())
     }
 
-    /// The write that prunes old response texts: once there is a new checkpoint, no replay starts before the previous one.
+    /// The write that prunes old response texts: once there is a new checkpoint, no replay starts before the previous
+    /// one.
     pub(super) fn prune_texts(&self) -> Option<Write> {
         let keep = self.inputs.config.checkpoint.texts_mb.saturating_mul(1_000_000);
         self.checkpoints.first().map(|second| Write::Prune { below: second.steps, keep })
     }
 
-    /// Adds a checkpoint that the ledger now lists, and drops the teacher's responses by the same rule as the texts of groups.
+    /// Adds a checkpoint that the ledger now lists, and drops the teacher's responses by the same rule as the texts of
+    /// groups.
     pub(super) fn add_checkpoint(&mut self, row: &CheckpointRow) {
         if let Some(second) = self.checkpoints.first() {
             self.inputs.teacher.forget_responses_before(second.steps);

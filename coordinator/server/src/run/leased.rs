@@ -1,5 +1,6 @@
-//! Caches each lease's task and each member's instruction set, so that a submitted group can be validated without a call to the actor.
-//! A lease never changes its task, so the cache cannot be wrong. The state machine decides whether the lease is still valid.
+//! Caches each lease's task and each member's instruction set, so that a submitted group can be validated without a
+//! call to the actor. A lease never changes its task, so the cache cannot be wrong. The state machine decides whether
+//! the lease is still valid.
 
 use quorum_scheduler::{Grant, Task};
 use std::collections::HashMap;
@@ -25,7 +26,8 @@ impl Leased {
         leased.extend(grants.iter().map(|g| (g.lease, g.task)));
     }
 
-    /// Caches a member's instruction set. At capacity all entries are dropped, and those instruction sets become unknown.
+    /// Caches a member's instruction set. At capacity all entries are dropped, and those instruction sets become
+    /// unknown.
     pub(super) fn joined(&self, id: &str, instruction_set: &str) {
         let mut sets = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         if sets.len() >= MOST && !sets.contains_key(id) {

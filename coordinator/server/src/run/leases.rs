@@ -1,4 +1,5 @@
-//! Leases and submissions: admit, persist, reply. Many submissions are written concurrently, and each gets its reply after its own commit.
+//! Leases and submissions: admit, persist, reply.
+//! Many submissions are written concurrently, and each gets its reply after its own commit.
 
 use super::actor::Actor;
 use super::answers::Recorded;
@@ -52,7 +53,8 @@ impl Actor {
         Ok((grants, complete))
     }
 
-    /// If the grant's row failed in an earlier step, records an empty group without leasing it to a worker, and returns true.
+    /// If the grant's row failed in an earlier step, records an empty group without leasing it to a worker, and returns
+    /// true.
     async fn skip(&mut self, id: &str, grant: &Grant) -> bool {
         let task = grant.task;
         if !task.purpose.trains() || self.given_up.is_empty() {

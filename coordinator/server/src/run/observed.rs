@@ -1,5 +1,5 @@
-//! Reporting. The actor passes its events here, and they update the totals, metrics, metrics.jsonl, TensorBoard and the observer.
-//! Nothing is decided here.
+//! Reporting. The actor passes its events here, and they update the totals, metrics, metrics.jsonl, TensorBoard and the
+//! observer. Nothing is decided here.
 
 use super::command::Committing;
 use super::counts;

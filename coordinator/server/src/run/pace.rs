@@ -18,7 +18,8 @@ pub(super) struct OpenStep {
 }
 
 impl OpenStep {
-    /// Tracks a phase change. A step starts with training if there is nothing to sample, or if everything was sampled ahead.
+    /// Tracks a phase change. A step starts with training if there is nothing to sample, or if everything was sampled
+    /// ahead.
     pub(super) fn enter(&mut self, now: Seconds, phase: Phase) {
         let (Phase::Sample { step } | Phase::Train { step }) = phase else { return };
         if self.step != Some(step) {

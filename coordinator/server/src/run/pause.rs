@@ -1,4 +1,5 @@
-//! Pauses the run while a disk is full. Writers retry by themselves; this module reports the pause, suspends deadlines and limits its length.
+//! Pauses the run while a disk is full. Writers retry by themselves; this module reports the pause, suspends deadlines
+//! and limits its length.
 
 use quorum_scheduler::{Seconds, Waiting};
 use std::collections::BTreeMap;

@@ -14,7 +14,8 @@ use quorum_store::ledger::pool_writes;
 use quorum_store::record::voters;
 
 impl Actor {
-    /// Pools every complete teacher generation that has no stored pseudo-labels. No lease or batch is handed out meanwhile.
+    /// Pools every complete teacher generation that has no stored pseudo-labels.
+    /// No lease or batch is handed out meanwhile.
     pub(super) async fn pool(&mut self) -> Result<(), RunError> {
         let phase = self.state.phase();
         if !self.inputs.config.pools() || phase == Phase::Spell {

@@ -23,7 +23,8 @@ impl Preempt {
         self.since.is_some()
     }
 
-    /// Whether the wait for the checkpoint has exceeded `timeout`. Without one, the ledger still has every group, and trained steps are replayed.
+    /// Whether the wait for the checkpoint has exceeded `timeout`.
+    /// Without one, the ledger still has every group, and trained steps are replayed.
     pub(super) fn overdue(&self, now: Seconds, timeout: Seconds) -> bool {
         self.since.is_some_and(|since| now - since > timeout)
     }

@@ -1,5 +1,5 @@
-//! `rollout.refill`: extra groups sampled to replace those without a reward signal. Their number is derived from the step's original
-//! groups in the ledger, so a replay trains on the same ones.
+//! `rollout.refill`: extra groups sampled to replace those without a reward signal. Their number is derived from the
+//! step's original groups in the ledger, so a replay trains on the same ones.
 
 use super::actor::Actor;
 use super::unusable::Stored;
@@ -18,7 +18,8 @@ impl Actor {
         terms.leased_slots..terms.leased_slots + no_signal_count.min(terms.refill)
     }
 
-    /// Restores the state machine's list of the open step's groups that have no reward signal. Called at startup and after a rewind.
+    /// Restores the state machine's list of the open step's groups that have no reward signal. Called at startup and
+    /// after a rewind.
     pub(super) async fn recall_without_signal(&mut self) {
         let step = self.state.committed();
         if self.state.terms().refill == 0 || step >= self.state.terms().steps {

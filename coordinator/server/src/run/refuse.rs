@@ -1,8 +1,9 @@
-//! Groups that the learner rejects. Untrainable ones are resampled (`unusable`). Those whose log-probs differ from the learner's are
-//! removed from the ledger, and the run fails with an error that names their workers.
+//! Groups that the learner rejects. Untrainable ones are resampled (`unusable`). Those whose log-probs differ from the
+//! learner's are removed from the ledger, and the run fails with an error that names their workers.
 //!
-//! The run does not continue with the other workers: a mismatch between bitwise-identical implementations shows that one machine or build
-//! is faulty, but not which, so all its other results are in doubt. Nothing of the step is committed; a resumed run resamples the groups.
+//! The run does not continue with the other workers: a mismatch between bitwise-identical implementations shows that
+//! one machine or build is faulty, but not which, so all its other results are in doubt. Nothing of the step is
+//! committed; a resumed run resamples the groups.
 
 use super::actor::Actor;
 use quorum_proto::v1;

@@ -11,7 +11,8 @@ use quorum_store::ledger::{Ledger, Write, recover, supervised_per_step};
 use quorum_store::record::{skipped, tensorboard};
 
 impl Actor {
-    /// Undoes the steps after `loaded` if `learner` cannot replay them. Rewinds only to the newest checkpoint: discarding one is the user's decision.
+    /// Undoes the steps after `loaded` if `learner` cannot replay them.
+    /// Rewinds only to the newest checkpoint: discarding one is the user's decision.
     pub(super) async fn rewind_for(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
         let to = loaded.version;
         let committed = self.state.committed();

@@ -1,5 +1,5 @@
-//! Acts on a run that collapses or cannot learn. `quorum_core::health::Sentinel` detects this from the committed steps alone,
-//! so a resumed run reaches the same conclusion.
+//! Acts on a run that collapses or cannot learn. `quorum_core::health::Sentinel` detects this from the committed steps
+//! alone, so a resumed run reaches the same conclusion.
 
 use super::actor::Actor;
 use super::command::{Committing, RunEnd};
@@ -62,7 +62,8 @@ impl Actor {
         self.guard.sentinel.rollbacks().all().iter().filter(|r| r.steps.start < step).count() as u32
     }
 
-    /// Checks a commit against the rollback planned for its step, and adds that rollback to the step's metrics, its only record.
+    /// Checks a commit against the rollback planned for its step, and adds that rollback to the step's metrics, its
+    /// only record.
     pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitOutcome {
         request.metrics.remove("rollback_to");
         let Some(to) = self.rollback_to(request.step) else { return CommitOutcome::Fresh };
@@ -101,7 +102,8 @@ impl Actor {
         self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
     }
 
-    /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings differed when it was due.
+    /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings
+    /// differed when it was due.
     fn way_back(&self) -> u64 {
         let target = self.guard.sentinel.last_good();
         if target == 0 || self.there().any(|c| c.steps == target) {
@@ -111,7 +113,8 @@ impl Actor {
         }
     }
 
-    /// Step counts of the checkpoints retained for the sentinel: good ones, the next candidate, and rollback targets that a replay may need.
+    /// Step counts of the checkpoints retained for the sentinel: good ones, the next candidate, and rollback targets
+    /// that a replay may need.
     pub(super) fn guarded(&self) -> Vec<u64> {
         let sentinel = &self.guard.sentinel;
         let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
@@ -142,7 +145,8 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
     )
 }
 
-/// The halt message: the reason, and how to continue. `at`: committed steps, steps for which the condition has held, and rollbacks.
+/// The halt message: the reason, and how to continue.
+/// `at`: committed steps, steps for which the condition has held, and rollbacks.
 fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason, good: Option<u64>) -> String {
     let run = shell::path(dir);
     let tried = if at.2 == 0 { String::new() } else { format!(" and {}", count(at.2.into(), "rollback")) };

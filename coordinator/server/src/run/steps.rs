@@ -1,4 +1,5 @@
-//! The actor's learner-facing half: the starting point, batches, published versions, commits, and the files written after a commit.
+//! The actor's learner-facing half: the starting point, batches, published versions, commits, and the files written
+//! after a commit.
 
 use super::actor::Actor;
 use super::command::{Batch, Committing, Head, RunEnd};
@@ -22,7 +23,8 @@ use std::ops::Range;
 type Rows = BTreeMap<u32, Result<Option<Vec<u8>>, Damaged>>;
 
 impl Actor {
-    /// Where a learner starts: the newest checkpoint in the ledger and on disk from which it can reproduce every version still sampled from.
+    /// Where a learner starts: the newest checkpoint in the ledger and on disk from which it can reproduce every
+    /// version still sampled from.
     pub(super) fn learner_start(&self) -> v1::LearnerStart {
         let lacking = self.state.lacking().unwrap_or(u64::MAX);
         let mut there = self.there().filter(|c| c.steps <= lacking);
@@ -79,7 +81,8 @@ impl Actor {
         Ok(outcome)
     }
 
-    /// On a full disk, asks the learner to retry. Any other error fails the run and is returned as the reason for refusing.
+    /// On a full disk, asks the learner to retry.
+    /// Any other error fails the run and is returned as the reason for refusing.
     async fn unwritten(&mut self, error: RunError) -> Result<String, Refusal> {
         if error.is_full() {
             return Err(Refusal::Later(error.to_string()));
@@ -217,7 +220,8 @@ impl Actor {
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);
         if self.inputs.config.imitates() {
-            // No worker submitted these groups, but they must be browsable like any others. Some may remain from a commit that was undone.
+            // No worker submitted these groups, but they must be browsable like any others.
+            // Some may remain from a commit that was undone.
             let indices = groups.iter().map(|group| group.slot).collect();
             writes.insert(0, Write::Forget { step, slots: indices });
             writes.extend(groups.iter().map(imitated_row).collect::<Result<Vec<_>, _>>()?);
@@ -225,7 +229,8 @@ impl Actor {
         self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
         checkpoint.iter().for_each(|row| self.add_checkpoint(row));
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
-        // After a rewind to the newest checkpoint, the following steps are sampled from versions before it, so those are retained.
+        // After a rewind to the newest checkpoint, the following steps are sampled from versions before it, so those
+        // are retained.
         let config = &self.inputs.config;
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
         let spared = config.sampled_by(newest + 1)..newest;

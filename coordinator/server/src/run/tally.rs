@@ -32,7 +32,8 @@ pub(super) struct StepRecord {
     pub(super) parsed_metrics: Value,
     pub(super) timings: String,
     pub(super) took: Took,
-    /// Fraction of groups whose rewards are all equal; `None` in supervised training, which has one response per question.
+    /// Fraction of groups whose rewards are all equal; `None` in supervised training, which has one response per
+    /// question.
     pub(super) flat: Option<f64>,
     /// Supervised samples, which no submission has counted.
     pub(super) given: u64,

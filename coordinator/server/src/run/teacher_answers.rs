@@ -1,4 +1,5 @@
-//! Votes other than those of a step's own groups: the teacher's (reported once all are in), blind votes (without images) and anchor votes.
+//! Votes other than those of a step's own groups: the teacher's (reported once all are in), blind votes (without
+//! images) and anchor votes.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -10,7 +11,8 @@ use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use quorum_store::ledger::Write;
 
-/// The ledger write for a self-training group. It has the teacher's votes and one response, but stores one reward per vote.
+/// The ledger write for a self-training group.
+/// It has the teacher's votes and one response, but stores one reward per vote.
 pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
     let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
     let rewards =

@@ -9,8 +9,8 @@ use quorum_scheduler::{Seconds, Waiting};
 const STALL: Seconds = 0.5;
 
 impl Actor {
-    /// Extends deadlines after a slow disk or SIGSTOP stalled this task, so that no member times out for it. Call it before recording any
-    /// time: a timestamp taken after the stall would be shifted into the future with the rest.
+    /// Extends deadlines after a slow disk or SIGSTOP stalled this task, so that no member times out for it. Call it
+    /// before recording any time: a timestamp taken after the stall would be shifted into the future with the rest.
     pub(super) fn forgive_stall(&mut self) {
         let stood_still = self.epoch.since_tick() - TICK.as_secs_f64();
         if stood_still > STALL {

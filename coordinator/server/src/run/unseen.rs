@@ -1,5 +1,5 @@
-//! Blind and anchor votes: which groups have the same majority without their images, and which anchors keep their answer. Read from the
-//! ledger, so that a replayed step gets the same results.
+//! Blind and anchor votes: which groups have the same majority without their images, and which anchors keep their
+//! answer. Read from the ledger, so that a replayed step gets the same results.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -10,7 +10,8 @@ use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap};
 
-/// By prompt index, whether the majority is the same without the images. Omits groups with no blind vote, no image or no leading answer.
+/// By prompt index, whether the majority is the same without the images.
+/// Omits groups with no blind vote, no image or no leading answer.
 #[derive(Debug, Default)]
 pub(super) struct Unseen(BTreeMap<u32, bool>);
 

@@ -1,5 +1,6 @@
-//! Groups that are untrainable or damaged in the ledger. They are detected on submission, when the ledger is opened, when the batch is read,
-//! or by the learner. Each is dropped and its prompt resampled, so the run's result is bitwise the same as without them.
+//! Groups that are untrainable or damaged in the ledger. They are detected on submission, when the ledger is opened,
+//! when the batch is read, or by the learner. Each is dropped and its prompt resampled, so the run's result is bitwise
+//! the same as without them.
 
 use super::actor::Actor;
 use super::counts;
@@ -54,8 +55,8 @@ impl Actor {
         Ok(None)
     }
 
-    /// Finds a step's unusable groups, by prompt index. The open step is validated once, however often the learner requests it. A committed
-    /// step has been trained on, so its groups only need to be readable.
+    /// Finds a step's unusable groups, by prompt index. The open step is validated once, however often the learner
+    /// requests it. A committed step has been trained on, so its groups only need to be readable.
     fn unusable(&mut self, step: u64, stored: &Stored) -> Vec<(u32, Unusable)> {
         if self.inputs.supervised() {
             return Vec::new();
@@ -79,7 +80,8 @@ impl Actor {
         found
     }
 
-    /// Drops groups from the ledger and reopens their prompts. If training has moved past the step, the run fails and resamples them on resume.
+    /// Drops groups from the ledger and reopens their prompts.
+    /// If training has moved past the step, the run fails and resamples them on resume.
     ///
     /// # Errors
     /// The disk is full; retry later.

@@ -28,7 +28,8 @@ pub(super) struct ClusterService {
 }
 
 impl ClusterService {
-    /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what is learned.
+    /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what
+    /// is learned.
     async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
         let inputs = self.shared.material.clone();
         let requested = hash.to_owned();

@@ -1,5 +1,5 @@
-//! Sanitises requests before anything else sees them: names are validated, texts are made printable and truncated, and checkpoint names must
-//! match their step. Every service reads its requests through here.
+//! Sanitises requests before anything else sees them: names are validated, texts are made printable and truncated, and
+//! checkpoint names must match their step. Every service reads its requests through here.
 
 use quorum_cluster::foreign::{LONGEST_ID, REASON, is_id, printable};
 use quorum_core::digest::is_sha256;
@@ -59,7 +59,8 @@ pub(super) fn failures(failed: Vec<v1::RelayFailure>) -> Vec<v1::RelayFailure> {
     failed.into_iter().take(FAILURES).map(one).collect()
 }
 
-/// Validates a commit. Its checkpoint must be the run's directory named after the version, so that no other name can enter the ledger.
+/// Validates a commit. Its checkpoint must be the run's directory named after the version, so that no other name can
+/// enter the ledger.
 ///
 /// # Errors
 /// Describes what is invalid.

@@ -165,7 +165,8 @@ impl Learner for LearnerService {
             caller = caller.or(message.caller);
             let Some(chunk) = message.chunk else { return no("a message of the upload has no chunk".into()) };
             if upload.is_none() {
-                // Check before allocating, so that only the learner can use up memory, and only for an expected version.
+                // Check before allocating, so that only the learner can use up memory, and only for an expected
+                // version.
                 teacher = message.teacher;
                 let due = self.due(entry::caller(caller.clone()), &chunk, teacher).await?;
                 if let PublishOutcome::Refused(reason) = due {

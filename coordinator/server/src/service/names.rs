@@ -1,4 +1,5 @@
-//! Binds a member's id to the certificate it joined with, so that no other caller can leave, send heartbeats or submit under that id.
+//! Binds a member's id to the certificate it joined with, so that no other caller can leave, send heartbeats or submit
+//! under that id.
 
 use super::auth::counted;
 use quorum_cluster::certificate::Holder;
@@ -19,7 +20,8 @@ impl Names {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Binds `id` to a joining caller. A worker must wait while another certificate's member has the id; a learner need not, or a worker could lock it out.
+    /// Binds `id` to a joining caller. A worker must wait while another certificate's member has the id; a learner need
+    /// not, or a worker could lock it out.
     pub fn claim(&self, holder: &Holder, id: &str, is_member: impl Fn(&str) -> bool) -> Result<(), Status> {
         let Some(key) = holder.key else { return Ok(()) };
         let mut keys = self.keys();

@@ -42,7 +42,8 @@ where
         let answer = self.0.call(request);
         Box::pin(async move {
             let answer = answer.await?;
-            // The headers only carry errors raised before the first message; the caller counts later errors of a stream.
+            // The headers only carry errors raised before the first message; the caller counts later errors of a
+            // stream.
             let status = Status::from_header_map(answer.headers());
             let code = status.as_ref().map_or(Code::Ok, Status::code);
             let seconds = began.elapsed().as_secs_f64();
@@ -55,7 +56,8 @@ where
     }
 }
 
-/// Classifies the rejections that tonic makes before a handler runs. Missing tokens and untrusted callers are counted where they are rejected.
+/// Classifies the rejections that tonic makes before a handler runs.
+/// Missing tokens and untrusted callers are counted where they are rejected.
 fn rejection(status: &Status) -> Option<&'static str> {
     let mentions = |text: &str| status.message().contains(text);
     match status.code() {

@@ -1,4 +1,5 @@
-//! Serves HTTP: on loopback in plain text and only to local host names; elsewhere over TLS, requiring the token except for health probes.
+//! Serves HTTP: on loopback in plain text and only to local host names; elsewhere over TLS, requiring the token except
+//! for health probes.
 
 use super::error::ServeError;
 use crate::web::{Caller, Plain, Secure, local_names, welcoming};
@@ -34,7 +35,8 @@ pub(super) fn serve(
         _ => None,
     };
     let app = welcoming(app);
-    // Beyond loopback, `listen` requires both TLS and a token unless --insecure is given. Even then, whichever is set is enforced.
+    // Beyond loopback, `listen` requires both TLS and a token unless --insecure is given.
+    // Even then, whichever is set is enforced.
     let app = match token {
         Some(token) if beyond => guarded(app, token.clone(), config.is_some()),
         _ if beyond => app,
@@ -52,7 +54,8 @@ pub(super) fn serve(
     })
 }
 
-/// Requires the token on every path but the health probes: as a bearer token or, for browsers, as a cookie set by a visit with `?token=…`.
+/// Requires the token on every path but the health probes: as a bearer token or, for browsers, as a cookie set by a
+/// visit with `?token=…`.
 fn guarded(app: Router, token: Token, tls: bool) -> Router {
     app.layer(from_fn(move |request: Request, next: Next| {
         let entry = entry(&request, &token, tls);

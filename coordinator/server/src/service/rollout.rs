@@ -1,4 +1,5 @@
-//! The Rollout service: grants leases and receives groups. Groups are validated here, concurrently; the actor only admits and records them.
+//! The Rollout service: grants leases and receives groups.
+//! Groups are validated here, concurrently; the actor only admits and records them.
 
 use super::names::Names;
 use super::poll::Wait;

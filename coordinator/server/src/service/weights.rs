@@ -1,4 +1,5 @@
-//! Weight distribution: locating sources, streaming from the coordinator, and tracking which worker holds which version.
+//! Weight distribution: locating sources, streaming from the coordinator, and tracking which worker holds which
+//! version.
 
 use super::{Parts, Shared, entry, poll};
 use crate::run::status_of;
@@ -83,7 +84,8 @@ pub(super) fn report(shared: &Shared, mut request: v1::ReportWeightsRequest) -> 
     Ok(v1::ReportWeightsReply {})
 }
 
-/// Lets a worker wait for a broadcast round, or the learner start one. Also records the caller's outcome of the last round.
+/// Lets a worker wait for a broadcast round, or the learner start one.
+/// Also records the caller's outcome of the last round.
 pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) -> Result<v1::BroadcastReply, Status> {
     let id = known(shared, request.caller)?;
     let fabric = entry::name(&request.fabric);

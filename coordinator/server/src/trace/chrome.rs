@@ -1,5 +1,6 @@
-//! Writes spans in the Trace Event Format, for ui.perfetto.dev and chrome://tracing: one track for the run, and one per concurrent lease of
-//! each worker. One event per line and no closing bracket (the format allows it), so that a killed or resumed run leaves a valid file.
+//! Writes spans in the Trace Event Format, for ui.perfetto.dev and chrome://tracing: one track for the run, and one per
+//! concurrent lease of each worker. One event per line and no closing bracket (the format allows it), so that a killed
+//! or resumed run leaves a valid file.
 
 use super::tracer::{Sink, Span, Value};
 use anyhow::Context;

@@ -1,5 +1,6 @@
-//! Turns a run's events into spans: one trace per step, one span per lease. They go to a file for Perfetto (`--trace`), to an
-//! OpenTelemetry collector (`--otlp`), or to both. Neither can block the run: a slow sink drops spans and logs a warning.
+//! Turns a run's events into spans: one trace per step, one span per lease. They go to a file for Perfetto (`--trace`),
+//! to an OpenTelemetry collector (`--otlp`), or to both. Neither can block the run: a slow sink drops spans and logs a
+//! warning.
 
 mod chrome;
 #[cfg(feature = "otel")]

@@ -1,4 +1,5 @@
-//! Exports spans to an OpenTelemetry collector by OTLP over gRPC, using OpenTelemetry's own bounded queue and export thread.
+//! Exports spans to an OpenTelemetry collector by OTLP over gRPC, using OpenTelemetry's own bounded queue and export
+//! thread.
 
 use super::tracer::{Sink, Span, Value};
 use anyhow::Context;

@@ -1,8 +1,9 @@
 //! Converts events to spans. Time is passed in; sinks get each span when it ends.
 //!
-//! Each step is a trace, whose root `step` lasts from the previous commit to its own. Its children are `evaluate` (if the step's start version is
-//! evaluated first), `sample` and `train`. `evaluate` and `sample` have one `lease` per grant; `train` has the learner's last actions,
-//! `checkpoint` and `publish`. The evaluation after the last step is a trace whose root is named `end`.
+//! Each step is a trace, whose root `step` lasts from the previous commit to its own. Its children are `evaluate` (if
+//! the step's start version is evaluated first), `sample` and `train`. `evaluate` and `sample` have one `lease` per
+//! grant; `train` has the learner's last actions, `checkpoint` and `publish`. The evaluation after the last step is a
+//! trace whose root is named `end`.
 
 use quorum_scheduler::{Phase, Task};
 use quorum_store::record::Event;
@@ -165,7 +166,8 @@ impl Tracer {
         self.leases.insert(lease, span);
     }
 
-    /// Adds spans for the learner's last actions before a commit: writing the checkpoint, then the upload, which ends at `published`.
+    /// Adds spans for the learner's last actions before a commit: writing the checkpoint, then the upload, which ends
+    /// at `published`.
     fn learned(&mut self, timings: &HashMap<String, f64>, at: SystemTime) {
         let Some(train) = &mut self.phase else { return };
         let trace = train.trace;

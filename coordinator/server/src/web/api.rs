@@ -130,7 +130,8 @@ impl Drop for Seat {
     }
 }
 
-/// Streams the overview as server-sent events named `run`. Polled once a second, and sent if more than clocks changed. SSE comments keep it open.
+/// Streams the overview as server-sent events named `run`.
+/// Polled once a second, and sent if more than clocks changed. SSE comments keep it open.
 pub(super) async fn events(
     State(source): State<Arc<Source>>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {

@@ -67,8 +67,8 @@ impl Columns {
         own.chain(self.columns.keys().map(String::as_str)).collect()
     }
 
-    /// `{"from", "count", "columns": {"step": […], NAME: […]}}` of the steps from `from` (counted from 1) on; all names if none are given.
-    /// Values have 6 significant digits.
+    /// `{"from", "count", "columns": {"step": […], NAME: […]}}` of the steps from `from` (counted from 1) on; all names
+    /// if none are given. Values have 6 significant digits.
     pub fn json(&self, from: u64, names: &[&str]) -> Value {
         let at = self.steps.partition_point(|s| s + 1 < from);
         let steps = self.steps.get(at..).unwrap_or_default();

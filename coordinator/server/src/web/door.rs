@@ -59,7 +59,8 @@ impl Connected<IncomingStream<'_, Secure>> for Caller {
     }
 }
 
-/// Marks the connection of every request that reaches `app` as accepted. Layers that reject requests must wrap this one.
+/// Marks the connection of every request that reaches `app` as accepted.
+/// Layers that reject requests must wrap this one.
 pub fn welcoming(app: Router) -> Router {
     app.layer(from_fn(|request: Request, next: Next| async move {
         if let Some(ConnectInfo(Caller(guest))) = request.extensions().get() {

@@ -48,7 +48,8 @@ pub struct Filter {
     pub missing: bool,
     /// Only groups with at most this agreement.
     pub max_agreement: Option<f64>,
-    /// Only groups whose question or answers contain this text, or whose record has this id or row. Searches the whole run.
+    /// Only groups whose question or answers contain this text, or whose record has this id or row.
+    /// Searches the whole run.
     pub text: Option<String>,
     pub order: Order,
     pub limit: Option<usize>,
@@ -79,7 +80,8 @@ impl Filter {
     }
 }
 
-/// Lists the groups that pass the filter. `from` and `to` are the steps searched; `whole` is true if no earlier step was left out.
+/// Lists the groups that pass the filter. `from` and `to` are the steps searched; `whole` is true if no earlier step
+/// was left out.
 ///
 /// # Errors
 /// The ledger cannot be read.
@@ -149,7 +151,8 @@ fn pick(
     Ok(())
 }
 
-/// One group in full: the question, its images, and every response with its answer, log-prob, length and reward. Steps are counted from 1.
+/// One group in full: the question, its images, and every response with its answer, log-prob, length and reward.
+/// Steps are counted from 1.
 ///
 /// # Errors
 /// There is no such group.
@@ -264,7 +267,8 @@ fn excerpt(text: &str) -> String {
     short
 }
 
-/// A group without its texts. `right` is whether an answer matches the data's label, if it has one; it never affects rewards.
+/// A group without its texts. `right` is whether an answer matches the data's label, if it has one; it never affects
+/// rewards.
 fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
     let truth = source.inputs.training_label(row.prompt);

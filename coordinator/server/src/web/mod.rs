@@ -28,7 +28,8 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use std::sync::Arc;
 
-/// The content security policy: only the dashboard's own files and data are loaded, whatever a question or an answer contains.
+/// The content security policy: only the dashboard's own files and data are loaded, whatever a question or an answer
+/// contains.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 macro_rules! file {
@@ -46,7 +47,8 @@ macro_rules! file {
     };
 }
 
-/// Routes of the dashboard and its API. The `further` runs, for comparison with the first, are under `runs/1`, `runs/2`, …
+/// Routes of the dashboard and its API. The `further` runs, for comparison with the first, are under `runs/1`,
+/// `runs/2`, …
 pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
     let named = std::iter::once(&source)
         .chain(&further)

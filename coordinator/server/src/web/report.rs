@@ -1,4 +1,5 @@
-//! The dashboard as one file, with scripts, styles, API responses and images embedded. It needs no server and loads nothing.
+//! The dashboard as one file, with scripts, styles, API responses and images embedded.
+//! It needs no server and loads nothing.
 
 use super::api::image_type;
 use super::groups::{self, Filter, Order};
@@ -54,7 +55,8 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     Ok(page(&json!({ "answers": answers, "images": images })))
 }
 
-/// The list of example groups, and the details of each: the newest, those with least agreement, and some of every outcome.
+/// The list of example groups, and the details of each: the newest, those with least agreement, and some of every
+/// outcome.
 fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
     let filter =
         |order, outcome: Option<Outcome>, limit| Filter { order, outcome, limit: Some(limit), ..Filter::default() };

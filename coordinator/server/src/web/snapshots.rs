@@ -1,5 +1,6 @@
-//! Bounds the load that clients put on a live run, however many there are and however often they poll. Concurrent requests for a URI share
-//! one response, and responses are delayed once they exceed their time budget. No response is older than its request.
+//! Bounds the load that clients put on a live run, however many there are and however often they poll. Concurrent
+//! requests for a URI share one response, and responses are delayed once they exceed their time budget. No response is
+//! older than its request.
 
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};

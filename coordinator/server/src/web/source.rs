@@ -1,4 +1,5 @@
-//! The dashboard's data sources: the ledger (read concurrently with its writer), the run's questions and images, and the live coordinator, if any.
+//! The dashboard's data sources: the ledger (read concurrently with its writer), the run's questions and images, and
+//! the live coordinator, if any.
 
 use super::columns::Columns;
 use super::news::News;
@@ -88,7 +89,8 @@ impl Source {
         Arc::new(Self { live: Some(run), ..Self::new(ledger, inputs, run_id, run_dir) })
     }
 
-    /// A source for a finished or stopped run. `note` explains what cannot be shown, and `halted` why the sentinel ended it, if it did.
+    /// A source for a finished or stopped run.
+    /// `note` explains what cannot be shown, and `halted` why the sentinel ended it, if it did.
     pub fn at_rest(
         ledger: &Path,
         inputs: Arc<RunInputs>,

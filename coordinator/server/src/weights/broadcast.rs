@@ -1,5 +1,6 @@
-//! Broadcast rounds, in which workers receive a version from the learner over a GPU fabric. A round's members are the workers waiting for it;
-//! the others, and those on other fabrics, use the chunk stream. A failed round costs the time until its deadline.
+//! Broadcast rounds, in which workers receive a version from the learner over a GPU fabric. A round's members are the
+//! workers waiting for it; the others, and those on other fabrics, use the chunk stream. A failed round costs the time
+//! until its deadline.
 
 pub use crate::deprecated::broadcast::*;
 use quorum_proto::v1;
@@ -37,7 +38,8 @@ struct Round {
 }
 
 impl Round {
-    /// Whether `version` supersedes this round with no failure reported so far. Its unreported members then do not count as late.
+    /// Whether `version` supersedes this round with no failure reported so far.
+    /// Its unreported members then do not count as late.
     fn is_overtaken(&self, version: u64) -> bool {
         self.version < version && self.members.values().flatten().all(String::is_empty)
     }
@@ -124,7 +126,8 @@ impl Broadcasts {
         round
     }
 
-    /// Starts a round with the waiting workers and schedules its deadline. The reply has no members if none wait or the fabric is in cooldown.
+    /// Starts a round with the waiting workers and schedules its deadline.
+    /// The reply has no members if none wait or the fabric is in cooldown.
     pub fn begin(&self, what: Announced) -> v1::BroadcastReply {
         let now = self.now();
         let seconds = what.seconds + what.bytes as f64 / SLOWEST;
@@ -199,7 +202,8 @@ impl Broadcasts {
 }
 
 impl Inside {
-    /// Members by rank: the learner, then the workers that are still waiting on this fabric and do not hold the version.
+    /// Members by rank: the learner, then the workers that are still waiting on this fabric and do not hold the
+    /// version.
     fn plan(&self, what: &Announced) -> Vec<String> {
         if self.rests_until.contains_key(&what.fabric) {
             return Vec::new();
@@ -211,8 +215,8 @@ impl Inside {
         std::iter::once(&what.learner).chain(workers.map(|(id, _)| id)).cloned().collect()
     }
 
-    /// Logs and returns a round's outcome. Lost members drop out of the next round anyway, but a failure with all members present would
-    /// recur, so it puts the fabric into cooldown.
+    /// Logs and returns a round's outcome. Lost members drop out of the next round anyway, but a failure with all
+    /// members present would recur, so it puts the fabric into cooldown.
     fn conclude(&mut self, fabric: &str, round: Round, now: Seconds) -> RoundOutcome {
         let mut result = RoundOutcome { version: round.version, late: Vec::new(), failed: Vec::new() };
         let members = round.members.len();

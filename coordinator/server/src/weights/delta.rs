@@ -20,8 +20,8 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// Computes the delta from `base` to `new`; `None` if it saves too little or the weights are too large. Takes about one CPU second per
-    /// 300 MB.
+    /// Computes the delta from `base` to `new`; `None` if it saves too little or the weights are too large.
+    /// Takes about one CPU second per 300 MB.
     pub fn make(base: &Published, new: &Published, precision: Precision) -> Option<Self> {
         let total = new.body.size();
         if total != base.body.size() || total > LARGEST {

@@ -1,5 +1,6 @@
-//! Published policy versions, served in chunks: the newest two, or as many as are sampled from. A version is added only once its SHA-256 is verified (INV-8).
-//! A large one is held in an unlinked file in the run directory instead of in memory.
+//! Published policy versions, served in chunks: the newest two, or as many as are sampled from. A version is added only
+//! once its SHA-256 is verified (INV-8). A large one is held in an unlinked file in the run directory instead of in
+//! memory.
 
 pub mod broadcast;
 pub mod delta;
@@ -99,7 +100,8 @@ impl WeightStore {
         versions.get(&version).map(|held| held.published.clone())
     }
 
-    /// The delta from the previous version, computed on a blocking thread at the first call; `None` if it is unavailable or saves too little.
+    /// The delta from the previous version, computed on a blocking thread at the first call; `None` if it is
+    /// unavailable or saves too little.
     pub async fn delta(&self, version: u64, precision: Precision) -> Option<Delta> {
         let base = self.get(version.checked_sub(1)?)?;
         let (new, cell) = {
@@ -205,8 +207,8 @@ impl std::fmt::Debug for Sha256Debug {
 }
 
 impl Upload {
-    /// Starts an upload from the first chunk's header. `expected` is the size of the flat parameters in bytes, `dir` the run directory. With `keep`,
-    /// call [`stored::keep`] once the run has accepted the version.
+    /// Starts an upload from the first chunk's header. `expected` is the size of the flat parameters in bytes, `dir`
+    /// the run directory. With `keep`, call [`stored::keep`] once the run has accepted the version.
     ///
     /// # Errors
     /// The announced size is not the model's, the digest is malformed, or the run directory cannot be written.

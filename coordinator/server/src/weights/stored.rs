@@ -1,5 +1,6 @@
-//! Versions that survive a coordinator restart. When sampling runs ahead of training, open steps are sampled from older versions that no
-//! learner would publish again, so these are stored in the run directory until they are no longer needed.
+//! Versions that survive a coordinator restart. When sampling runs ahead of training, open steps are sampled from older
+//! versions that no learner would publish again, so these are stored in the run directory until they are no longer
+//! needed.
 
 use super::published::{Body, Published};
 use quorum_cluster::weights::{Shards, WEIGHTS};

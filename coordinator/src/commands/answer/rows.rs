@@ -1,4 +1,5 @@
-//! One result per input row. The sample-only run joins its data with the ledger and saves the rows in its directory for the command to load.
+//! One result per input row. The sample-only run joins its data with the ledger and saves the rows in its directory for
+//! the command to load.
 
 use crate::commands::scratch::read_json;
 use anyhow::Context;

@@ -20,7 +20,8 @@ const FORMAT: &str = "a line of `quorum answer --to FILE.jsonl`";
 /// Vote and score columns, which free-form greedy answers lack.
 const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"];
 
-/// The first pseudo-label of each training row that has one. If the run `pools`, the teacher's raw answers do not count.
+/// The first pseudo-label of each training row that has one.
+/// If the run `pools`, the teacher's raw answers do not count.
 pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
     let mut labels = BTreeMap::new();
     for row in history.teacher_answers().filter(|row| row.version == 0) {
@@ -32,7 +33,8 @@ pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BT
     Ok(labels)
 }
 
-/// Loads the answers in `file`. If it is missing, `answer` generates them in a work directory that is kept until they are complete.
+/// Loads the answers in `file`. If it is missing, `answer` generates them in a work directory that is kept until they
+/// are complete.
 pub(super) fn cached(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
     if file.is_file() {
         return read_lines(file, FORMAT).context("remove the damaged file to answer again");
@@ -72,7 +74,8 @@ impl Asked {
         Ok(write_lines(&dir.join(Self::FILE), [self])?)
     }
 
-    /// The responses to these rows that the folders in `root` have in their file `name`, by row. What cannot be read is answered again.
+    /// The responses to these rows that the folders in `root` have in their file `name`, by row.
+    /// What cannot be read is answered again.
     pub fn answered_before(&self, root: &Path, name: &Path) -> HashMap<u64, Row> {
         let mut known = HashMap::new();
         for dir in entries(root) {

@@ -60,8 +60,8 @@ pub struct CompareOptions {
     /// Judge by the data's labels.
     #[arg(long)]
     pub by_labels: bool,
-    /// Judge with a model at this OpenAI-compatible URL. It receives questions, answers, and labels or else images. API key:
-    /// QUORUM_JUDGE_KEY.
+    /// Judge with a model at this OpenAI-compatible URL.
+    /// It receives questions, answers, and labels or else images. API key: QUORUM_JUDGE_KEY.
     #[arg(long, value_name = "URL", requires = "judge_model")]
     pub judge_url: Option<String>,
     /// Name of the judge model.

@@ -1,4 +1,5 @@
-//! Judging with `eval`'s judge model instead of a person. Each answer is graded separately, so there is no position bias.
+//! Judging with `eval`'s judge model instead of a person.
+//! Each answer is graded separately, so there is no position bias.
 
 use super::pairs::Pair;
 use super::sample::Sample;

@@ -123,7 +123,8 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     })
 }
 
-/// Saves a finished sample as the run's newest result. Returns its look number (for repeated testing), which an identical result keeps.
+/// Saves a finished sample as the run's newest result.
+/// Returns its look number (for repeated testing), which an identical result keeps.
 fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
     let mut all = Comparisons::read(run_dir)?;
     let judge = sample.judged.name();

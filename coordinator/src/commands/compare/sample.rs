@@ -1,5 +1,5 @@
-//! The rows sampled for one judge, and the judgements so far. A judgement is saved to disk before it counts, and then counts in all of the run's
-//! comparisons.
+//! The rows sampled for one judge, and the judgements so far.
+//! A judgement is saved to disk before it counts, and then counts in all of the run's comparisons.
 
 use super::files::{entries, key};
 use super::pairs::{Comparison, Pair};
@@ -38,12 +38,14 @@ impl Judged {
 struct Plan {
     judgements: usize,
     seed: u64,
-    /// Items whose place in the draw, from 0 to 1, does not follow from their content. Missing in a plan of an earlier release, which drew by position.
+    /// Items whose place in the draw, from 0 to 1, does not follow from their content.
+    /// Missing in a plan of an earlier release, which drew by position.
     places: Option<BTreeMap<String, f64>>,
 }
 
 impl Plan {
-    /// The pairs in the order of the draw, which more rows leave alone. A plan that was drawn by position records its order first.
+    /// The pairs in the order of the draw, which more rows leave alone.
+    /// A plan that was drawn by position records its order first.
     fn drawn(&mut self, pairs: &[Pair]) -> Vec<Pair> {
         let all = pairs.len();
         let mut pairs = Vec::from_iter(draw(all, all, self.seed).into_iter().map(|at| pairs[at].clone()));

@@ -1,4 +1,5 @@
-//! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on training rows.
+//! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on
+//! training rows.
 
 use super::answers::Asked;
 use super::files::key;
@@ -208,7 +209,8 @@ impl Sides {
         })
     }
 
-    /// Adds the answers that are not `known`. `model` gives the configuration that answers, and is called only if one is missing.
+    /// Adds the answers that are not `known`.
+    /// `model` gives the configuration that answers, and is called only if one is missing.
     fn answers(
         &self,
         mut known: HashMap<u64, Row>,

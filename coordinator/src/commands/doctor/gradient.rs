@@ -1,4 +1,5 @@
-//! Real training steps of the bundled model, on one device and on all together, against the same step on our CPU kernels.
+//! Real training steps of the bundled model, on one device and on all together, against the same step on our CPU
+//! kernels.
 
 use super::check::{Check, Deadline, Finding, together};
 use quorum_cluster::member::TRY_OFFLOAD;
@@ -33,7 +34,8 @@ const BF16: Arithmetic = Arithmetic {
     offload: true,
     fix: "use train.precision=f32 without --colocate here, or try another version of PyTorch",
 };
-/// The worker samples on the CPU, so every learner gets the same batch. The second gradient batch's loss checks the first update's direction.
+/// The worker samples on the CPU, so every learner gets the same batch.
+/// The second gradient batch's loss checks the first update's direction.
 const STEP: [&str; 10] = [
     "run.steps=1",
     "rollout.prompts_per_step=16",

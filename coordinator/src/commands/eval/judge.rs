@@ -1,5 +1,5 @@
-//! Grades greedy responses with a language model behind an OpenAI-compatible endpoint. The judge gets the question, without which it cannot know
-//! that "B" and "12 cm" are the same answer.
+//! Grades greedy responses with a language model behind an OpenAI-compatible endpoint.
+//! The judge gets the question, without which it cannot know that "B" and "12 cm" are the same answer.
 
 use super::results::Answered;
 use crate::commands::scratch::unless_stopped;
@@ -24,8 +24,8 @@ pub(in crate::commands) const UNDECIDED: usize = 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct JudgeOptions {
-    /// Also grade greedy responses with a model at this OpenAI-compatible URL. It receives questions, labels and the ends of
-    /// responses. API key: QUORUM_JUDGE_KEY.
+    /// Also grade greedy responses with a model at this OpenAI-compatible URL.
+    /// It receives questions, labels and the ends of responses. API key: QUORUM_JUDGE_KEY.
     #[arg(long, value_name = "URL", requires = "judge_model")]
     judge_url: Option<String>,
     /// Name of the judge model.
@@ -42,7 +42,8 @@ impl JudgeOptions {
     }
 }
 
-/// The judge's prompt, as published in docs/evaluation.md. Changing it makes metrics incomparable across Quorum versions.
+/// The judge's prompt, as published in docs/evaluation.md.
+/// Changing it makes metrics incomparable across Quorum versions.
 pub(in crate::commands) fn prompt(question: &str, label: &str, tail: &str) -> String {
     format!(
         "Grade a response against the reference answer. Do not solve the question yourself.
@@ -62,7 +63,8 @@ Reply with one word: Yes or No."
     )
 }
 
-/// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
+/// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not
+/// `No unit is …`).
 fn parse_judgement(reply: &str) -> Option<bool> {
     let text = strip_markup(reply).to_lowercase();
     let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
@@ -83,7 +85,8 @@ pub(in crate::commands) struct Judge {
 }
 
 impl Judge {
-    /// Returns the judge that the options name, if any, after checking that it can tell a right response from a wrong one.
+    /// Returns the judge that the options name, if any, after checking that it can tell a right response from a wrong
+    /// one.
     pub fn tried(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
         let named = options.judge_url.as_ref().zip(options.judge_model.clone());
         named.map(|(url, model)| Self::at(url, model, options.judge_calls)).transpose()

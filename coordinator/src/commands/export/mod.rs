@@ -105,8 +105,8 @@ pub struct ExportOptions {
     /// hf is for transformers and vLLM, and gguf for llama.cpp and Ollama.
     #[arg(long, value_enum, default_value_t)]
     pub format: Format,
-    /// llama.cpp's convert_hf_to_gguf.py, or its folder. Default: the one on the PATH, beside llama-server, or in ./llama.cpp or
-    /// ~/llama.cpp.
+    /// llama.cpp's convert_hf_to_gguf.py, or its folder.
+    /// Default: the one on the PATH, beside llama-server, or in ./llama.cpp or ~/llama.cpp.
     #[arg(long, value_name = "PATH")]
     pub converter: Option<PathBuf>,
     /// Number format of the weights; f16 and q8_0 are for gguf, whose default is f16.
@@ -246,7 +246,8 @@ pub(super) fn check_base(
     Ok(())
 }
 
-/// Loads a checkpoint's trained weights. Only their digest is checked against the ledger, so damage to other files does not matter.
+/// Loads a checkpoint's trained weights. Only their digest is checked against the ledger, so damage to other files does
+/// not matter.
 fn weights(
     history: &History,
     config: &RunConfig,

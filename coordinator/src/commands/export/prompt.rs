@@ -1,7 +1,8 @@
 //! A run's prompt as chat templates for llama.cpp and Ollama.
 //!
-//! Both hand a template plain text with a mark for each image, so the model's own template would take the prompt for one without images. These
-//! templates are instead made of the pieces that the model's template puts around the messages.
+//! Both hand a template plain text with a mark for each image, so the model's own template would take the prompt for
+//! one without images. These templates are instead made of the pieces that the model's template puts around the
+//! messages.
 
 use crate::show::card::quoted;
 use anyhow::Context;

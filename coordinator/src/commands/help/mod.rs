@@ -1,5 +1,5 @@
-//! The shared options ([`RunOptions`]) parse before or after any sub-command. One table decides which of them a sub-command's help shows, and which
-//! get a warning.
+//! The shared options ([`RunOptions`]) parse before or after any sub-command.
+//! One table decides which of them a sub-command's help shows, and which get a warning.
 
 mod table;
 pub(super) mod typed;
@@ -97,7 +97,8 @@ fn shared_options() -> Vec<(&'static str, Arg)> {
     grouped().filter_map(|(name, _)| named(name)).collect()
 }
 
-/// Gives a sub-command of `parent` its example and its own copies of the shared options, hiding those that it does not use.
+/// Gives a sub-command of `parent` its example and its own copies of the shared options, hiding those that it does not
+/// use.
 pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     let path = format!("{parent} {}", command.get_name()).trim().to_owned();
     let Some(usage) = Usage::of(&path) else { return command };

@@ -41,7 +41,8 @@ pub enum Ask {
     },
     /// List groups, newest first.
     Find(FindOptions),
-    /// Recompute rewards and pseudo-labels under another reward, or other vote.* or pool.* settings. With none, verify the recorded ones.
+    /// Recompute rewards and pseudo-labels under another reward, or other vote.* or pool.* settings.
+    /// With none, verify the recorded ones.
     Rescore(RescoreOptions),
     /// Export all responses, one per row.
     Export {

@@ -86,7 +86,8 @@ struct Sums {
     labelled: u64,
 }
 
-/// Returns whether the requested rule needs answers to be extracted again. Fails if the ledger lacks what the rule needs.
+/// Returns whether the requested rule needs answers to be extracted again.
+/// Fails if the ledger lacks what the rule needs.
 fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
     let read = |c: &RunConfig| {
         let vote = &c.vote;
@@ -241,7 +242,8 @@ fn rescore_group(
     Ok((vote, rewards))
 }
 
-/// Vote and rewards of a self-training group. At most one response is rewarded: the stored one if it is among the best, else the first best.
+/// Vote and rewards of a self-training group.
+/// At most one response is rewarded: the stored one if it is among the best, else the first best.
 fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
     let vote = entry.vote.recounted(&rule.vote);
     let responses = blanks(rule, TaskKind::Teach, vote.pool());

@@ -32,7 +32,8 @@ pub(super) struct Tally {
     pub responses: u64,
     /// Sum of all rewards.
     pub reward_sum: f64,
-    /// Accuracy of the rewarded answer over all rewarded groups; `teaching_right` covers only those with non-zero advantage.
+    /// Accuracy of the rewarded answer over all rewarded groups; `teaching_right` covers only those with non-zero
+    /// advantage.
     pub rewarded_right: Right,
     pub teaching_right: Right,
     /// `teaching_right` for each third of the steps.

@@ -38,7 +38,8 @@ pub(super) struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has images.
+    /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has
+    /// images.
     pub fn of(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
         let mut train = training_data(config)?;
         if !config.data.train_labels.is_empty() {
@@ -63,7 +64,8 @@ impl Rehearsal {
     }
 }
 
-/// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image copies second.
+/// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image
+/// copies second.
 fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<ProbePrompt>, Vec<Record>)> {
     let limits = Limits::from(&config.data);
     let mut entries = Vec::new();

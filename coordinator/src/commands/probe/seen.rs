@@ -16,7 +16,8 @@ use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-/// Assumed time to train on a group, as a multiple of the time to sample it. Nothing is trained here, so it cannot be measured.
+/// Assumed time to train on a group, as a multiple of the time to sample it.
+/// Nothing is trained here, so it cannot be measured.
 const TRAINING_COST: f64 = 2.0;
 
 /// The result, as it is printed.
@@ -87,7 +88,8 @@ fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
     if !real.imitates() {
         return (trained + beside, trained);
     }
-    // Each teacher generation answers the prompts trained on until the next one. Only one response per group is trained on.
+    // Each teacher generation answers the prompts trained on until the next one.
+    // Only one response per group is trained on.
     let teacher_prompts: u64 = real.teacher_rounds().into_iter().map(|s| (s.end - s.start) * per_step).sum();
     let teacher_prompts = teacher_prompts.min(real.teacher_rounds().len() as u64 * rehearsal.questions);
     (teacher_prompts as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))

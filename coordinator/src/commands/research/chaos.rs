@@ -24,7 +24,8 @@ use std::time::{Duration, Instant};
 
 /// Exit status if the two runs' results differ.
 const APART: u8 = 4;
-/// A child that dies more often than this within a minute fails the run, so beyond this count the coordinator is killed instead.
+/// A child that dies more often than this within a minute fails the run, so beyond this count the coordinator is killed
+/// instead.
 const DEATHS: u32 = 3;
 /// Maximum pause, in heartbeats. A process counts as lost after five.
 const STOPPED: f64 = 8.0;
@@ -137,7 +138,8 @@ impl Test {
         self.random.uniform(self.drawn)
     }
 
-    /// Trains in `dir` while injecting faults, and returns the count of each. `seconds` is the undisturbed run's duration.
+    /// Trains in `dir` while injecting faults, and returns the count of each.
+    /// `seconds` is the undisturbed run's duration.
     fn disturbed(&mut self, dir: &Path, seconds: f64) -> anyhow::Result<BTreeMap<String, u32>> {
         let mut done = BTreeMap::new();
         let mut deaths = BTreeMap::<String, u32>::new();

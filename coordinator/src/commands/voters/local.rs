@@ -258,7 +258,8 @@ impl Local {
         Ok(!data.is_empty())
     }
 
-    /// The configuration of the voter's run in `dir`. It listens on the parent run's addresses, so that the same workers and scrapers find it.
+    /// The configuration of the voter's run in `dir`.
+    /// It listens on the parent run's addresses, so that the same workers and scrapers find it.
     fn config(&self, given: &RunConfig, dir: &Path) -> RunConfig {
         let mut c = without_steps(given, dir);
         let teacher = &given.teacher;

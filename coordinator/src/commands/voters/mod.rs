@@ -27,7 +27,8 @@ use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Voter kinds in polling order: fast or failure-prone ones first, and contrastive models last, because they need the others' answers.
+/// Voter kinds in polling order: fast or failure-prone ones first, and contrastive models last, because they need the
+/// others' answers.
 enum Kind {
     File,
     Run,

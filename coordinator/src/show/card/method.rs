@@ -2,7 +2,8 @@
 
 use quorum_core::config::{ObjectiveKind, RunConfig};
 
-/// Describes the training method in one paragraph. `pool_steps` says which of the pool's steps applied, if that is known.
+/// Describes the training method in one paragraph.
+/// `pool_steps` says which of the pool's steps applied, if that is known.
 pub(super) fn method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
     let by_field = match (config.data.schema.is_empty(), config.objective.kind.samples()) {
         (true, _) => "",

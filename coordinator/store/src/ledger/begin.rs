@@ -7,7 +7,8 @@ use crate::ledger::moments::reached;
 use rusqlite::{Connection, OpenFlags};
 use std::path::Path;
 
-/// Creates a ledger with its first rows. It is renamed to `path` once durable, so a crash leaves a complete ledger or none.
+/// Creates a ledger with its first rows. It is renamed to `path` once durable, so a crash leaves a complete ledger or
+/// none.
 pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
     let draft = beside(path, ".new");
     // SQLite would apply a deleted ledger's stale log to the new one.

@@ -1,6 +1,7 @@
 //! The ledger: one SQLite file that records a run. A step is committed exactly when its row is in the ledger.
 //!
-//! One thread owns the connection. Requests that are waiting together share one transaction (group commit); every reply comes after the commit.
+//! One thread owns the connection. Requests that are waiting together share one transaction (group commit); every reply
+//! comes after the commit.
 
 mod begin;
 mod browse;

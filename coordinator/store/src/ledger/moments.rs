@@ -1,4 +1,5 @@
-//! Points in a run's start-up at which something new is on disk. Tests copy the directory there to see what a kill would leave.
+//! Points in a run's start-up at which something new is on disk.
+//! Tests copy the directory there to see what a kill would leave.
 
 use std::cell::RefCell;
 

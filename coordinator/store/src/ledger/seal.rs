@@ -1,4 +1,5 @@
-//! BLAKE3 hashes for the rows of every table but `epochs`. SQLite detects damaged pages, but not flipped bits in a value.
+//! BLAKE3 hashes for the rows of every table but `epochs`.
+//! SQLite detects damaged pages, but not flipped bits in a value.
 
 use rusqlite::types::{ToSqlOutput, Type, ValueRef};
 use rusqlite::{Row, Transaction, params_from_iter};

@@ -49,7 +49,8 @@ impl Ledger {
         begin::discard(path)
     }
 
-    /// Opens or creates the ledger, begins an epoch, drops damaged groups that training still needs, and returns the history.
+    /// Opens or creates the ledger, begins an epoch, drops damaged groups that training still needs, and returns the
+    /// history.
     ///
     /// # Errors
     /// The file is not a ledger, has another schema, is damaged, or is not writable.

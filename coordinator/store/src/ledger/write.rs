@@ -54,7 +54,8 @@ pub enum Write {
         checkpoint: String,
         manifest: String,
     },
-    /// Drops group bodies of steps before `below`, oldest first, until at most `keep` bytes remain. Votes and rewards stay.
+    /// Drops group bodies of steps before `below`, oldest first, until at most `keep` bytes remain.
+    /// Votes and rewards stay.
     Prune {
         below: u64,
         keep: u64,

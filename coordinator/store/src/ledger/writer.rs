@@ -15,7 +15,8 @@ use tokio::time::Instant;
 const BATCH: usize = 1024;
 /// Retry interval on a full disk.
 const AGAIN: Duration = Duration::from_secs(3);
-/// Minimum interval before a transaction of worker results. Without it, tiny transactions on a fast disk would use a core.
+/// Minimum interval before a transaction of worker results.
+/// Without it, tiny transactions on a fast disk would use a core.
 const GATHER: Duration = Duration::from_millis(5);
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, LedgerError>>;

@@ -10,7 +10,8 @@ use std::path::Path;
 /// Staging directory for a copy until it is verified.
 const ARRIVING: &str = ".arriving";
 
-/// Restores into `dir`, which must hold no run, and returns the step count. The next epoch exceeds all that wrote to `location`.
+/// Restores into `dir`, which must hold no run, and returns the step count.
+/// The next epoch exceeds all that wrote to `location`.
 ///
 /// # Errors
 /// There is no complete and undamaged copy, or the directory is taken or cannot be written.

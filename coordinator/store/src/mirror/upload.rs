@@ -38,7 +38,8 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Claims the location for this epoch and starts the upload task, which retains the newest `keep` copies (at least 2).
+    /// Claims the location for this epoch and starts the upload task, which retains the newest `keep` copies (at least
+    /// 2).
     ///
     /// # Errors
     /// The bucket cannot be used, belongs to another run, or a newer coordinator writes there.
@@ -209,7 +210,8 @@ impl Uploader {
     }
 }
 
-/// Stages a copy's files so that pruning and writes cannot affect them. Returns (path in the run directory, staged file).
+/// Stages a copy's files so that pruning and writes cannot affect them.
+/// Returns (path in the run directory, staged file).
 fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, String> {
     let stage = dir.join(STAGE);
     let describe = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());

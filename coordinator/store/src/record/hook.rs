@@ -1,5 +1,5 @@
-//! `--exec-on-step`: runs a user's command after every step, in the background, with the events since its last call as JSON lines.
-//! The command has a timeout and can neither delay nor fail the run; its failures are logged.
+//! `--exec-on-step`: runs a user's command after every step, in the background, with the events since its last call as
+//! JSON lines. The command has a timeout and can neither delay nor fail the run; its failures are logged.
 
 use super::Event;
 use super::text::json_line;

@@ -32,7 +32,8 @@ impl Lines {
         }
     }
 
-    /// Rewrites both files from the ledger if lines are missing. Returns the path of metrics.jsonl while they still are.
+    /// Rewrites both files from the ledger if lines are missing.
+    /// Returns the path of metrics.jsonl while they still are.
     pub fn catch_up(&mut self, now: Seconds, dir: &RunDir) -> Option<String> {
         if self.behind.is_some_and(|tried| now - tried >= AGAIN) {
             let steps = Browser::new(&dir.ledger()).steps(0, usize::MAX);

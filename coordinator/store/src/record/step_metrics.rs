@@ -129,7 +129,8 @@ pub fn of_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64> {
     let cut = |g: &Group| g.completions.iter().filter(|c| c.finish == Finish::Length).count() as f64;
     put("truncated_ratio", mean(sum(&cut), responses));
     if from == Responses::Rollouts {
-        // The mean of −log π over samples of π: an estimate of the entropy that needs no forward pass and leaves no group out.
+        // The mean of −log π over samples of π: an estimate of the entropy that needs no forward pass and leaves no
+        // group out.
         let surprise = |g: &Group| g.completions.iter().flat_map(|c| &c.logprobs).map(|l| -f64::from(*l)).sum();
         put("entropy_sampled", mean(sum(&surprise), tokens));
     }

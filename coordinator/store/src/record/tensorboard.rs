@@ -1,7 +1,7 @@
 //! Writes a run's metrics as a TensorBoard event file, `tensorboard/events.out.tfevents.*` in the run directory.
 //!
-//! Format: records of `length u64 LE, masked CRC-32C of it, protobuf Event, masked CRC-32C of it` (TFRecord), as TensorFlow documents them.
-//! The file follows the ledger: a restarted coordinator writes it anew, then adds to it.
+//! Format: records of `length u64 LE, masked CRC-32C of it, protobuf Event, masked CRC-32C of it` (TFRecord), as
+//! TensorFlow documents them. The file follows the ledger: a restarted coordinator writes it anew, then adds to it.
 
 use crate::ledger::StepRow;
 use prost::Message;

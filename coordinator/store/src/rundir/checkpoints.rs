@@ -57,7 +57,8 @@ pub fn verify(dir: &Path, row: &CheckpointRow) -> Result<(), Fault> {
     })
 }
 
-/// The error message for a run that cannot resume because its groups were pruned: each checkpoint's fault, and the options.
+/// The error message for a run that cannot resume because its groups were pruned: each checkpoint's fault, and the
+/// options.
 pub fn none_usable(run_dir: &Path, step: u64, retained: &[CheckpointRow]) -> String {
     let checked: Vec<(&CheckpointRow, Option<Fault>)> =
         retained.iter().map(|row| (row, verify(&run_dir.join("checkpoints").join(&row.name), row).err())).collect();

@@ -1,4 +1,5 @@
-//! Files of JSON lines that hold a person's decisions. Each change replaces the whole file, so a kill leaves it as it was before or after.
+//! Files of JSON lines that hold a person's decisions.
+//! Each change replaces the whole file, so a kill leaves it as it was before or after.
 
 use super::error::{RunDirError, io_error};
 use serde::Serialize;

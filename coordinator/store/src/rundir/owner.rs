@@ -155,7 +155,8 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
             }
             Ok(_) => {
                 own.beat += 1;
-                // A full disk may refuse a new file but allow an overwrite. If both fail, the ledger soon reports the problem.
+                // A full disk may refuse a new file but allow an overwrite.
+                // If both fail, the ledger soon reports the problem.
                 let _ = replace(path, &own).or_else(|_| overwrite(path, &own));
             }
             Err(e) => tracing::warn!("{}: {e}", path.display()),

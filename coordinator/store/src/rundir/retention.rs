@@ -35,7 +35,8 @@ impl Keep {
 }
 
 impl RunDir {
-    /// Removes checkpoints that the ledger does not record (INV-10), except those being written: a learner may outlive its coordinator.
+    /// Removes checkpoints that the ledger does not record (INV-10), except those being written: a learner may outlive
+    /// its coordinator.
     pub fn remove_unnamed_checkpoints(&self, named: &[CheckpointRow]) {
         let named: BTreeSet<&str> = named.iter().map(|c| c.name.as_str()).collect();
         self.remove_checkpoints(|name| !named.contains(name) && !self.in_the_making(name));
@@ -53,7 +54,8 @@ impl RunDir {
         name.starts_with(".tmp-") && (fresh(&dir) || files().any(|file| fresh(&file.path())))
     }
 
-    /// Removes recorded checkpoints that `keep` does not retain. Unrecorded ones stay, since they may still be in progress.
+    /// Removes recorded checkpoints that `keep` does not retain.
+    /// Unrecorded ones stay, since they may still be in progress.
     pub fn prune_checkpoints(&self, newest_first: &[CheckpointRow], keep: &Keep) {
         let old: BTreeSet<&str> = keep.part(newest_first).1.into_iter().map(|c| c.name.as_str()).collect();
         self.remove_checkpoints(|name| old.contains(name));

@@ -1,4 +1,5 @@
-//! A coordinator in process over real TCP, with a worker and a learner whose arithmetic is a hash: exactly reproducible, and cheap.
+//! A coordinator in process over real TCP, with a worker and a learner whose arithmetic is a hash: exactly
+//! reproducible, and cheap.
 
 pub mod coordinator;
 pub mod learner;
@@ -19,7 +20,8 @@ pub fn start_weights() -> Vec<u8> {
     vec![7; PARAM_BYTES]
 }
 
-/// The weights after a step: a function of the weights before it and of every token, log-prob and reward of the batch in order.
+/// The weights after a step: a function of the weights before it and of every token, log-prob and reward of the batch
+/// in order.
 pub fn train(weights: &[u8], items: &[v1::BatchItem]) -> Vec<u8> {
     let mut h = blake3::Hasher::new();
     h.update(weights);

@@ -69,7 +69,8 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
     bytes
 }
 
-/// Runs `read` on the target's regression inputs, then on the valid inputs `whole`, unchanged and with up to seven mutations each.
+/// Runs `read` on the target's regression inputs, then on the valid inputs `whole`, unchanged and with up to seven
+/// mutations each.
 ///
 /// # Panics
 /// The reader panicked or took too long. The message shows the smallest mutation found that causes it.

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
-/// Variants of a text that each set one of its first numbers to an extreme value, which single-byte mutations rarely reach.
+/// Variants of a text that each set one of its first numbers to an extreme value, which single-byte mutations rarely
+/// reach.
 fn extremes(input: &[u8]) -> Vec<Vec<u8>> {
     let parts: Vec<&[u8]> = input.chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).collect();
     let numbers = (0..parts.len()).filter(|at| parts[*at][0].is_ascii_digit() && str::from_utf8(input).is_ok());
@@ -13,7 +14,8 @@ fn extremes(input: &[u8]) -> Vec<Vec<u8>> {
     numbers.take(150).flat_map(|at| [0, u32::MAX.into(), u64::MAX >> 1, u64::MAX].map(|n| with(at, n))).collect()
 }
 
-/// Fuzzes the target until the process ends if `FUZZ_TARGET` names it. If that is unset, writes its corpus, a dictionary and its test's name to `FUZZ_DIR`.
+/// Fuzzes the target until the process ends if `FUZZ_TARGET` names it.
+/// If that is unset, writes its corpus, a dictionary and its test's name to `FUZZ_DIR`.
 pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
     let Ok(selected) = env::var("FUZZ_TARGET") else {
         let dir = Path::new(&env::var("FUZZ_DIR").unwrap()).join(target);

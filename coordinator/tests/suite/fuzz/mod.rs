@@ -1,7 +1,8 @@
 //! Input from users, members and browsers may be rejected, but must neither crash a process nor take long.
 //!
-//! A target is a call of `survives` with a name, valid inputs and their reader. In normal test runs it reads seeded mutations and all regression inputs
-//! (`damage`); `tests/fuzz.sh` searches for new failures, guided by coverage (`guided`).
+//! A target is a call of `survives` with a name, valid inputs and their reader. In normal test runs it reads seeded
+//! mutations and all regression inputs (`damage`); `tests/fuzz.sh` searches for new failures, guided by coverage
+//! (`guided`).
 
 mod calls;
 #[cfg(not(fuzzing))]

@@ -62,7 +62,8 @@ impl Served {
         status.unwrap()
     }
 
-    /// Sends `bytes` and returns the start of the response. Unless the request is `whole`, shuts down the write side to mark its end.
+    /// Sends `bytes` and returns the start of the response.
+    /// Unless the request is `whole`, shuts down the write side to mark its end.
     fn call(&self, address: &str, bytes: &[u8], whole: bool) -> [u8; 12] {
         let mut stream = TcpStream::connect(address.trim_start_matches("http://")).unwrap();
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();

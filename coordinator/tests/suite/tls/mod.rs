@@ -1,4 +1,5 @@
-//! Access control over real TCP: kinds of certificate × tokens × every RPC of the wire contract, and the two HTTP servers.
+//! Access control over real TCP: kinds of certificate × tokens × every RPC of the wire contract, and the two HTTP
+//! servers.
 
 mod access;
 #[allow(dead_code)]

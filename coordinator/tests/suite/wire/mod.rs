@@ -43,7 +43,8 @@ impl Authority {
     }
 }
 
-/// `/quorum.v1.SERVICE/METHOD` of every RPC in the contract. Panics on a service that is neither in `services` nor the workers' Relay.
+/// `/quorum.v1.SERVICE/METHOD` of every RPC in the contract.
+/// Panics on a service that is neither in `services` nor the workers' Relay.
 pub fn rpcs(services: &[&str]) -> Vec<String> {
     let contract = include_str!("../../../../proto/proto/quorum/v1/quorum.proto");
     let mut service = "";

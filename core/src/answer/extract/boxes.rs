@@ -62,7 +62,8 @@ fn is_list_mark(between: &str) -> bool {
     (joined || word) && (plain.is_empty() || named)
 }
 
-/// Returns all closed boxes, sorted by start. Makes one pass with a stack of open braces, in which a box's entry holds its start offsets.
+/// Returns all closed boxes, sorted by start.
+/// Makes one pass with a stack of open braces, in which a box's entry holds its start offsets.
 fn spans(text: &str) -> Vec<Span> {
     let bytes = text.as_bytes();
     let mut open: Vec<Option<(usize, usize)>> = Vec::new();
@@ -70,7 +71,8 @@ fn spans(text: &str) -> Vec<Span> {
     let mut i = 0;
     while i < bytes.len() {
         match bytes[i] {
-            // `\{` and `\}` are literal braces, not groups. `\\boxed` has a doubled backslash, so skip one backslash at a time.
+            // `\{` and `\}` are literal braces, not groups.
+            // `\\boxed` has a doubled backslash, so skip one backslash at a time.
             b'\\' => match box_command(&bytes[i..]) {
                 Some((len, true)) => {
                     open.push(Some((i, i + len)));
@@ -101,7 +103,8 @@ fn spans(text: &str) -> Vec<Span> {
     out
 }
 
-/// Returns the length of `\boxed` or `\fbox`, including trailing whitespace and any opening brace, and whether it has that brace.
+/// Returns the length of `\boxed` or `\fbox`, including trailing whitespace and any opening brace, and whether it has
+/// that brace.
 fn box_command(bytes: &[u8]) -> Option<(usize, bool)> {
     let name = [&b"\\boxed"[..], b"\\fbox"].into_iter().find(|n| bytes.starts_with(n))?;
     let blanks = bytes[name.len()..].iter().take(100).take_while(|b| b.is_ascii_whitespace()).count();

@@ -18,11 +18,13 @@ pub struct ExtractRule {
     pub phrase: bool,
     /// Without box and phrase, take the last number.
     pub last_number: bool,
-    /// Without any of these, the response itself is the answer: for models that answer in a word, and for free text that is not voted on but judged.
+    /// Without any of these, the response itself is the answer: for models that answer in a word, and for free text
+    /// that is not voted on but judged.
     pub whole: bool,
 }
 
-/// Returns the trimmed final answer of a response; `None` if it is missing or empty. Makes one pass per kind of answer marker.
+/// Returns the trimmed final answer of a response; `None` if it is missing or empty.
+/// Makes one pass per kind of answer marker.
 pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
     extract_by(text, rule, RULES)
 }
@@ -77,7 +79,8 @@ pub fn closes_thought(text: &str) -> bool {
     THOUGHTS.iter().any(|(_, close)| text.contains(close))
 }
 
-/// Returns the text after the last `</think>`. Text after an unclosed `<think>` is dropped, because the model has not answered yet.
+/// Returns the text after the last `</think>`.
+/// Text after an unclosed `<think>` is dropped, because the model has not answered yet.
 fn without_thoughts(text: &str) -> &str {
     let mut text = text;
     for (open, close) in THOUGHTS {

@@ -1,5 +1,5 @@
-//! Finds the last complete number in a text: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`, `25\pi`, `4:35`. Unit exponents,
-//! subscripts and digits inside names do not count as numbers.
+//! Finds the last complete number in a text: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`, `25\pi`, `4:35`.
+//! Unit exponents, subscripts and digits inside names do not count as numbers.
 
 /// A cursor over the text's bytes.
 struct Scan<'t> {
@@ -35,8 +35,8 @@ impl Scan<'_> {
         self.bytes.get(from..).map_or(0, |b| b.iter().take_while(|b| b.is_ascii_digit()).count())
     }
 
-    /// Skips letters and their attached digits, subscripts and exponents (`H2O`, `x_1`, `cm^{2}`). Commands that can form a number
-    /// are left to `number`.
+    /// Skips letters and their attached digits, subscripts and exponents (`H2O`, `x_1`, `cm^{2}`).
+    /// Commands that can form a number are left to `number`.
     fn skip_name(&mut self) -> bool {
         let start = self.at;
         if self.byte(0) == Some(b'\\') {
@@ -121,7 +121,8 @@ impl Scan<'_> {
         self.at += if n > 0 { n + 1 } else { 0 };
     }
 
-    /// Consumes a number's optional suffixes: an exponent, a denominator, a fraction after a space, a power of ten, a root.
+    /// Consumes a number's optional suffixes: an exponent, a denominator, a fraction after a space, a power of ten, a
+    /// root.
     fn tail(&mut self) {
         if matches!(self.byte(0), Some(b'e' | b'E')) {
             let sign = usize::from(matches!(self.byte(1), Some(b'-' | b'+')));

@@ -61,7 +61,8 @@ impl Lexer {
     }
 
     fn run(&mut self) {
-        // For each open brace: whether it is in text mode, and whether it is emitted as a token (a text command's braces are not).
+        // For each open brace: whether it is in text mode, and whether it is emitted as a token (a text command's
+        // braces are not).
         let mut open: Vec<(bool, bool)> = Vec::new();
         let mut text_next = false;
         while let Some(c) = self.peek(0) {

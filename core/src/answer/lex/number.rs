@@ -83,7 +83,8 @@ impl Lexer {
         }
     }
 
-    /// Consumes `,ddd` groups (also `{,}ddd` and `,\!ddd`) if they form a correctly grouped number with the digits in `n`.
+    /// Consumes `,ddd` groups (also `{,}ddd` and `,\!ddd`) if they form a correctly grouped number with the digits in
+    /// `n`.
     fn thousands(&mut self, n: &mut String) {
         if n.is_empty() || n.len() > 3 {
             return;

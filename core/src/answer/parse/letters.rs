@@ -66,8 +66,9 @@ fn is_prose(t: &Token, w: &str) -> bool {
     (t.text && long) || (t.space && long && PROSE.contains(&w.to_ascii_lowercase().as_str())) || !w.is_ascii()
 }
 
-/// Splits words of up to three letters into products, except for function names and `pi`. Longer words are one variable. With `wide`,
-/// digits directly after a letter are its subscript (`x1` is `x_1`). `None` if the tokens contain prose.
+/// Splits words of up to three letters into products, except for function names and `pi`. Longer words are one
+/// variable. With `wide`, digits directly after a letter are its subscript (`x1` is `x_1`). `None` if the tokens
+/// contain prose.
 pub(super) fn letters_apart(tokens: &[Token], wide: bool) -> Option<Vec<Token>> {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len());
     let mut i = 0;

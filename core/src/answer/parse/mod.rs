@@ -1,4 +1,5 @@
-//! Parses the tokens of one expression into a syntax tree. Anything that is not clearly an expression is rejected and compared as text.
+//! Parses the tokens of one expression into a syntax tree.
+//! Anything that is not clearly an expression is rejected and compared as text.
 
 mod letters;
 mod number;
@@ -14,8 +15,8 @@ const MAX_DEPTH: u32 = 48;
 /// Limit on consecutive suffixes: degree, percent and factorial signs, and exponents.
 const MAX_SUFFIXES: usize = 6;
 
-/// Parses all tokens as one expression. `plus_minus` is the sign that `\pm` stands for; `wide` makes `^\circ` π/180 inside
-/// functions, and `x1` x₁.
+/// Parses all tokens as one expression. `plus_minus` is the sign that `\pm` stands for; `wide` makes `^\circ` π/180
+/// inside functions, and `x1` x₁.
 pub(super) fn parse(tokens: &[Token], plus_minus: i8, wide: bool, work: &Budget) -> Option<Expr> {
     work.spend(tokens.len())?;
     let tokens = letters::letters_apart(tokens, wide)?;

@@ -5,7 +5,8 @@ use super::super::lex::{Kind, Token};
 use super::Parser;
 
 impl Parser {
-    /// A literal, a repeating decimal (`0.1\overline{6}`, `0.\dot{3}`, `0.333…`), or a mixed number (`3 1/4`, `3\frac{1}{4}`).
+    /// A literal, a repeating decimal (`0.1\overline{6}`, `0.\dot{3}`, `0.333…`), or a mixed number (`3 1/4`,
+    /// `3\frac{1}{4}`).
     pub(super) fn after_number(&mut self, n: &str) -> Option<Expr> {
         if n.contains('.') {
             if matches!(self.cmd(), Some("overline" | "bar" | "dot")) {
@@ -85,7 +86,8 @@ impl Parser {
         dots
     }
 
-    /// Parses the fraction of a mixed number, ` 1/4` after a space or `\frac{1}{4}`. It must have only digits and be below 1.
+    /// Parses the fraction of a mixed number, ` 1/4` after a space or `\frac{1}{4}`.
+    /// It must have only digits and be below 1.
     fn proper_fraction(&mut self) -> Option<Expr> {
         let slash = matches!(self.peek(), Some(Token { kind: Kind::Num(_), space: true, .. }));
         let (n, d) = if slash {
@@ -139,7 +141,8 @@ fn repeating(head: &str, period: &str) -> Option<Expr> {
     Some(Expr::Sum(vec![number(if whole.is_empty() { "0" } else { whole })?, tail]))
 }
 
-/// Parses `0.333…` using the shortest period that ends the digits twice (three times for a single digit); `None` if there is none.
+/// Parses `0.333…` using the shortest period that ends the digits twice (three times for a single digit); `None` if
+/// there is none.
 fn continued(n: &str) -> Option<Expr> {
     let (whole, part) = n.split_once('.')?;
     if part.len() > 60 || part.is_empty() {

@@ -78,7 +78,8 @@ pub(in crate::answer) fn digit_groups() -> &'static Regex {
     pattern!(r"\b(?:\d{3,}(?:-\d+){2,}|(?:\d+-){2,}\d{4,}|\d{1,4}/\d{1,2}/\d{2,4})\b|\(\d{2,4}\) ?\d{3,4}-\d{4}")
 }
 
-/// Recognises text that must not be evaluated: serial numbers, seasons (`2017/18`), and longer text that contains a date.
+/// Recognises text that must not be evaluated: serial numbers, seasons (`2017/18`), and longer text that contains a
+/// date.
 pub(super) fn uncomputed(text: &str) -> Option<Form> {
     if let Some((_, [year, last, next])) = pattern!(r"^((?:19|20)(\d\d))/(\d\d)$").captures(text).map(|c| c.extract())
         && (last.parse::<u8>().ok()? + 1) % 100 == next.parse::<u8>().ok()?

@@ -1,4 +1,5 @@
-//! Distinguishes initials from option letters. "B. Harper" and "B. Paris" have the same shape, so the word after the letter decides.
+//! Distinguishes initials from option letters.
+//! "B. Harper" and "B. Paris" have the same shape, so the word after the letter decides.
 
 use super::Form;
 use crate::answer::pattern::{listed, pattern};

@@ -26,7 +26,8 @@ pub(in crate::answer) fn lettered(text: &str) -> Option<(&str, &str)> {
     (!goes_on.is_match(content)).then_some((letter, content))
 }
 
-/// Recognises a single option. If its letter could be an initial, the text after it is retained to distinguish different names.
+/// Recognises a single option. If its letter could be an initial, the text after it is retained to distinguish
+/// different names.
 pub(super) fn single(text: &str) -> Option<Form> {
     let (letter, content) = lettered(text)?;
     let initial = pattern!(r"^[A-Z]\. ?[A-Za-zÀ-ž'-]{2,}(?:,? [A-Za-zÀ-ž&.'-]+){0,3}$").is_match(text);

@@ -1,4 +1,5 @@
-//! Canonical unit names, so that `5 cm` and `5 km` can be distinguished. Units are never converted. All input is in lower case.
+//! Canonical unit names, so that `5 cm` and `5 km` can be distinguished.
+//! Units are never converted. All input is in lower case.
 
 use crate::answer::pattern::{listed, pattern};
 use std::collections::HashMap;

@@ -83,7 +83,8 @@ pub(super) fn words(text: &str) -> Option<Form> {
     (phrase && text.get(1..2) != Some(".")).then_some(Form::Spelling(spelling, unit))
 }
 
-/// Whether a short word may be a product of variables or a list of points, so that the order of its letters does not matter.
+/// Whether a short word may be a product of variables or a list of points, so that the order of its letters does not
+/// matter.
 fn is_product(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
     let first = lower.bytes().min().unwrap_or(0);

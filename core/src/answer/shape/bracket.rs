@@ -3,7 +3,8 @@
 use super::super::lex::{Token, plain};
 use super::{Reading, closing, element, is_comma, key as key_of, nesting, numbers, set, split};
 
-/// Intervals and tuples keep their order and brackets; sets do not. A single element has its own key. A point's name before a tuple is ignored.
+/// Intervals and tuples keep their order and brackets; sets do not.
+/// A single element has its own key. A point's name before a tuple is ignored.
 pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     let tokens = match tokens {
         [name, rest @ ..] if r.wide && name.is_letter() && !is_number(name) && is_tuple(rest) => rest,

@@ -51,7 +51,8 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
 struct Entry {
     name: Option<String>,
     keys: Vec<String>,
-    /// Whether the entry is a value rather than text, a letter or an inequality. Between values, "or" means the same as "and".
+    /// Whether the entry is a value rather than text, a letter or an inequality.
+    /// Between values, "or" means the same as "and".
     counts: bool,
     /// The unit or counted noun. It is part of the key only if the entries differ in it.
     unit: String,
@@ -136,7 +137,8 @@ fn unnumbered(name: &str) -> String {
     name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('_').to_owned()
 }
 
-/// The key of a system's solutions, `x=1, y=2 or x=3, y=4`, each with every name once. `None` if there are more "or"s than gaps between solutions.
+/// The key of a system's solutions, `x=1, y=2 or x=3, y=4`, each with every name once.
+/// `None` if there are more "or"s than gaps between solutions.
 fn solutions(entries: &[Entry], ors: usize) -> Option<String> {
     let kinds = entries.iter().map(|e| &e.name).collect::<BTreeSet<_>>().len();
     let all = entries.chunks(kinds.max(1));

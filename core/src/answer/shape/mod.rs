@@ -1,4 +1,5 @@
-//! The outer form of an answer: list, relation, interval, tuple, set, union, matrix, ratio, expression, word. Each form has a canonical key.
+//! The outer form of an answer: list, relation, interval, tuple, set, union, matrix, ratio, expression, word.
+//! Each form has a canonical key.
 
 mod bracket;
 mod list;
@@ -23,7 +24,8 @@ const MAX_DEPTH: u32 = 12;
 /// Parsing context: the notation, the current depth and the step budget.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading<'a> {
-    /// The wide notation: i is the imaginary unit, degrees inside functions are converted, nested lists are matrices, options may have content.
+    /// The wide notation: i is the imaginary unit, degrees inside functions are converted, nested lists are matrices,
+    /// options may have content.
     pub wide: bool,
     pub depth: u32,
     pub work: &'a Budget,

@@ -39,8 +39,8 @@ fn half_of_day(tokens: &[Token]) -> (&[Token], Option<&'static str>) {
     (tokens, None)
 }
 
-/// `3:30`, `15:30`, `3:30 p.m.`, `3 PM`, `3 o'clock`. Two numbers are a time of day if the second has two digits and is a multiple of
-/// five or less than ten; otherwise they are a ratio, `12:18`.
+/// `3:30`, `15:30`, `3:30 p.m.`, `3 PM`, `3 o'clock`. Two numbers are a time of day if the second has two digits and is
+/// a multiple of five or less than ten; otherwise they are a ratio, `12:18`.
 fn clock(tokens: &[Token]) -> Option<String> {
     let (time, half) = half_of_day(tokens);
     let (time, oclock) = match time {
@@ -76,8 +76,8 @@ fn clock(tokens: &[Token]) -> Option<String> {
     Some(format!("clock:{h}:{rest}{half}"))
 }
 
-/// `10-20`, `10 to 20`, `Monday to Friday`. Two plain numbers with a dash are a range, not a subtraction: a final answer is not left as
-/// 20−10, and 2014–2015 must differ from 2015–2016.
+/// `10-20`, `10 to 20`, `Monday to Friday`. Two plain numbers with a dash are a range, not a subtraction: a final
+/// answer is not left as 20−10, and 2014–2015 must differ from 2015–2016.
 fn range(tokens: &[Token], wide: bool) -> Option<String> {
     let tokens = match tokens {
         [from, rest @ ..] if from.word().is_some_and(|w| w.eq_ignore_ascii_case("from")) => rest,

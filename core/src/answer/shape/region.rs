@@ -1,5 +1,5 @@
-//! Solution sets on the real line. Intervals, inequalities in one unknown, and their unions and intersections share one representation.
-//! `x > 3` is `(3,∞)`, `(1,3) ∪ (2,4)` is `(1,4)`.
+//! Solution sets on the real line. Intervals, inequalities in one unknown, and their unions and intersections share one
+//! representation. `x > 3` is `(3,∞)`, `(1,3) ∪ (2,4)` is `(1,4)`.
 
 use super::set;
 use std::cmp::Ordering;
@@ -96,7 +96,8 @@ impl Region {
             pieces.iter().map(one).collect::<Vec<_>>().join("∪")
         };
         Some(match self.name.as_deref() {
-            // A condition on y or z describes a half-plane rather than a set of numbers, so the name is part of the key.
+            // A condition on y or z describes a half-plane rather than a set of numbers, so the name is part of the
+            // key.
             Some(name @ ("y" | "z")) => format!("{name}:{key}"),
             _ => key,
         })

@@ -5,7 +5,8 @@ use super::region::{End, Piece, Region};
 use super::relation::{self, Bound};
 use super::{Reading, closing, element, is_comma, nesting, split, unwrap, value, value_key};
 
-/// Parses a solution set; `None` if the answer is not written as one. A lone interval or set is left to the `bracket` module.
+/// Parses a solution set; `None` if the answer is not written as one.
+/// A lone interval or set is left to the `bracket` module.
 pub(super) fn read(tokens: &[Token], r: Reading<'_>) -> Option<Region> {
     let is_set_operator = |t: &Token| {
         t.is('<')

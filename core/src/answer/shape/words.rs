@@ -4,7 +4,8 @@ use super::super::lex::{Kind, Token};
 use super::super::parse::is_function;
 use super::{Reading, is_comma, number_or_infinity, text_key, unwrap};
 
-/// Returns the letter of an option such as `(B) 12`, `B. 12`, `B: 12`, `Option B` or `选B`. A bare letter must be a capital, and no operator may follow.
+/// Returns the letter of an option such as `(B) 12`, `B. 12`, `B: 12`, `Option B` or `选B`.
+/// A bare letter must be a capital, and no operator may follow.
 pub(in crate::answer) fn choice(tokens: &[Token]) -> Option<String> {
     let tokens = unwrap(tokens);
     let (tokens, named) = match tokens {
@@ -249,7 +250,8 @@ pub(in crate::answer) fn spoken(tokens: &[Token]) -> &[Token] {
     rest
 }
 
-/// Whether two or three letters are more likely points or variables than a word: they have no vowels, or come from the start of the alphabet.
+/// Whether two or three letters are more likely points or variables than a word: they have no vowels, or come from the
+/// start of the alphabet.
 fn is_product(word: &str) -> bool {
     let all = |f: &dyn Fn(char) -> bool| word.chars().all(f);
     let lower = word.to_ascii_lowercase();

@@ -1,4 +1,5 @@
-//! Keys of [`Notation::Text`](super::Notation::Text): lower-case singular words without punctuation and articles. Nothing is computed.
+//! Keys of [`Notation::Text`](super::Notation::Text): lower-case singular words without punctuation and articles.
+//! Nothing is computed.
 
 mod plural;
 
@@ -19,7 +20,8 @@ pub(super) fn key(answer: &str) -> Option<String> {
     (!words.is_empty()).then(|| words.join(" "))
 }
 
-/// Whether `token` is an article, which needs a word after it. The "a" of "A", "vitamin A", "A, B" and "A or B" is a letter.
+/// Whether `token` is an article, which needs a word after it.
+/// The "a" of "A", "vitamin A", "A, B" and "A or B" is a letter.
 fn is_article(token: &str, next: Option<&str>) -> bool {
     let next = next.unwrap_or_default().trim_matches(|c: char| !c.is_alphanumeric());
     let is_letter = next.len() == 1 && next.starts_with(char::is_alphabetic);

@@ -1,4 +1,5 @@
-//! English plurals to singulars. Not a stemmer: that would merge different answers ("university", "universe") and leave keys that are not words.
+//! English plurals to singulars. Not a stemmer: that would merge different answers ("university", "universe") and leave
+//! keys that are not words.
 
 /// Whole words with their singular.
 const IRREGULAR: [(&str, &str); 21] = [
@@ -67,7 +68,8 @@ const ENDINGS: [(&str, &str); 29] = [
     ("s", ""),
 ];
 
-/// The singular of a lower-case word. Words of two letters ("is", "ms") and words with digits ("1990s") stay as they are.
+/// The singular of a lower-case word. Words of two letters ("is", "ms") and words with digits ("1990s") stay as they
+/// are.
 pub(super) fn singular(word: &str) -> String {
     let listed = |list: &str, word: &str| list.split(' ').any(|entry| entry == word);
     if word.len() < 3 || !word.chars().all(char::is_alphabetic) || listed(SINGULARS, word) {

@@ -1,5 +1,5 @@
-//! Units of measure and other words after a value. Units and counted nouns are dropped: "5 cm" is 5, and "7 cubes" is 7.
-//! Words that change the meaning (million, north, increase, even) remain part of the answer.
+//! Units of measure and other words after a value. Units and counted nouns are dropped: "5 cm" is 5, and "7 cubes"
+//! is 7. Words that change the meaning (million, north, increase, even) remain part of the answer.
 
 mod table;
 
@@ -31,10 +31,11 @@ impl Measured<'_> {
     }
 }
 
-/// The tokens without a trailing unit (`cm^2`, `\text{ apples}`, `km/h`, `square units`) if a value remains before it; `None` if the
-/// words after it are a sentence.
+/// The tokens without a trailing unit (`cm^2`, `\text{ apples}`, `km/h`, `square units`) if a value remains before it;
+/// `None` if the words after it are a sentence.
 pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
-    // Scan left over all tokens that can be part of a unit, and record the leftmost index at which a unit directly follows a value.
+    // Scan left over all tokens that can be part of a unit, and record the leftmost index at which a unit directly
+    // follows a value.
     let mut end = tokens.len();
     let mut best = end;
     while end > 1 {

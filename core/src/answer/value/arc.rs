@@ -13,7 +13,8 @@ pub(super) fn call(name: &str, v: &Value) -> Option<Value> {
     }
 }
 
-/// Evaluates an odd function, f(−v) = −f(v). `known` lists arguments whose result is n/d · π; any other gives an opaque atom.
+/// Evaluates an odd function, f(−v) = −f(v). `known` lists arguments whose result is n/d · π; any other gives an opaque
+/// atom.
 fn odd(name: &str, v: &Value, known: &[(Value, i64, i64)], estimate: impl Fn(Real) -> Real) -> Option<Value> {
     let down = v.real[0].sign() == Some(-1);
     let u = if down { v.neg() } else { *v };

@@ -21,14 +21,15 @@ pub(super) fn letter(name: &str, n: u64) -> Value {
     unit.with_real(|j| estimates[j].powf(e))
 }
 
-/// A variable's sample values, in general position: positive at the first point, negative at the second, and at the others such that any
-/// two of x, y, z take every pair of signs. So no product, root or |·| has the same sign at all points by chance. Lengths are positive
-/// at every point, and vary between larger and smaller than the other variables.
+/// A variable's sample values, in general position: positive at the first point, negative at the second, and at the
+/// others such that any two of x, y, z take every pair of signs. So no product, root or |·| has the same sign at all
+/// points by chance. Lengths are positive at every point, and vary between larger and smaller than the other variables.
 pub(super) fn points(name: &str) -> [Real; POINTS] {
     const POSITIVE: [[usize; 2]; 6] = [[2, 3], [4, 5], [2, 5], [3, 4], [2, 4], [3, 5]];
     let hash = blake3::hash(name.as_bytes());
     let part = |i: usize| (f64::from(hash.as_bytes()[2 * i]) * 256.0 + f64::from(hash.as_bytes()[2 * i + 1])) / 65536.0;
-    // Three magnitudes: above 1, below 1, and far above 1. The last is the only positive range in which the sine is negative.
+    // Three magnitudes: above 1, below 1, and far above 1.
+    // The last is the only positive range in which the sine is negative.
     let size = |kind: usize, part: f64| match kind {
         0 => 1.05 + part,
         1 => 0.07 + 0.85 * part,

@@ -1,6 +1,6 @@
-//! Powers of variables and values, and their signs. Variables are simplified as if positive, so √x·√y = √(xy) and x/√x = √x. Where two
-//! variables under one root are both negative, the root is still real, and the simplified product may have the wrong sign:
-//! y√(x/y) is −√(xy) there.
+//! Powers of variables and values, and their signs. Variables are simplified as if positive, so √x·√y = √(xy) and
+//! x/√x = √x. Where two variables under one root are both negative, the root is still real, and the simplified product
+//! may have the wrong sign: y√(x/y) is −√(xy) there.
 
 use super::atoms::{euler, is_length, letter, pi, points};
 use super::quad::Ratio;
@@ -27,7 +27,8 @@ pub(super) struct Power {
     pub alone: bool,
 }
 
-/// Whether x^q is treated as an odd function of x. Third, fifth, seventh, ninth and eleventh roots are odd, so x^(1/3) has the sign of x.
+/// Whether x^q is treated as an odd function of x.
+/// Third, fifth, seventh, ninth and eleventh roots are odd, so x^(1/3) has the sign of x.
 fn reads_odd(q: Ratio) -> bool {
     const ODD_ROOTS: i64 = 9 * 5 * 7 * 11;
     (q.n % (2 * q.d) * ODD_ROOTS).div_euclid(q.d) % 2 != 0
@@ -86,7 +87,8 @@ impl Power {
     }
 }
 
-/// The sample points at which the simplified product has the wrong sign. Even roots of one order count as one root, real if its radicand is positive.
+/// The sample points at which the simplified product has the wrong sign.
+/// Even roots of one order count as one root, real if its radicand is positive.
 pub(super) fn misread(powers: &[Power]) -> Option<[bool; POINTS]> {
     if !powers.iter().any(Power::misread) {
         return None;

@@ -1,9 +1,10 @@
-//! Arithmetic in F_p[i], i² = −1, for two fixed primes p ≡ 3 (mod 4): the domain in which expressions are evaluated to compare them.
-//! Identical expressions always agree there; different ones collide with probability about 2⁻¹²⁰ (Schwartz–Zippel). Values have a fixed size:
-//! (x+1)^1000 costs as much as (x+1)^2.
+//! Arithmetic in F_p[i], i² = −1, for two fixed primes p ≡ 3 (mod 4): the domain in which expressions are evaluated to
+//! compare them. Identical expressions always agree there; different ones collide with probability about 2⁻¹²⁰
+//! (Schwartz–Zippel). Values have a fixed size: (x+1)^1000 costs as much as (x+1)^2.
 
-/// The primes. p − 1 has no factor 3, 5, 7, 11, 13, 17, 19, so that odd roots of those orders are unique; the primes up to 23 are
-/// squares, so that they can be taken out of square roots: √(12x) = 2√3·√x. Both are just below 2⁶², which makes reduction quick.
+/// The primes. p − 1 has no factor 3, 5, 7, 11, 13, 17, 19, so that odd roots of those orders are unique; the primes up
+/// to 23 are squares, so that they can be taken out of square roots: √(12x) = 2√3·√x. Both are just below 2⁶², which
+/// makes reduction quick.
 pub(in crate::answer) const PRIMES: [u64; 2] = [4_611_686_018_427_231_119, 4_611_686_018_427_079_679];
 
 /// re + im·i, modulo a prime that the caller supplies.
@@ -101,8 +102,8 @@ impl E {
         r
     }
 
-    /// A canonical square root, if one exists. Elements of F_p always have one: the root in F_p that is itself a square, or i times the
-    /// root of the negation. So for squares, √a·√b = √(ab).
+    /// A canonical square root, if one exists. Elements of F_p always have one: the root in F_p that is itself a
+    /// square, or i times the root of the negation. So for squares, √a·√b = √(ab).
     pub fn sqrt(self, p: u64) -> Option<E> {
         if self.im == 0 {
             let r = pow(self.re, (p + 1) / 4, p);

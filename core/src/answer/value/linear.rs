@@ -1,4 +1,5 @@
-//! Linear combinations with rational coefficients, used to decompose exponents and angles: 2^(x/2+1) = 2·(2^x)^(1/2), sin 2x = 2 sin x cos x.
+//! Linear combinations with rational coefficients, used to decompose exponents and angles: 2^(x/2+1) = 2·(2^x)^(1/2),
+//! sin 2x = 2 sin x cos x.
 
 use super::super::expr::Expr;
 use super::quad::Ratio;

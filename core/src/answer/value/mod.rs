@@ -1,5 +1,6 @@
-//! The value of an expression: its images in two finite fields at sample points, and floating-point estimates that determine signs. Values
-//! with equal images and estimates are equal, so a value's key is a digest of them (or the number itself, for a small rational).
+//! The value of an expression: its images in two finite fields at sample points, and floating-point estimates that
+//! determine signs. Values with equal images and estimates are equal, so a value's key is a digest of them (or the
+//! number itself, for a small rational).
 
 mod arc;
 mod atoms;
@@ -33,9 +34,11 @@ pub(super) struct Value {
     constant: bool,
     /// The exact value, where it is simple enough.
     exact: Option<Quad>,
-    /// Whether it contains a root of unknown sign. If so, another value may have the same images, and only the estimates distinguish them.
+    /// Whether it contains a root of unknown sign.
+    /// If so, another value may have the same images, and only the estimates distinguish them.
     doubtful: bool,
-    /// Fingerprint of the contents of its absolute values, up to constant factors and signs; 1 if none contains a variable. Distinguishes
+    /// Fingerprint of the contents of its absolute values, up to constant factors and signs; 1 if none contains a
+    /// variable. Distinguishes
     /// |u| from u even if u happens to be positive at every sample point.
     pub bars: u64,
     /// Whether the value is known to be non-negative wherever it is real, for all values of the variables.
@@ -55,8 +58,8 @@ impl Value {
         Some(Value { at, real: [Real::UNKNOWN; POINTS], constant, exact: None, doubtful: false, bars: 1, above: false })
     }
 
-    /// Marks the value as constant if it is the same at all points (x − x). Exceptions: a value with |·| may be constant only at the sample
-    /// points, and √(x²)/x has one image but two signs.
+    /// Marks the value as constant if it is the same at all points (x − x).
+    /// Exceptions: a value with |·| may be constant only at the sample points, and √(x²)/x has one image but two signs.
     fn settled(mut self) -> Value {
         let same = |images: &[E; POINTS]| images.iter().all(|e| *e == images[0]);
         let signs = |sign| self.real.iter().any(|r| r.sign() == Some(sign));
@@ -97,7 +100,8 @@ impl Value {
         if d == 1 { Some(Value::int(n)) } else { Value::int(n).mul(&Value::int(d).inv()?).into() }
     }
 
-    /// An independent unknown identified by `tag` and `name`. It is a pseudo-random base raised to `power`, so that its roots can be taken.
+    /// An independent unknown identified by `tag` and `name`.
+    /// It is a pseudo-random base raised to `power`, so that its roots can be taken.
     fn atom(tag: &str, name: &str, constant: bool, power: u64) -> Value {
         let mut h = blake3::Hasher::new_derive_key("quorum 2026 answer atom v2");
         h.update(&(tag.len() as u64).to_le_bytes());
@@ -224,7 +228,8 @@ impl Value {
         self.at == o.at && self.bars == o.bars && (sure || near())
     }
 
-    /// Records |v| in `bars`, as the squared ratio of v at two points. This is equal for |xy| and |x||y|, and for |2x−2| and 2|x−1|.
+    /// Records |v| in `bars`, as the squared ratio of v at two points.
+    /// This is equal for |xy| and |x||y|, and for |2x−2| and 2|x−1|.
     fn barred(self, v: &Value) -> Value {
         let p = PRIMES[0];
         let quotient = v.at[0][0].inv(p).map_or(E::real(2), |inverse| v.at[0][1].mul(inverse, p));
@@ -281,8 +286,8 @@ impl Value {
         self.rational().filter(|(_, d)| *d == 1).map(|(n, _)| n)
     }
 
-    /// The canonical key: `3/2` for small rationals, otherwise a digest of images and estimates. `None` if the images are ambiguous
-    /// and there is no usable estimate.
+    /// The canonical key: `3/2` for small rationals, otherwise a digest of images and estimates.
+    /// `None` if the images are ambiguous and there is no usable estimate.
     pub fn key(&self) -> Option<String> {
         if let Some((n, d)) = self.rational() {
             return Some(if d == 1 { n.to_string() } else { format!("{n}/{d}") });

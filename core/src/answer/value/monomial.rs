@@ -1,4 +1,5 @@
-//! Products of powers, whose roots and logarithms are taken factor by factor: √(12x) = 2√3·√x, ln x² = 2 ln x, √(x²) = |x|.
+//! Products of powers, whose roots and logarithms are taken factor by factor: √(12x) = 2√3·√x, ln x² = 2 ln x, √(x²) =
+//! |x|.
 
 use super::super::expr::Expr;
 use super::atoms::{euler, is_length, letter, pi};
@@ -109,7 +110,8 @@ impl Monomial {
         Some(())
     }
 
-    /// If `power` is an integer power of a multiple of a variable already in this product, returns the multiple and the name: x(x+x) is 2x².
+    /// If `power` is an integer power of a multiple of a variable already in this product, returns the multiple and the
+    /// name: x(x+x) is 2x².
     fn letter_in(&self, power: &Power) -> Option<(Value, String)> {
         let Base::Value(v) = &power.base else { return None };
         if power.exponent.d != 1 || v.is_constant() {
@@ -155,7 +157,8 @@ impl Monomial {
         Some(out)
     }
 
-    /// Records the points at which an even root of these powers is not real. Returns true if exactly one of them can be negative.
+    /// Records the points at which an even root of these powers is not real. Returns true if exactly one of them can be
+    /// negative.
     fn narrowed(&mut self, powers: &[Power]) -> bool {
         let turning: Vec<&Power> = powers.iter().filter(|p| p.turns()).collect();
         if turning.len() > 1 {

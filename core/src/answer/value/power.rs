@@ -1,4 +1,5 @@
-//! Powers. Exponents are split into terms with rational coefficients, and rational bases into primes: 2^(n+1) = 2·2^n, 4^x = 2^(2x).
+//! Powers. Exponents are split into terms with rational coefficients, and rational bases into primes: 2^(n+1) = 2·2^n,
+//! 4^x = 2^(2x).
 
 use super::super::expr::Expr;
 use super::linear::{Term, linear};

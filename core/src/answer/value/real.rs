@@ -1,7 +1,8 @@
-//! Estimates with error bounds, which give a value's sign and rough magnitude at a sample point. They never prove two values equal;
-//! they only distinguish values with the same images, such as a root and its negation.
+//! Estimates with error bounds, which give a value's sign and rough magnitude at a sample point. They never prove two
+//! values equal; they only distinguish values with the same images, such as a root and its negation.
 
-/// An estimate and a bound of its error. `v` is NaN where the value is not real (`err` 0) or nothing is known (`err` infinite).
+/// An estimate and a bound of its error. `v` is NaN where the value is not real (`err` 0) or nothing is known (`err`
+/// infinite).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(in crate::answer) struct Real {
     pub v: f64,

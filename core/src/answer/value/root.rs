@@ -1,5 +1,5 @@
-//! Roots of values. Rationals are factored into primes, so √12 = 2√3. Roots of a + b√c are denested if they are sums of roots.
-//! Any other root is taken in the finite field, where only the estimate shows whether it is the positive one.
+//! Roots of values. Rationals are factored into primes, so √12 = 2√3. Roots of a + b√c are denested if they are sums of
+//! roots. Any other root is taken in the finite field, where only the estimate shows whether it is the positive one.
 
 use super::field::{E, gcd};
 use super::quad::{Quad, Ratio};
@@ -93,7 +93,8 @@ fn square_root(factors: &[(u64, i32)]) -> Option<Quad> {
     Some(if c == 1 { Quad::rational(b) } else { Quad { a: Ratio::ZERO, b, c } })
 }
 
-/// The root of a prime or of a cofactor left by `factor`. Uses the field's canonical root, so equal expressions get the same image.
+/// The root of a prime or of a cofactor left by `factor`.
+/// Uses the field's canonical root, so equal expressions get the same image.
 fn whole_root(q: u64, order: u32) -> Option<Value> {
     let v = Value::int(i64::try_from(q).ok()?);
     if order == 1 {

@@ -1,5 +1,5 @@
-//! Trigonometric functions of linear combinations. Each unit angle is an opaque point on the unit circle, so the addition, multiple-angle
-//! and half-angle identities hold. Multiples of π/12 and π/10 are exact.
+//! Trigonometric functions of linear combinations. Each unit angle is an opaque point on the unit circle, so the
+//! addition, multiple-angle and half-angle identities hold. Multiples of π/12 and π/10 are exact.
 
 use super::super::expr::Expr;
 use super::atoms::pi;

@@ -1,5 +1,6 @@
-//! Rewrites the wide notation into the common one before parsing: Unicode symbols, numbers and times in words, currencies, Markdown,
-//! CJK punctuation and magnitudes. This only substitutes characters and words, and interprets nothing.
+//! Rewrites the wide notation into the common one before parsing: Unicode symbols, numbers and times in words,
+//! currencies, Markdown, CJK punctuation and magnitudes. This only substitutes characters and words, and interprets
+//! nothing.
 
 mod numbers;
 mod signs;

@@ -24,7 +24,8 @@ const ONES: &[&str] = &[
 ];
 const TENS: &[&str] = &["twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
 
-/// The answer in digits, if it starts with words for a number: `twenty-four`, `seven cubes`, `two thirds`, `half past three`.
+/// The answer in digits, if it starts with words for a number: `twenty-four`, `seven cubes`, `two thirds`,
+/// `half past three`.
 pub(in crate::answer) fn spelt(text: &str) -> Option<String> {
     if text.len() > 80 || !text.starts_with(|c: char| c.is_ascii_alphabetic()) || text.contains(['\\', '$', '=']) {
         return None;

@@ -1,5 +1,6 @@
-//! Documents every key: its meaning, default, allowed values, whether it is in the digest, and its names in other frameworks. Meanings come
-//! from the fields' doc comments, so the code, `quorum config` and docs/configuration.md share one text.
+//! Documents every key: its meaning, default, allowed values, whether it is in the digest, and its names in other
+//! frameworks. Meanings come from the fields' doc comments, so the code, `quorum config` and docs/configuration.md
+//! share one text.
 
 mod source;
 #[cfg(test)]

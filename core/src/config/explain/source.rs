@@ -1,5 +1,5 @@
-//! Reads the doc comments of configuration types, fields and variants from their source. It only understands the layout that rustfmt
-//! gives these types in this repository, and is not a Rust parser.
+//! Reads the doc comments of configuration types, fields and variants from their source.
+//! It only understands the layout that rustfmt gives these types in this repository, and is not a Rust parser.
 
 use std::collections::BTreeMap;
 

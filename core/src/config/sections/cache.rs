@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// `[cache]`: the disk cache of a frozen vision tower's outputs, shared by all processes and commands on a machine. It never affects results, so it is
-/// not part of the digest and may be changed on resume.
+/// `[cache]`: the disk cache of a frozen vision tower's outputs, shared by all processes and commands on a machine.
+/// It never affects results, so it is not part of the digest and may be changed on resume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CacheSection {
@@ -15,7 +15,8 @@ pub struct CacheSection {
 }
 
 impl CacheSection {
-    /// The directory on this machine: `dir`, `$QUORUM_CACHE_DIR`, or the user's cache. `None` if it needs a home directory and there is none.
+    /// The directory on this machine: `dir`, `$QUORUM_CACHE_DIR`, or the user's cache.
+    /// `None` if it needs a home directory and there is none.
     pub fn root(&self) -> Option<PathBuf> {
         let variable = |name| std::env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let of_user = || {

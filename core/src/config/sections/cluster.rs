@@ -117,8 +117,8 @@ pub enum LearnerBackend {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LearnerSection {
-    /// Gradient buffers, summed in a fixed order. More lanes use more threads, cost 4 bytes per trained parameter each, and
-    /// change rounding. Native backend only.
+    /// Gradient buffers, summed in a fixed order.
+    /// More lanes use more threads, cost 4 bytes per trained parameter each, and change rounding. Native backend only.
     pub lanes: u32,
     /// Threads per rank; 0 = one per core. Never affects results.
     pub threads: u32,
@@ -127,8 +127,8 @@ pub struct LearnerSection {
     pub ranks: u32,
     /// How ranks sum gradients. With several ranks, it cannot change on resume.
     pub reduction: Reduction,
-    /// Report groups in which worker and learner differ by more than this on a token's log-prob. Between `cpu` processes with the
-    /// same instruction set, any difference stops the run.
+    /// Report groups in which worker and learner differ by more than this on a token's log-prob.
+    /// Between `cpu` processes with the same instruction set, any difference stops the run.
     pub max_mismatch_nats: f32,
     /// Compute the shared prefixes of a group's responses once, on `cpu` only. Faster, and changes only rounding.
     pub share_prefixes: bool,

@@ -41,8 +41,8 @@ pub enum AnswerForm {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataSection {
-    /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, or `DIR#SPLIT`. No labels are needed. On
-    /// resume the path may change, but not the content.
+    /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, or `DIR#SPLIT`.
+    /// No labels are needed. On resume the path may change, but not the content.
     pub train: String,
     /// Labels of the training questions, for audits. Training sees them only with `rollout.reward = "ground_truth"`.
     pub train_labels: String,
@@ -50,8 +50,8 @@ pub struct DataSection {
     pub test: String,
     /// Layout of a published data set, which supplies defaults for the keys below.
     pub preset: String,
-    /// Column with the question, or with a conversation whose first user turn is the question. In all column keys, `a|b` means
-    /// the first that exists, "none" means no column, and `a.b` or `a[0].b` selects a nested value.
+    /// Column with the question, or with a conversation whose first user turn is the question. In all column keys,
+    /// `a|b` means the first that exists, "none" means no column, and `a.b` or `a[0].b` selects a nested value.
     pub question_column: String,
     /// Column with an image or a list of images. `image_*` means image_1, image_2, …, and `a+b` means both columns.
     pub image_column: String,
@@ -63,25 +63,28 @@ pub struct DataSection {
     pub id_column: String,
     /// Where images go in the prompt.
     pub image_placement: ImagePlacement,
-    /// Prompt template (`--question`). `{question}`, `{COLUMN}` and `{a|b|none}` are filled in, a list becomes lines `(A) …`, and
-    /// lines with only empty columns are omitted. So is a line with `{?COLUMN}` that the question already has.
+    /// Prompt template (`--question`). `{question}`, `{COLUMN}` and `{a|b|none}` are filled in, a list becomes lines
+    /// `(A) …`, and lines with only empty columns are omitted. So is a line with `{?COLUMN}` that the question already
+    /// has.
     pub template: String,
-    /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your final
-    /// answer within \boxed{}." The format it asks for must match `vote.extract`.
+    /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your
+    /// final answer within \boxed{}." The format it asks for must match `vote.extract`.
     pub suffix: String,
     /// Text augmentations, e.g. ["Look closely. {question}"], where `{question}` includes the suffix. Augmented views
     /// (`view.count`, `teacher.views`) cycle through them; view 0 and evaluation use the original.
     pub paraphrases: Vec<String>,
-    /// The possible answers (`--choices`), each a list of synonyms, e.g. [["apple"], ["eggplant", "aubergine"]]. Synonyms count as
-    /// the first name in votes and grading. A row's own options take precedence.
+    /// The possible answers (`--choices`), each a list of synonyms, e.g. [["apple"], ["eggplant", "aubergine"]].
+    /// Synonyms count as the first name in votes and grading. A row's own options take precedence.
     pub choices: Vec<Vec<String>>,
-    /// The ids of `data.choices`, in its order, if the list has any. A label may be an id, and outputs get a column with it.
+    /// The ids of `data.choices`, in its order, if the list has any.
+    /// A label may be an id, and outputs get a column with it.
     pub choice_ids: Vec<String>,
     /// A flat JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
     pub schema: String,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
-    /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list several.
+    /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
+    /// several.
     pub answer_lists: bool,
     /// Directory that image paths are relative to and must stay inside. Empty = the data's directory.
     pub image_root: String,
@@ -89,7 +92,8 @@ pub struct DataSection {
     pub min_pixels: u64,
     /// Shrink larger images to this many pixels; 0 = the image processor's limit. MM-UPT uses 1204224.
     pub max_pixels: u64,
-    /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image, which is much faster and shows less detail.
+    /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image,
+    /// which is much faster and shows less detail.
     pub tiles: bool,
     /// The most tiles of an image, beside the view of the whole; 0 = the checkpoint's limit. SmolVLM rounds it down
     /// to a square number.
@@ -100,7 +104,8 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files and choices are read, from 1 to 3. A run keeps the version that it began with.
+    /// Version of the rules by which files and choices are read, from 1 to 3.
+    /// A run keeps the version that it began with.
     pub rules: u32,
 }
 

@@ -2,12 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[judge]`: for `rollout.reward = "judge"`. The policy scores each of its own responses, given the question and images.
+/// `[judge]`: for `rollout.reward = "judge"`.
+/// The policy scores each of its own responses, given the question and images.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JudgeSection {
-    /// Judge prompt, with {question} (including its images) and {response}. It must ask for a final "Score: N" or a number in
-    /// `\boxed{}`. Empty = a five-point rubric after arXiv 2401.10020.
+    /// Judge prompt, with {question} (including its images) and {response}. It must ask for a final "Score: N" or a
+    /// number in `\boxed{}`. Empty = a five-point rubric after arXiv 2401.10020.
     pub prompt: String,
     /// Judgements per response; the reward is their mean. They dominate a step's sampling cost.
     pub samples: u32,

@@ -1,4 +1,5 @@
-//! The configuration sections. Defaults are the same for every model and follow the MM-UPT paper, or its code where the paper is silent.
+//! The configuration sections. Defaults are the same for every model and follow the MM-UPT paper, or its code where the
+//! paper is silent.
 //!
 //! The keys' doc comments are written for users: they appear in `quorum config` and `docs/configuration.md`.
 

@@ -16,15 +16,16 @@ pub enum ObjectiveKind {
     Sft,
     /// Self-training on the majority responses of `[teacher]`, from augmented images.
     Imitation,
-    /// On-policy distillation: the policy responds to augmented images, and a teacher that sees the originals scores each token.
-    /// Works with free text.
+    /// On-policy distillation: the policy responds to augmented images, and a teacher that sees the originals scores
+    /// each token. Works with free text.
     Distillation,
     /// Direct preference optimisation on each group's best and worst response to one view.
     Dpo,
 }
 
 impl ObjectiveKind {
-    /// Whether the objective trains on rollouts, which are sampled by workers and have their log-probs compared. If not, it trains on fixed responses.
+    /// Whether the objective trains on rollouts, which are sampled by workers and have their log-probs compared.
+    /// If not, it trains on fixed responses.
     pub fn samples(self) -> bool {
         match self {
             Self::Grpo | Self::Distillation | Self::Dpo => true,
@@ -74,11 +75,11 @@ pub struct ObjectiveSection {
     pub epsilon_high: f32,
     /// Bound c on the loss of negative advantages, above 1; 0 = off.
     pub dual_clip: f32,
-    /// Weight β of the KL penalty against the initial model; 0 = no reference model, which saves 4 bytes per parameter. With
-    /// "dpo", the β of its loss, usually 0.1.
+    /// Weight β of the KL penalty against the initial model; 0 = no reference model, which saves 4 bytes per parameter.
+    /// With "dpo", the β of its loss, usually 0.1.
     pub beta: f32,
-    /// For "distillation": how far the teacher moves towards the policy after each step. 0 = the initial model; 1 = the current
-    /// policy; in between, a moving average that costs 4 bytes per parameter, in checkpoints too.
+    /// For "distillation": how far the teacher moves towards the policy after each step. 0 = the initial model; 1 = the
+    /// current policy; in between, a moving average that costs 4 bytes per parameter, in checkpoints too.
     pub teacher_rate: f32,
     /// Weight of the entropy bonus, typically 0.001 to 0.01; 0 = off.
     pub entropy_bonus: f32,
@@ -86,24 +87,25 @@ pub struct ObjectiveSection {
     pub label_smoothing: f32,
     /// For "dpo": weight of an SFT loss on the chosen response.
     pub sft_weight: f32,
-    /// KL estimator, with d = logπ_ref − logπ. "k3" = exp(d) − d − 1, with an unbounded gradient; "k3_clamped" clamps d to [−20,
-    /// 20] and the value to 10, as MM-UPT's code does; "k3_corrected" = k3 times the importance ratio, unbiased over several
-    /// gradient batches.
+    /// KL estimator, with d = logπ_ref − logπ. "k3" = exp(d) − d − 1, with an unbounded gradient; "k3_clamped" clamps d
+    /// to [−20, 20] and the value to 10, as MM-UPT's code does; "k3_corrected" = k3 times the importance ratio,
+    /// unbiased over several gradient batches.
     pub kl_estimator: crate::objective::KlEstimator,
     /// How the loss is averaged.
     pub loss_mean: LossMean,
     /// Level of the importance ratio: "token" (GRPO) or "sequence", the geometric mean over a response (GSPO).
     pub ratio: crate::objective::RatioLevel,
-    /// "ratio" = tokens outside the clip range get no gradient (PPO, GRPO); "weight" = the capped ratio weights each token's
-    /// log-prob, without a lower or dual clip (CISPO).
+    /// "ratio" = tokens outside the clip range get no gradient (PPO, GRPO); "weight" = the capped ratio weights each
+    /// token's log-prob, without a lower or dual clip (CISPO).
     pub clip: crate::objective::Clipping,
-    /// Advantage baseline: "mean" of the group, or "leave_one_out" (RLOO), which needs `objective.scale_advantages` = false.
+    /// Advantage baseline: "mean" of the group, or "leave_one_out" (RLOO), which needs `objective.scale_advantages` =
+    /// false.
     pub baseline: Baseline,
     /// Added to the standard deviation of the group's rewards.
     pub advantage_epsilon: f32,
-    /// Importance sampling correction between sampler and learner. "truncated" = weight the loss by their probability ratio, up
-    /// to `objective.correction_cap`; "masked" = also mask tokens outside the cap and floor (IcePop uses 5 and 0.5); "none" =
-    /// off. Its level follows `objective.ratio`.
+    /// Importance sampling correction between sampler and learner. "truncated" = weight the loss by their probability
+    /// ratio, up to `objective.correction_cap`; "masked" = also mask tokens outside the cap and floor (IcePop uses 5
+    /// and 0.5); "none" = off. Its level follows `objective.ratio`.
     pub correction: crate::objective::Correction,
     /// Largest ratio of that correction.
     pub correction_cap: f32,
@@ -113,8 +115,8 @@ pub struct ObjectiveSection {
     pub scale_advantages: bool,
     /// Remove groups with zero advantage from the batch. Otherwise they still count in the loss mean and the KL term.
     pub skip_flat_groups: bool,
-    /// Negative sample reinforcement: in groups with lower agreement (the teacher's, if there is one), train only on negative
-    /// advantages; 0 = off. `vote.band_low` still applies.
+    /// Negative sample reinforcement: in groups with lower agreement (the teacher's, if there is one), train only on
+    /// negative advantages; 0 = off. `vote.band_low` still applies.
     pub negative_below: f32,
     /// Factor (0 to 1) on the advantages of groups whose majority is the same without images. Only the prompts of
     /// `rollout.blind_share` are tested, and no refills.

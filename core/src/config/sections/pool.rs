@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[pool]`: pseudo-labels from all of the teacher's answers together, for votes and scores alike. The steps apply among rows with
-/// the same question, and turn themselves off where questions or answers do not recur (docs/voters.md).
+/// `[pool]`: pseudo-labels from all of the teacher's answers together, for votes and scores alike. The steps apply
+/// among rows with the same question, and turn themselves off where questions or answers do not recur (docs/voters.md).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PoolSection {
-    /// Prior correction: divide an answer's probability by its share of the pool, to this power; 0 = off. Lower it if some answers
-    /// really are far more common than others.
+    /// Prior correction: divide an answer's probability by its share of the pool, to this power; 0 = off.
+    /// Lower it if some answers really are far more common than others.
     pub prior: f32,
     /// Average each row with this many of its most similar images, by the vision tower's features; 0 = off.
     pub neighbours: u32,

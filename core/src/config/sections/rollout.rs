@@ -11,21 +11,21 @@ pub const MOST_LAG: u32 = 8;
 pub struct RolloutSection {
     /// Prompts per step, capped at the number of usable questions.
     pub prompts_per_step: u32,
-    /// Asynchronous rollouts: how many steps (0 to 8) sampling runs ahead of training. `objective.correction` compensates for the
-    /// older weights. 0 = synchronous.
+    /// Asynchronous rollouts: how many steps (0 to 8) sampling runs ahead of training.
+    /// `objective.correction` compensates for the older weights. 0 = synchronous.
     pub max_lag: u32,
-    /// Partial rollouts, with `rollout.max_lag`: unfinished responses continue with newer weights. The result then depends on
-    /// timing and is not bitwise reproducible.
+    /// Partial rollouts, with `rollout.max_lag`: unfinished responses continue with newer weights.
+    /// The result then depends on timing and is not bitwise reproducible.
     pub partial: bool,
-    /// Maximum extra prompts per step, sampled afterwards to replace dropped groups. Capped at `rollout.prompts_per_step`; 0 =
-    /// none, as in MM-UPT.
+    /// Maximum extra prompts per step, sampled afterwards to replace dropped groups.
+    /// Capped at `rollout.prompts_per_step`; 0 = none, as in MM-UPT.
     pub refill: u32,
     /// Responses per prompt, at least 2. Larger groups vote more reliably but cost more.
     pub group_size: u32,
     /// Train on only the first N responses of each group, while all of them vote; 0 = all.
     pub train_size: u32,
-    /// Temperature of sampling and of the policy distribution, above 0. If it is too low, all samples agree and advantages are
-    /// zero.
+    /// Temperature of sampling and of the policy distribution, above 0.
+    /// If it is too low, all samples agree and advantages are zero.
     pub temperature: f32,
     /// Nucleus sampling; 1 = off. Lower values bias the importance ratio, because log-probs use the full distribution.
     pub top_p: f32,
@@ -37,8 +37,8 @@ pub struct RolloutSection {
     pub max_prompt_tokens: u32,
     /// Where rewards come from.
     pub reward: crate::reward::RewardSource,
-    /// Shell command for `rollout.reward = "command"`. It reads one JSON line per group and replies `{"rewards": [...]}`
-    /// (docs/recipes.md).
+    /// Shell command for `rollout.reward = "command"`.
+    /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/recipes.md).
     pub reward_command: String,
     /// Seconds allowed for each reply of that command. After twice as long the run stops, and can be resumed.
     pub reward_seconds: f64,
@@ -46,12 +46,12 @@ pub struct RolloutSection {
     pub truncated: crate::vote::Truncated,
     /// DAPO's soft overlong penalty: it grows from 0 to 1 over this many tokens before `max_new_tokens`; 0 = off.
     pub overlong_buffer: u32,
-    /// Share of prompts also asked with grey images, never for training. A `blind_agreement_ratio` near 1 means that the model
-    /// ignores the images. See `objective.blind_weight`.
+    /// Share of prompts also asked with grey images, never for training.
+    /// A `blind_agreement_ratio` near 1 means that the model ignores the images. See `objective.blind_weight`.
     pub blind_share: f32,
-    /// Extra prompts, as a share of each step's, that cycle through 256 questions first answered by the initial model. The
-    /// sentinel detects drift from `anchor_kept_ratio`, the share of clear majorities that still hold. Anchors are never trained
-    /// on; with `imitation` they use the teacher's settings.
+    /// Extra prompts, as a share of each step's, that cycle through 256 questions first answered by the initial model.
+    /// The sentinel detects drift from `anchor_kept_ratio`, the share of clear majorities that still hold. Anchors are
+    /// never trained on; with `imitation` they use the teacher's settings.
     pub anchor_share: f32,
     /// Allow a prompt twice in a step that spans two epochs.
     pub repeats: bool,
@@ -67,7 +67,8 @@ impl Default for RolloutSection {
             group_size: 10,
             train_size: 0,
             temperature: 0.7,
-            // The reference implementation samples with 0.99 but ignores that in its log-probs; the paper gives no value.
+            // The reference implementation samples with 0.99 but ignores that in its log-probs; the paper gives no
+            // value.
             top_p: 1.0,
             top_k: 0,
             max_new_tokens: 2048,
@@ -84,13 +85,13 @@ impl Default for RolloutSection {
     }
 }
 
-/// `[view]`: image augmentation, which MM-UPT does not use. Sample i of a group sees view `i % count`, and view 0 is the original
-/// image.
+/// `[view]`: image augmentation, which MM-UPT does not use.
+/// Sample i of a group sees view `i % count`, and view 0 is the original image.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AugmentationSection {
-    /// Views per prompt; 1 = no augmentation. At most `rollout.group_size`, except with `objective.kind = "imitation"`, which
-    /// cycles through them.
+    /// Views per prompt; 1 = no augmentation.
+    /// At most `rollout.group_size`, except with `objective.kind = "imitation"`, which cycles through them.
     pub count: u32,
     /// Largest shift, as a share of the side; 0 to 0.5.
     pub shift: f32,
@@ -128,8 +129,8 @@ pub struct EvalSection {
     pub cool_temperature: f32,
     /// Maximum response length in evaluation; 0 = `rollout.max_new_tokens`. MM-UPT uses 16,384.
     pub max_new_tokens: u32,
-    /// Answer by scoring a question's choices (`data.choices`, or the row's own options), so that no other answer can be given.
-    /// Also applies to `ask` and `answer`.
+    /// Answer by scoring a question's choices (`data.choices`, or the row's own options), so that no other answer can
+    /// be given. Also applies to `ask` and `answer`.
     pub scores: bool,
 }
 

@@ -10,8 +10,8 @@ pub struct RunSection {
     pub seed: u64,
     /// Training steps (policy versions). 0 = derive them from `run.epochs`; if both are 0, only evaluate.
     pub steps: u64,
-    /// Passes over the training data, if `run.steps` is not set. Of the two keys, the one from the higher-priority source wins. A
-    /// run's resolved configuration has the resulting steps, and 0 here.
+    /// Passes over the training data, if `run.steps` is not set. Of the two keys, the one from the higher-priority
+    /// source wins. A run's resolved configuration has the resulting steps, and 0 here.
     pub epochs: f64,
     /// Earlier lengths of the run, written by `quorum extend`. Each step keeps the learning-rate schedule it was
     /// trained with.
@@ -34,7 +34,8 @@ impl Default for RunSection {
 pub struct ModelSection {
     /// Hugging Face checkpoint directory or hub name (`--model`). On resume the path may change, but not the content.
     pub path: String,
-    /// Compute frozen vision towers, those of voters too, in 8 bits on CPUs (`--int8`). About twice as fast; answers change slightly.
+    /// Compute frozen vision towers, those of voters too, in 8 bits on CPUs (`--int8`).
+    /// About twice as fast; answers change slightly.
     pub int8: bool,
 }
 
@@ -71,11 +72,11 @@ pub struct CheckpointSection {
     pub keep: u32,
     /// Also keep the checkpoint of every N-th step, a multiple of `checkpoint.every`; 0 = off.
     pub keep_every: u64,
-    /// Also keep the checkpoint with the best held-out greedy accuracy (the newest on a tie). Only evaluated steps count
-    /// (`eval.every`), so it needs `data.test`.
+    /// Also keep the checkpoint with the best held-out greedy accuracy (the newest on a tie).
+    /// Only evaluated steps count (`eval.every`), so it needs `data.test`.
     pub keep_best: bool,
-    /// Megabytes of responses to keep in the ledger for inspection; the oldest are dropped first. Votes, rewards and anything
-    /// needed to resume are always kept.
+    /// Megabytes of responses to keep in the ledger for inspection; the oldest are dropped first.
+    /// Votes, rewards and anything needed to resume are always kept.
     pub texts_mb: u64,
 }
 

@@ -11,12 +11,13 @@ pub enum OnTrip {
     Note,
     /// Stop the run and name the last good checkpoint.
     Stop,
-    /// Continue from the last good checkpoint with half the learning rate and a stricter agreement filter, at most three times.
+    /// Continue from the last good checkpoint with half the learning rate and a stricter agreement filter, at most
+    /// three times.
     Rollback,
 }
 
-/// `[sentinel]`: what to do when a run's metrics show that it is collapsing or cannot learn. It needs no labels, but uses
-/// held-out accuracy if `eval.every` is set.
+/// `[sentinel]`: what to do when a run's metrics show that it is collapsing or cannot learn.
+/// It needs no labels, but uses held-out accuracy if `eval.every` is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SentinelSection {

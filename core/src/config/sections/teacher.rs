@@ -2,27 +2,28 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[teacher]`: pseudo-labels from a fixed or slowly changing model, whose majority replaces each group's own vote. With
-/// `objective.kind = "imitation"`, the policy is fine-tuned on a teacher response that gives the majority answer.
+/// `[teacher]`: pseudo-labels from a fixed or slowly changing model, whose majority replaces each group's own vote.
+/// With `objective.kind = "imitation"`, the policy is fine-tuned on a teacher response that gives the majority answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TeacherSection {
-    /// Teacher responses per question; 0 = no teacher, as in MM-UPT, unless it scores. The filters of `[vote]` apply to its votes.
+    /// Teacher responses per question; 0 = no teacher, as in MM-UPT, unless it scores.
+    /// The filters of `[vote]` apply to its votes.
     pub samples: u32,
-    /// Score the choices of a question (`data.choices`, or the row's own options) instead of sampling. Questions without choices
-    /// are still sampled, so they need `teacher.samples`.
+    /// Score the choices of a question (`data.choices`, or the row's own options) instead of sampling.
+    /// Questions without choices are still sampled, so they need `teacher.samples`.
     pub scores: bool,
-    /// Start from the pseudo-labels of this other run, which must have the same training data. The policy labels any missing
-    /// questions, and takes over after `teacher.every` steps.
+    /// Start from the pseudo-labels of this other run, which must have the same training data.
+    /// The policy labels any missing questions, and takes over after `teacher.every` steps.
     pub run: String,
-    /// Other models that vote beside the start model (`--voter`): hub names or folders of contrastive models and VLMs, URL#MODEL of
-    /// OpenAI-compatible endpoints, files of answers, or earlier runs (docs/voters.md).
+    /// Other models that vote beside the start model (`--voter`): hub names or folders of contrastive models and VLMs,
+    /// URL#MODEL of OpenAI-compatible endpoints, files of answers, or earlier runs (docs/voters.md).
     pub voters: Vec<String>,
-    /// Shares of the vote that are set by hand, as "NAME=SHARE" (`--voter-weight`). NAME is `start` or a part of a voter's name. The
-    /// other voters divide the rest as the evidence says.
+    /// Shares of the vote that are set by hand, as "NAME=SHARE" (`--voter-weight`).
+    /// NAME is `start` or a part of a voter's name. The other voters divide the rest as the evidence says.
     pub weights: Vec<String>,
-    /// A person's labels for some rows (`--known-labels`): reviewed runs, files, columns of the data or folders of class sub-folders
-    /// (docs/review.md). A run keeps the labels that it began with.
+    /// A person's labels for some rows (`--known-labels`): reviewed runs, files, columns of the data or folders of
+    /// class sub-folders (docs/review.md). A run keeps the labels that it began with.
     pub known_labels: Vec<String>,
     /// What a contrastive voter compares an image with; {} stands for each answer.
     pub caption: String,

@@ -1,4 +1,5 @@
-//! Generates adversarial answers: symbols, commands and words in any order, deep nesting, and randomly corrupted answers.
+//! Generates adversarial answers: symbols, commands and words in any order, deep nesting, and randomly corrupted
+//! answers.
 
 use super::{below, pick};
 use rand_chacha::ChaCha8Rng;

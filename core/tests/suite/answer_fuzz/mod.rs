@@ -1,6 +1,6 @@
-//! Fuzzes answer comparison: work is bounded by input length, nothing panics, equivalence is symmetric and, apart from units, transitive, and
-//! equivalent answers agree to 200 digits wherever both are real. `ANSWERS` sets the number of answers (10,000,000 in the long checks),
-//! and `ANSWERS_SEED` sets the seed.
+//! Fuzzes answer comparison: work is bounded by input length, nothing panics, equivalence is symmetric and, apart from
+//! units, transitive, and equivalent answers agree to 200 digits wherever both are real. `ANSWERS` sets the number of
+//! answers (10,000,000 in the long checks), and `ANSWERS_SEED` sets the seed.
 
 mod hostile;
 mod real;
@@ -102,7 +102,8 @@ fn a_bare_number_may_equal_two_answers_whose_units_conflict() {
     equivalence(&mut ["1%", "1", "1% km/h", "1.0", "2"].map(|answer| (None, answer.to_owned())));
 }
 
-/// Asserts that equivalence is symmetric on five answers, including an equal pair if there is one, and transitive unless units conflict.
+/// Asserts that equivalence is symmetric on five answers, including an equal pair if there is one, and transitive
+/// unless units conflict.
 fn equivalence(answers: &mut [(Option<Canonical>, String)]) {
     answers.sort();
     let equal = answers.windows(2).position(|pair| pair[0].0.is_some() && pair[0].0 == pair[1].0);

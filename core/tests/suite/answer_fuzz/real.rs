@@ -82,7 +82,8 @@ pub fn whole(n: i64) -> Fixed {
     BigInt::from(n) << FRACTION_BITS
 }
 
-/// Whether two numbers agree to 200 digits: relative to the larger one, or absolutely below 1 to allow for cancellation.
+/// Whether two numbers agree to 200 digits: relative to the larger one, or absolutely below 1 to allow for
+/// cancellation.
 pub fn agree(a: &Fixed, b: &Fixed) -> bool {
     let size = magnitude(a).max(magnitude(b)).max(whole(1));
     magnitude(&(a - b)) <= size >> 665u32

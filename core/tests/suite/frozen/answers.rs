@@ -19,7 +19,8 @@ fn in_a_line(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
-/// Snapshots the results under version 1 of the rules, on which stored runs depend, and in a second file those that the newest version changes.
+/// Snapshots the results under version 1 of the rules, on which stored runs depend, and in a second file those that the
+/// newest version changes.
 fn frozen_by_rules(name: &str, inputs: &[String], result: impl Fn(&str, u32) -> String) {
     let mut first = String::new();
     let mut changed = String::new();

@@ -30,7 +30,8 @@ pub(super) fn filled(mut cells: Vec<String>) -> Vec<String> {
     cells
 }
 
-/// `None` if a quote is left open. A cell in double quotes may hold separators, and two quote marks there stand for one.
+/// `None` if a quote is left open. A cell in double quotes may hold separators, and two quote marks there stand for
+/// one.
 fn split(line: &str) -> Option<Vec<String>> {
     let mut cells = Vec::new();
     let mut cell = String::new();

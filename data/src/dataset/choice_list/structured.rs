@@ -1,4 +1,5 @@
-//! Lists in JSON, YAML or Python's syntax: YOLO's `data.yaml`, a model's `id2label`, COCO's `categories`, TensorFlow's label map, or a bare list or map.
+//! Lists in JSON, YAML or Python's syntax: YOLO's `data.yaml`, a model's `id2label`, COCO's `categories`, TensorFlow's
+//! label map, or a bare list or map.
 
 use super::decorated::check_synonyms;
 use super::ids::is_id;
@@ -131,7 +132,8 @@ fn list(mut entries: Vec<Entry>) -> ChoiceList {
     // JSON writers sort the keys as text.
     entries.sort_by_key(|(id, _)| id.as_ref().and_then(|id| id.parse::<u64>().ok()));
     let (ids, whole): (Vec<_>, Vec<Vec<String>>) = entries.into_iter().unzip();
-    // `tench, Tinca tinca` is a name with its synonym, unless that would make `salt, fine` and `salt, coarse` one answer.
+    // `tench, Tinca tinca` is a name with its synonym, unless that would make `salt, fine` and `salt, coarse` one
+    // answer.
     let split = |names: &Vec<String>| Vec::from_iter(names.iter().flat_map(|name| name.split(", ")).map(tidy));
     let synonyms = Vec::from_iter(whole.iter().map(split));
     let distinct = HashSet::<&String>::from_iter(synonyms.iter().flatten()).len();

@@ -1,5 +1,5 @@
-//! Uncompressed Arrow files, as `save_to_disk` writes them. Messages are framed here, so that each is checked against the limit before it is read and
-//! the offset of each image in the file is known.
+//! Uncompressed Arrow files, as `save_to_disk` writes them. Messages are framed here, so that each is checked against
+//! the limit before it is read and the offset of each image in the file is known.
 
 use super::features::{self, Features};
 use super::{Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, Table, guarded, read_range, reread_ranges};

@@ -1,4 +1,5 @@
-//! A text file as UTF-8. One in UTF-16 or Windows-1252 is converted into a temporary file, so that its rows can be found again by offset.
+//! A text file as UTF-8. One in UTF-16 or Windows-1252 is converted into a temporary file, so that its rows can be
+//! found again by offset.
 
 use crate::dataset::rules::Rules;
 use crate::error::DataError;
@@ -68,7 +69,8 @@ fn convert(path: &Path, encoding: &'static Encoding) -> io::Result<File> {
     io::copy(&mut from, &mut to).map(|_| to)
 }
 
-/// Judges by the runs of non-ASCII bytes. In Western text they are short; in other legacy encodings they are whole words.
+/// Judges by the runs of non-ASCII bytes. In Western text they are short; in other legacy encodings they are whole
+/// words.
 fn detect(mut reader: impl BufRead) -> io::Result<Option<&'static Encoding>> {
     let mut valid = 0;
     let mut short = 0;

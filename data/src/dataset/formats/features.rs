@@ -1,4 +1,5 @@
-//! The `huggingface` metadata of Parquet and Arrow files, which holds the names that a `ClassLabel`'s numbers stand for.
+//! The `huggingface` metadata of Parquet and Arrow files, which holds the names that a `ClassLabel`'s numbers stand
+//! for.
 
 use crate::dataset::cells::Cell;
 use crate::dataset::name::{Step, steps};

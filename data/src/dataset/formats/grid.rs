@@ -16,7 +16,8 @@ pub(super) fn filled(row: &[Cell]) -> usize {
     row.iter().filter_map(Cell::as_str).filter(|text| !text.trim().is_empty()).count()
 }
 
-/// The index of the first row that names most of the expected columns, and how many it names. A lone cell loses a tie, as a title.
+/// The index of the first row that names most of the expected columns, and how many it names.
+/// A lone cell loses a tie, as a title.
 pub(super) fn header<'a>(rows: impl Iterator<Item = &'a Vec<Cell>>, options: &OpenOptions) -> Option<(usize, usize)> {
     let c = &options.columns;
     let shown = Template::parse(&options.template, |_| false).columns();

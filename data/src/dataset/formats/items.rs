@@ -1,4 +1,5 @@
-//! The objects of a JSON file, as text, each with the line it begins on: one a line, or the items of one list. An item that is too long is passed over without being held.
+//! The objects of a JSON file, as text, each with the line it begins on: one a line, or the items of one list.
+//! An item that is too long is passed over without being held.
 
 use std::io::BufRead;
 

@@ -1,4 +1,5 @@
-//! Lines of a file under a limit: a line that is too long is passed over without being held. A line ends as editors have it: LF, CR LF, or CR alone.
+//! Lines of a file under a limit: a line that is too long is passed over without being held.
+//! A line ends as editors have it: LF, CR LF, or CR alone.
 
 use std::io::BufRead;
 

@@ -1,4 +1,5 @@
-//! Python's non-standard `NaN` and `Infinity` in JSON. They become non-numeric text, so that unused columns may contain them.
+//! Python's non-standard `NaN` and `Infinity` in JSON.
+//! They become non-numeric text, so that unused columns may contain them.
 
 use super::object::{Keys, Object};
 

@@ -1,4 +1,5 @@
-//! Excel workbooks: the first visible sheet that has one of the expected columns. Formulas give their stored values, and dates are written as in ISO 8601.
+//! Excel workbooks: the first visible sheet that has one of the expected columns.
+//! Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
 use super::{Header, Opened, Projection, Row, Sink, Table, guarded};

@@ -1,5 +1,5 @@
-//! Tar files. As in WebDataset, members that share a name up to its first dot are one row, unless they are only images with dots in their names.
-//! Nothing is unpacked to disk.
+//! Tar files. As in WebDataset, members that share a name up to its first dot are one row, unless they are only images
+//! with dots in their names. Nothing is unpacked to disk.
 
 use super::object::Keys;
 use super::{Header, Opened, Projection, Row, Sink, Table, guarded, nan, read_range, reread_ranges};
@@ -146,7 +146,8 @@ impl Sample {
         self.members.iter().filter(|member| is_image(Path::new(&format!("key.{}", member.suffix))))
     }
 
-    /// Whether its images only have dots in their names: no file is about all of them, and they have no roles such as `left` and `right`.
+    /// Whether its images only have dots in their names: no file is about all of them, and they have no roles such as
+    /// `left` and `right`.
     fn has_dotted_names(&self) -> bool {
         let middles: HashSet<&str> = self.images().map(Member::middle).collect();
         self.members.iter().all(|member| middles.contains(member.middle()))

@@ -1,5 +1,5 @@
-//! A JSON file that is one object, often a wrapper around a list of records. If the list is all it holds, the list is read.
-//! Otherwise the error explains how to extract the list.
+//! A JSON file that is one object, often a wrapper around a list of records.
+//! If the list is all it holds, the list is read. Otherwise the error explains how to extract the list.
 
 use super::encoding::TextFile;
 use super::items::Items;
@@ -18,7 +18,8 @@ const FIRST: u64 = 4 << 20;
 const OF_IMAGES: [&str; 3] = ["bytes", "path", "url"];
 const OF_PARTS: [&str; 5] = ["type", "text", "image", "image_url", "url"];
 
-/// Whether a file that begins with `start` is `{"data": [{…}, …]}`, whatever the key: one object that holds a list of records and nothing else.
+/// Whether a file that begins with `start` is `{"data": [{…}, …]}`, whatever the key: one object that holds a list of
+/// records and nothing else.
 pub(super) fn wraps_a_list(text: &TextFile, start: &[u8]) -> std::io::Result<bool> {
     if !begins_as_one(start) {
         return Ok(false);

@@ -1,4 +1,5 @@
-//! What people bring: layouts of published data sets, files of other trainers, files of spreadsheets (`tests/fixtures/data_cases`).
+//! What people bring: layouts of published data sets, files of other trainers, files of spreadsheets
+//! (`tests/fixtures/data_cases`).
 
 use super::layouts::{preset, questions};
 use super::*;

@@ -1,4 +1,5 @@
-//! Layouts of other writers and of published data sets (`tests/fixtures/data_layouts`, `data_presets`, made by pyarrow and `datasets`).
+//! Layouts of other writers and of published data sets (`tests/fixtures/data_layouts`, `data_presets`, made by pyarrow
+//! and `datasets`).
 
 use super::*;
 use quorum_core::config::{RunConfig, load};

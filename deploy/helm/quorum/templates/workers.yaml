@@ -27,8 +27,8 @@ spec:
         app.kubernetes.io/component: worker
     spec:
       {{- include "quorum.podSecurity" . | nindent 6 }}
-      # SIGTERM is the drain: the worker leases nothing more, submits what it holds and leaves. A hook that sent it earlier would make the
-      # kubelet's own signal the second one, at which leases are given back unfinished.
+      # SIGTERM is the drain: the worker leases nothing more, submits what it holds and leaves. A hook that sent it
+      # earlier would make the kubelet's own signal the second one, at which leases are given back unfinished.
       terminationGracePeriodSeconds: {{ add .Values.workers.drainSeconds 10 }}
       {{- with .Values.workers.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
@@ -37,7 +37,8 @@ spec:
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- if $engine.image }}
-      # Started before the worker and ended after it. Its routes ask for no password, so it listens inside the pod alone.
+      # Started before the worker and ended after it.
+      # Its routes ask for no password, so it listens inside the pod alone.
       initContainers:
         - name: engine
           restartPolicy: Always

@@ -27,7 +27,8 @@ pub fn encode(f: &Fixture, case: &Value) -> Result<EncodedPrompt> {
     Ok(processor.encode_messages(&case["messages"], &images)?)
 }
 
-/// Resizing and pixel values of the shared images, where they lie beside the directory. They are those of models without tiles.
+/// Resizing and pixel values of the shared images, where they lie beside the directory.
+/// They are those of models without tiles.
 pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     let shared = f.dir.join("..");
     let Some(processor) = f.checkpoint.processor.image_processor().filter(|p| p.splits().is_none()) else {

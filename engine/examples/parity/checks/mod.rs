@@ -1,4 +1,5 @@
-//! The parity checks, shared by the example and the tests: reading the fixture, then images, forward passes, GRPO and AdamW.
+//! The parity checks, shared by the example and the tests: reading the fixture, then images, forward passes, GRPO and
+//! AdamW.
 
 mod forward;
 mod gradient;

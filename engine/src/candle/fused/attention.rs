@@ -14,8 +14,8 @@ const SCORES: usize = TILE + 1;
 /// Longest head the kernels take.
 pub const LONGEST: usize = 128;
 
-/// For each of `n` rows: the keys it sees, those of its pack's prefix and those of its own run, and the rows that see it at most:
-/// `[n, 6]`, three stretches from … to. Rows outside all packs see nothing.
+/// For each of `n` rows: the keys it sees, those of its pack's prefix and those of its own run, and the rows that see
+/// it at most: `[n, 6]`, three stretches from … to. Rows outside all packs see nothing.
 pub fn spans(packs: &[PackRows], n: usize, causal: bool, device: &Device) -> Result<Tensor> {
     let mut spans = vec![0u32; n * 6];
     for pack in packs {
@@ -103,7 +103,8 @@ fn forward(shape: &Shape, [q, k, v]: [&Tensor; 3], spans: &Tensor, scale: f64) -
     Ok((out, logsum))
 }
 
-/// See `attention::attend_backward`. The forward pass runs once more: its sums are cheaper to compute than to keep for every block.
+/// See `attention::attend_backward`. The forward pass runs once more: its sums are cheaper to compute than to keep for
+/// every block.
 pub fn attend_backward(
     q: &Tensor,
     k: &Tensor,

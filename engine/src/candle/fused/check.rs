@@ -1,4 +1,5 @@
-//! Each kernel against the candle operations it stands for, on the same device: results and time. For `examples/gpu_kernels.rs`.
+//! Each kernel against the candle operations it stands for, on the same device: results and time.
+//! For `examples/gpu_kernels.rs`.
 
 use super::super::ops;
 use super::super::rows::{PackIndex, Rows};

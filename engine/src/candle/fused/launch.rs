@@ -84,7 +84,8 @@ enum View<'a> {
     U32(CudaView<'a, u32>),
 }
 
-/// Runs `kernel(inputs…, outputs…, numbers…)` on the device of the first input; `outputs` are type and shape of what it writes completely.
+/// Runs `kernel(inputs…, outputs…, numbers…)` on the device of the first input; `outputs` are type and shape of what it
+/// writes completely.
 pub fn launch<const N: usize>(
     kernel: &Kernel,
     inputs: &[Input<'_>],
@@ -194,7 +195,8 @@ fn run(
     let grid_dim = (u32::try_from(kernel.grid[0])?, u32::try_from(kernel.grid[1])?, 1);
     let config =
         LaunchConfig { grid_dim, block_dim: (kernel.threads as u32, 1, 1), shared_mem_bytes: kernel.shared as u32 };
-    // SAFETY: the arguments have the kernel's types and lengths (checked by `view`) and its order (each caller mirrors its signature).
+    // SAFETY: the arguments have the kernel's types and lengths (checked by `view`) and its order (each caller mirrors
+    // its signature).
     unsafe { builder.launch(config) }.w()?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The hot paths of a block as kernels of our own (`engine/cuda`), one launch where plain candle operations take ten: the functions of
-//! `ops` once more, for tensors on a GPU. Statistics and sums are in f32, in one fixed order.
+//! The hot paths of a block as kernels of our own (`engine/cuda`), one launch where plain candle operations take ten:
+//! the functions of `ops` once more, for tensors on a GPU. Statistics and sums are in f32, in one fixed order.
 
 mod attention;
 pub mod check;

@@ -1,7 +1,7 @@
 //! A vision tower's attention with both of its products in 8 bits.
 //!
-//! Keys and values are centred first, because their mean is often larger than what tells them apart. The softmax ignores the keys' mean, and
-//! the values' is added back.
+//! Keys and values are centred first, because their mean is often larger than what tells them apart.
+//! The softmax ignores the keys' mean, and the values' is added back.
 
 use super::quantise::{Basis, Columns, Rows};
 use super::{HEIGHT, product};

@@ -1,5 +1,6 @@
-//! Matrix products in 8 bits, for frozen vision towers. Each block of 64 products is summed exactly in integers, and the blocks' sums are
-//! scaled and added in rising order. So, as in `gemm.rs`, no bit depends on other rows, on threads or on the instruction set.
+//! Matrix products in 8 bits, for frozen vision towers. Each block of 64 products is summed exactly in integers, and
+//! the blocks' sums are scaled and added in rising order. So, as in `gemm.rs`, no bit depends on other rows, on threads
+//! or on the instruction set.
 
 mod attention;
 mod lanes;
@@ -66,7 +67,8 @@ fn product_by(kernel: Kernel, a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, 
             let scales = b.scales[j..].as_ptr();
             let b = b.data[j / NR * blocks..].as_ptr();
             let a = a.data[first * blocks..].as_ptr();
-            // SAFETY: both operands are padded to whole tiles. C is the buffer, or its whole tiles, which the assertion bounds.
+            // SAFETY: both operands are padded to whole tiles.
+            // C is the buffer, or its whole tiles, which the assertion bounds.
             unsafe { kernel(&Tiles { count, blocks, a, b, scales, c, ldc, start, start_ld }) }
         };
         let whole = if columns == WIDTH { m / HEIGHT } else { 0 };

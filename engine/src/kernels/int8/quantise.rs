@@ -1,7 +1,7 @@
 //! From f32 to the operands of the 8-bit product.
 //!
-//! A scale is the smallest that keeps its values within three limits. They let AVX2, which has no 8-bit sum in 32 bits, sum a whole block in
-//! 16 bits and still get the exact result:
+//! A scale is the smallest that keeps its values within three limits.
+//! They let AVX2, which has no 8-bit sum in 32 bits, sum a whole block in 16 bits and still get the exact result:
 //! - every value is within ±127;
 //! - each half of a block has a length of at most 181, so the dot product of two halves is below 2¹⁵;
 //! - in a column, two neighbours add up to at most ±128, so their products with unsigned bytes do not saturate.

@@ -1,5 +1,5 @@
-//! The register tiles of the 8-bit product: one loop, which `x86_int8.rs` and `neon_int8.rs` instantiate with their integers.
-//! Unsafe and unchecked: `kernels/int8` lays out the operands and keeps their sums in range.
+//! The register tiles of the 8-bit product: one loop, which `x86_int8.rs` and `neon_int8.rs` instantiate with their
+//! integers. Unsafe and unchecked: `kernels/int8` lays out the operands and keeps their sums in range.
 
 use super::{NR, Vector, prefetch};
 
@@ -26,7 +26,8 @@ pub struct RowBlock {
 #[derive(Debug, Clone, Copy, Default)]
 #[repr(C, align(64))]
 pub struct ColumnBlock {
-    /// The sums of each column's two halves, which cancel [`OFFSET`]. A half is the first, or the last, two elements of every word.
+    /// The sums of each column's two halves, which cancel [`OFFSET`].
+    /// A half is the first, or the last, two elements of every word.
     pub sums: [[i16; 2]; NR],
     pub words: [[[i8; 4]; NR]; WORDS],
 }
@@ -153,7 +154,8 @@ pub(super) unsafe fn portable(t: &Tiles) {
 /// Computes tiles.
 ///
 /// # Safety
-/// A, B, the scales, the start and C hold `count` whole tiles, whose values are within the limits of `kernels/int8/quantise.rs`.
+/// A, B, the scales, the start and C hold `count` whole tiles, whose values are within the limits of
+/// `kernels/int8/quantise.rs`.
 pub type Kernel = unsafe fn(&Tiles);
 
 /// The kernels that this CPU can run with their names, fastest first.

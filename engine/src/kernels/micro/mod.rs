@@ -33,14 +33,16 @@ const UNROLL: usize = 4;
 /// A square of a panel.
 pub type Square = [[f32; NR]; NR];
 
-/// Tiles below one another: C\[rows, columns\] = start + A · B, where start is C (`keep`), a bias (not null) or zero. The product is summed
-/// from zero and the start added once: a large start would round every step of the sum at its own magnitude.
+/// Tiles below one another: C\[rows, columns\] = start + A · B, where start is C (`keep`), a bias (not null) or zero.
+/// The product is summed from zero and the start added once: a large start would round every step of the sum at its own
+/// magnitude.
 #[derive(Clone, Copy)]
 pub struct Tiles<T> {
     pub count: usize,
     pub k: usize,
     pub a: Rows,
-    /// If not null, it receives the rows of A side by side, as [`Rows::side_by_side`] reads them. Only for tiles of full size.
+    /// If not null, it receives the rows of A side by side, as [`Rows::side_by_side`] reads them.
+    /// Only for tiles of full size.
     pub copy: *mut f32,
     /// Panels `stride` apart.
     pub b: *const T,
@@ -52,7 +54,8 @@ pub struct Tiles<T> {
     pub bias: *const f32,
 }
 
-/// Rows of A: element (i, k) of a tile at `i * rs + k * cs`, one of the two being 1; `tile` elements from one tile to the next.
+/// Rows of A: element (i, k) of a tile at `i * rs + k * cs`, one of the two being 1; `tile` elements from one tile to
+/// the next.
 #[derive(Clone, Copy)]
 pub struct Rows {
     pub data: *const f32,
@@ -93,7 +96,8 @@ trait Vector: Copy {
     unsafe fn fma(x: Self, y: Self, z: Self) -> Self;
     unsafe fn add(x: Self, y: Self) -> Self;
     unsafe fn store(self, to: *mut f32);
-    /// Itself, computed before anything further is loaded. The compiler would load all elements of A first, and run out of registers.
+    /// Itself, computed before anything further is loaded.
+    /// The compiler would load all elements of A first, and run out of registers.
     unsafe fn settled(self) -> Self;
 }
 

@@ -5,8 +5,8 @@ use crate::kernels::isa::Isa;
 use crate::kernels::numbers::Element;
 use std::arch::x86_64::*;
 
-/// Rows and panels of the tiles of a product of `m` rows. They fill the registers; few rows take more panels, as their sums would wait for
-/// themselves.
+/// Rows and panels of the tiles of a product of `m` rows.
+/// They fill the registers; few rows take more panels, as their sums would wait for themselves.
 pub const fn shape(isa: Isa, m: usize) -> (usize, usize) {
     match (isa, m) {
         (Isa::Avx512, 1..=3) | (Isa::Avx2, 1) => (m, 4),
@@ -135,7 +135,8 @@ vector!(
 /// Computes tiles of `rows` rows and `panels` panels.
 ///
 /// # Safety
-/// `rows` and `panels` are those of `shape(isa)` or fewer, but at least 1; A, B and C are valid at their strides; the processor has `isa`.
+/// `rows` and `panels` are those of `shape(isa)` or fewer, but at least 1; A, B and C are valid at their strides; the
+/// processor has `isa`.
 #[inline]
 pub unsafe fn tiles<T: Load>(isa: Isa, rows: usize, panels: usize, t: &Tiles<T>) {
     let side_by_side = (t.a.rs, t.a.cs) == (1, rows);

@@ -1,5 +1,5 @@
-//! 8-bit tiles on AVX2 and AVX-512. With VNNI a lane sums a block in 32 bits. Without, it sums the block's two halves in 16 bits each,
-//! which may wrap on the way but end in range.
+//! 8-bit tiles on AVX2 and AVX-512. With VNNI a lane sums a block in 32 bits.
+//! Without, it sums the block's two halves in 16 bits each, which may wrap on the way but end in range.
 
 use super::int8::{Integers, Kernel, OFFSET, Tiles, all};
 use crate::kernels::isa::{Isa, isa};

@@ -1,4 +1,5 @@
-//! What the candle tests share: random small models and packs, the parity fixture, comparisons. No assertions about candle itself.
+//! What the candle tests share: random small models and packs, the parity fixture, comparisons.
+//! No assertions about candle itself.
 #![allow(dead_code)]
 
 pub mod fixture;
@@ -144,7 +145,8 @@ pub fn max_abs_diff(a: &[f32], b: &[f32]) -> f32 {
     differences.map(|d| if d.is_nan() { f32::INFINITY } else { d }).fold(0.0, f32::max)
 }
 
-/// The largest relative distance ‖a − b‖ / ‖b‖ of a tensor, with its name. Infinite where only `b` is 0 or a number is not one.
+/// The largest relative distance ‖a − b‖ / ‖b‖ of a tensor, with its name.
+/// Infinite where only `b` is 0 or a number is not one.
 pub fn worst_tensor(layout: &Layout, a: &[f32], b: &[f32]) -> (f64, String) {
     let mut worst = (0.0, "any tensor".to_owned());
     // Without rope, the bias of the keys shifts all scores of a row alike: its gradient is rounding noise.

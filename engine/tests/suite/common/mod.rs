@@ -67,7 +67,8 @@ pub fn model_of(name: &str) -> Model {
     Model { checkpoint, weights, prompts }
 }
 
-/// The Qwen2 text fixture's tokenizer and prompts with random weights of other sizes, for code that only large models reach.
+/// The Qwen2 text fixture's tokenizer and prompts with random weights of other sizes, for code that only large models
+/// reach.
 pub fn model_sized(hidden: usize, vocab: usize) -> Model {
     let mut m = model_of("qwen2_text");
     let text = &mut m.checkpoint.config.text;
@@ -193,7 +194,8 @@ pub fn objective(i: usize, s: &PackScores) -> Vec<Vec<f32>> {
     s.logprobs.iter().enumerate().map(row).collect()
 }
 
-/// Responses that begin alike: forks of forks, within and beyond a tile of attention, one twice, one that is another's beginning, an empty one.
+/// Responses that begin alike: forks of forks, within and beyond a tile of attention, one twice, one that is another's
+/// beginning, an empty one.
 pub fn forking() -> Vec<Vec<u32>> {
     let stretch = |&(first, len): &(u32, u32)| (0..len).map(move |i| 10 + (first + 7 * i) % 200);
     let responses: [&[(u32, u32)]; 9] = [

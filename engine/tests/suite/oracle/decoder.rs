@@ -1,4 +1,5 @@
-//! The Qwen2 decoder with 1-D or three-axis (mrope) positions: embedding, image splice, causal blocks, final norm, LM head.
+//! The Qwen2 decoder with 1-D or three-axis (mrope) positions: embedding, image splice, causal blocks, final norm, LM
+//! head.
 
 use super::error::CandleError;
 use super::ops::{self, Rope};

@@ -1,4 +1,5 @@
-//! What can go wrong in the candle models: a request or checkpoint that does not fit, or candle itself (device, memory, operation).
+//! What can go wrong in the candle models: a request or checkpoint that does not fit, or candle itself (device, memory,
+//! operation).
 
 use quorum_engine::EngineError;
 

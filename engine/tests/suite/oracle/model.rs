@@ -1,4 +1,5 @@
-//! The candle model as a whole: features, logits, scores of packs, gradients. See the module's introduction for what it is for.
+//! The candle model as a whole: features, logits, scores of packs, gradients.
+//! See the module's introduction for what it is for.
 
 use super::decoder::{self, Sequence};
 use super::error::CandleError;
@@ -80,7 +81,8 @@ impl CandleModel {
         Ok(scores)
     }
 
-    /// Gradient of `Σ dlogp · logp` over a pack, as a flat buffer in layout order. `dlogp` has the shape of the log-probs.
+    /// Gradient of `Σ dlogp · logp` over a pack, as a flat buffer in layout order.
+    /// `dlogp` has the shape of the log-probs.
     pub fn gradient(&self, pack: &Pack, policy: &PolicyDist, dlogp: &[Vec<f32>]) -> Result<Vec<f32>, CandleError> {
         let fits = dlogp.len() == pack.completions.len()
             && dlogp.iter().zip(&pack.completions).all(|(d, c)| d.len() == c.len());

@@ -1,4 +1,5 @@
-//! Building blocks that candle can differentiate: composed of elementwise operations, reductions and matmul, never of its fused ones.
+//! Building blocks that candle can differentiate: composed of elementwise operations, reductions and matmul, never of
+//! its fused ones.
 
 use candle_core::{D, DType, Device, Result, Tensor};
 
@@ -85,7 +86,8 @@ pub(super) fn repeat_heads(x: &Tensor, repeats: usize) -> Result<Tensor> {
     x.unsqueeze(1)?.broadcast_as((heads, repeats, n, dim))?.reshape((heads * repeats, n, dim))
 }
 
-/// Dense attention: q, k, v `[heads, n, head_dim]`, mask `[n, n]` added to the scaled scores; result `[n, heads · head_dim]`.
+/// Dense attention: q, k, v `[heads, n, head_dim]`, mask `[n, n]` added to the scaled scores; result
+/// `[n, heads · head_dim]`.
 pub(super) fn attention(q: &Tensor, k: &Tensor, v: &Tensor, mask: &Tensor) -> Result<Tensor> {
     let (heads, n, dim) = q.dims3()?;
     let scores = (q.matmul(&k.transpose(1, 2)?.contiguous()?)? / (dim as f64).sqrt())?;

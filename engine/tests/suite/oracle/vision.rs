@@ -1,7 +1,8 @@
-//! Vision tower of Qwen2.5-VL: patch embedding, blocks with window or full attention and 2-D rope, merger. One image a call.
+//! Vision tower of Qwen2.5-VL: patch embedding, blocks with window or full attention and 2-D rope, merger.
+//! One image a call.
 //!
-//! The published code permutes patches so that windows are contiguous. Attention does not care about order, so here patches stay in the
-//! processor's order and a window is a mask.
+//! The published code permutes patches so that windows are contiguous.
+//! Attention does not care about order, so here patches stay in the processor's order and a window is a mask.
 
 use super::error::CandleError;
 use super::ops::{self, Rope};
@@ -18,7 +19,8 @@ struct PatchPosition {
     window: usize,
 }
 
-/// Positions of all patches in the processor's order: frames, merge units in raster order, patches of a unit in raster order.
+/// Positions of all patches in the processor's order: frames, merge units in raster order, patches of a unit in raster
+/// order.
 fn patch_positions(grid: [usize; 3], config: &VisionConfig) -> Vec<PatchPosition> {
     let [frames, height, width] = grid;
     let merge = config.spatial_merge_size;

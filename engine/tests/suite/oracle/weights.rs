@@ -1,4 +1,5 @@
-//! Converts flat parameters to candle variables under their hub names, and gradients back to a flat buffer. No arithmetic.
+//! Converts flat parameters to candle variables under their hub names, and gradients back to a flat buffer.
+//! No arithmetic.
 
 use super::error::CandleError;
 use candle_core::backprop::GradStore;
@@ -43,7 +44,8 @@ impl Weights {
         })?)
     }
 
-    /// Adds the gradients of all variables to `flat`, in layout order. A variable that the loss does not depend on adds nothing.
+    /// Adds the gradients of all variables to `flat`, in layout order.
+    /// A variable that the loss does not depend on adds nothing.
     pub fn add_gradients(&self, gradients: &GradStore, flat: &mut [f32]) -> Result<(), CandleError> {
         check_length("the gradient slab", flat.len(), self.layout.total())?;
         for (entry, var) in self.layout.entries().iter().zip(&self.vars) {

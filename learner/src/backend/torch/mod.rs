@@ -1,4 +1,5 @@
-//! PyTorch's FSDP2 as the backend. Each rank drives a Python process (`learner/python`), which holds its shards; no weights pass through here.
+//! PyTorch's FSDP2 as the backend. Each rank drives a Python process (`learner/python`), which holds its shards; no
+//! weights pass through here.
 
 mod channel;
 mod files;

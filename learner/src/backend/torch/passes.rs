@@ -1,4 +1,5 @@
-//! Packs as micro-batches. FSDP gathers every layer from all ranks, so all make the same number of passes, of about the same size.
+//! Packs as micro-batches. FSDP gathers every layer from all ranks, so all make the same number of passes, of about the
+//! same size.
 
 use super::Torch;
 use crate::backend::Context;

@@ -124,7 +124,8 @@ impl Python {
         }
     }
 
-    /// PyTorch reports the loss of another rank like any other error. That was the cause if the coordinator fences this rank soon after.
+    /// PyTorch reports the loss of another rank like any other error.
+    /// That was the cause if the coordinator fences this rank soon after.
     fn blame(&self, what: &'static str, message: String) -> LearnerError {
         match poll_for(self.notice, || (self.timeout.interrupt)()) {
             Some(reason) => {

@@ -1,4 +1,5 @@
-//! The ranks of the torch backend. Their few messages go through PyTorch's process group, so the learner needs neither MPI nor NCCL.
+//! The ranks of the torch backend. Their few messages go through PyTorch's process group, so the learner needs neither
+//! MPI nor NCCL.
 
 use super::process::Python;
 use crate::collective::{Collective, CollectiveError, Timeout};

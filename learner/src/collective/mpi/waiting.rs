@@ -78,7 +78,8 @@ impl Mpi {
         }
     }
 
-    /// Exchanges the current call's number and kind between all ranks, so that a timeout can name missing ranks and mismatched calls are caught.
+    /// Exchanges the current call's number and kind between all ranks, so that a timeout can name missing ranks and
+    /// mismatched calls are caught.
     pub(super) fn roll_call(&mut self, operation: &'static str, started: Instant) -> Result<(), CollectiveError> {
         if self.broken {
             let reason = "an earlier call of this group failed".into();

@@ -10,7 +10,8 @@ use std::time::Instant;
 pub struct Nccl(pub Communicator);
 
 impl Nccl {
-    /// In-place `all_gather` of equal-length shards that are contiguous in the buffer. This rank's shard must already be at its offset.
+    /// In-place `all_gather` of equal-length shards that are contiguous in the buffer.
+    /// This rank's shard must already be at its offset.
     fn gather(&mut self, operation: &str, start: Instant, buffer: u64, bytes: usize) -> Result<(), CollectiveError> {
         let own = at(buffer, self.0.rank() * bytes);
         self.0.call(operation, start, |nccl, communicator, stream| {

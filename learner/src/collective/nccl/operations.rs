@@ -61,7 +61,8 @@ impl Collective for Nccl {
             }
             let own = self.0.rank() * count * F32;
             self.0.call(NAME, start, |nccl, communicator, stream| {
-                // SAFETY: the buffer holds `world` shards and lives until the stream is idle; NCCL allows this in-place layout.
+                // SAFETY: the buffer holds `world` shards and lives until the stream is idle; NCCL allows this in-place
+                // layout.
                 unsafe {
                     (nccl.reduce_scatter)(at(buffer, 0), at(buffer, own), count, FLOAT, SUM, communicator, stream)
                 }

@@ -1,4 +1,5 @@
-//! A learner of one or several ranks against a coordinator in the same process, on groups that a real worker sampled from the tiny fixture model.
+//! A learner of one or several ranks against a coordinator in the same process, on groups that a real worker sampled
+//! from the tiny fixture model.
 
 #![allow(dead_code)]
 

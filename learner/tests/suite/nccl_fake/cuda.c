@@ -1,6 +1,6 @@
-// The dozen functions of libcuda.so.1 that the NCCL group calls, on host memory: what is queued on a stream is done at once,
-// except for the collectives of nccl.c, which count as pending until every rank has made the call,
-// and copies to the host, which arrive only when their stream is queried.
+// The dozen functions of libcuda.so.1 that the NCCL group calls, on host memory: what is queued on a stream is done at
+// once, except for the collectives of nccl.c, which count as pending until every rank has made the call, and copies to
+// the host, which arrive only when their stream is queried.
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,5 +1,6 @@
-// A libnccl.so.2 whose ranks are threads of one process: calls return at once ("in progress" where NCCL may), and what was called is done
-// by the rank that comes last. A rank that never comes leaves the others pending; an aborted rank is an error to the others.
+// A libnccl.so.2 whose ranks are threads of one process: calls return at once ("in progress" where NCCL may), and what
+// was called is done by the rank that comes last. A rank that never comes leaves the others pending; an aborted rank is
+// an error to the others.
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>

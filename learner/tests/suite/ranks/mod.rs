@@ -122,7 +122,8 @@ pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<Outcome
     Ok(Outcome { gradients, stats, weights: rank.weights, moments, total })
 }
 
-/// Whether two steps were finite: one in which the gradient of rank 1 overflows, and one after it. The first must leave nothing behind.
+/// Whether two steps were finite: one in which the gradient of rank 1 overflows, and one after it.
+/// The first must leave nothing behind.
 pub fn poisoned(ranks: &mut dyn Collective, reduction: Reduction) -> Result<[bool; 2], StepError> {
     let mut rank = Rank::new(ranks, reduction)?;
     let before = rank.weights.clone();

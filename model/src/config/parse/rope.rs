@@ -14,7 +14,8 @@ pub(super) struct Rope {
 }
 
 impl Rope {
-    /// 5.x keeps everything in `rope_parameters`, older files in `rope_theta` and `rope_scaling`; of both, the latter is taken.
+    /// 5.x keeps everything in `rope_parameters`, older files in `rope_theta` and `rope_scaling`; of both, the latter
+    /// is taken.
     pub fn read(c: &Object, decoder: &Decoder, head_dim: usize, max_positions: usize) -> Result<Self, ModelError> {
         let older = c.object("rope_scaling", "rope_scaling.")?.filter(|s| !s.is_empty());
         let source = match older {

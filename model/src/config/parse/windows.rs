@@ -1,4 +1,5 @@
-//! Sliding windows, which the engine does not have: a model is read where its windows can never hide a token, and refused by name elsewhere.
+//! Sliding windows, which the engine does not have: a model is read where its windows can never hide a token, and
+//! refused by name elsewhere.
 
 use crate::error::ModelError;
 use crate::families::Decoder;
@@ -7,7 +8,8 @@ use crate::json::{Object, Value};
 /// Tokens a window has if windows are switched on without a size.
 const SLIDING_WINDOW: usize = 4096;
 
-/// Refuses a decoder in which a token could fall out of a window: some layer slides, and its window is shorter than the model's positions.
+/// Refuses a decoder in which a token could fall out of a window: some layer slides, and its window is shorter than the
+/// model's positions.
 pub(super) fn refuse(c: &Object, decoder: &Decoder, num_layers: usize, max_positions: usize) -> Result<(), ModelError> {
     // Decoders without sliding windows ignore the file's window settings.
     if !decoder.sliding_windows {

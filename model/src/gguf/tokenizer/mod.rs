@@ -1,5 +1,5 @@
-//! Rebuilds tokenizer.json and tokenizer_config.json from metadata. The parts that depend on the kind of tokenizer are in [`bpe`] and
-//! [`sentencepiece`]; here are the special tokens, which all kinds have in common.
+//! Rebuilds tokenizer.json and tokenizer_config.json from metadata. The parts that depend on the kind of tokenizer are
+//! in [`bpe`] and [`sentencepiece`]; here are the special tokens, which all kinds have in common.
 
 mod bpe;
 mod sentencepiece;
@@ -57,7 +57,8 @@ struct Parts {
 /// The tokenizer of a model with `rows` embeddings and a context of `positions`.
 ///
 /// # Errors
-/// A key is missing, a list has another length than the embedding, an id is no token, or the kind of tokenizer is not supported.
+/// A key is missing, a list has another length than the embedding, an id is no token, or the kind of tokenizer is not
+/// supported.
 pub(super) fn rebuild(m: &Metadata, rows: usize, positions: usize) -> Result<Rebuilt, GgufError> {
     let vocabulary = Vocabulary::read(m, rows)?;
     let kind = m.text("tokenizer.ggml.model")?.ok_or_else(|| GgufError::missing("tokenizer.ggml.model"))?;

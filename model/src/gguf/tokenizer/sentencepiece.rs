@@ -1,4 +1,5 @@
-//! SentencePiece BPE (`tokenizer.ggml.model` = llama): merges rebuilt from the pieces' scores. Not the unigram model of T5.
+//! SentencePiece BPE (`tokenizer.ggml.model` = llama): merges rebuilt from the pieces' scores.
+//! Not the unigram model of T5.
 
 use super::super::value::Metadata;
 use super::Parts;
@@ -55,8 +56,9 @@ pub(super) fn parts(m: &Metadata, vocabulary: &Vocabulary, unknown: Option<u32>)
     })
 }
 
-/// Every way to make a piece of two others, in the order in which they are tried: the best score of the piece first, then the longest
-/// left part, which grows a run of spaces (whose pieces share one score) from the left as SentencePiece does.
+/// Every way to make a piece of two others, in the order in which they are tried: the best score of the piece first,
+/// then the longest left part, which grows a run of spaces (whose pieces share one score) from the left as
+/// SentencePiece does.
 fn merges(vocabulary: &Vocabulary, scores: &[f64]) -> Result<Vec<[String; 2]>, GgufError> {
     let mut made: Vec<(f64, &str, &str)> = Vec::new();
     for (id, piece, kind) in vocabulary.iter() {

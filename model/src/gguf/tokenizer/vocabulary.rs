@@ -96,7 +96,8 @@ impl<'a> Vocabulary<'a> {
             .filter(|(_, _, kind)| *kind != Kind::Unused)
     }
 
-    /// Id and text of the tokens that are found in a text before anything else, and whether they are special (left out of answers).
+    /// Id and text of the tokens that are found in a text before anything else, and whether they are special (left out
+    /// of answers).
     pub fn added(&self) -> impl Iterator<Item = (u32, &'a str, bool)> {
         self.iter().filter_map(|(id, text, kind)| match kind {
             Kind::Control | Kind::Unknown => Some((id, text, true)),

@@ -1,5 +1,5 @@
-//! The sums of a resize on AVX2, two taps a multiplication: a weight of 22 fraction bits is split into two that fit 16 bits, and the sums
-//! of both parts are put together at the end. Integers: the result is that of the plain loops.
+//! The sums of a resize on AVX2, two taps a multiplication: a weight of 22 fraction bits is split into two that fit 16
+//! bits, and the sums of both parts are put together at the end. Integers: the result is that of the plain loops.
 
 use super::{CHANNELS, HALF, PRECISION_BITS, Taps};
 use std::arch::x86_64::*;
@@ -41,7 +41,8 @@ impl Wide {
     }
 }
 
-/// Weights two by two, the lower and the upper parts of them in 16 bits each; `n` pairs, the last ones filled up with 0.
+/// Weights two by two, the lower and the upper parts of them in 16 bits each; `n` pairs, the last ones filled up
+/// with 0.
 fn pairs(weights: &[i32], n: usize) -> impl Iterator<Item = [i32; 2]> + '_ {
     let both = |a: i32, b: i32| a & 0xffff | b << 16;
     let weight = |i: usize| weights.get(i).copied().unwrap_or(0);

@@ -1,4 +1,5 @@
-//! Tensors of an imported model: all types, the undone reordering of q and k, tied and untied, every architecture, settings.
+//! Tensors of an imported model: all types, the undone reordering of q and k, tied and untied, every architecture,
+//! settings.
 
 use super::builder::Meta;
 use super::quants::{TYPES, blocks, dequantize};

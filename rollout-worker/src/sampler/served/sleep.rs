@@ -11,7 +11,8 @@ impl Served {
     pub(crate) async fn sleep(&self) -> Result<(), SampleError> {
         let _nobody_samples = self.held.write().await;
         self.asleep.store(true, Ordering::Relaxed);
-        // An externally started server outlives the run, so it keeps its weights even if the next version replaces them all.
+        // An externally started server outlives the run, so it keeps its weights even if the next version replaces them
+        // all.
         let discard = self.program.is_some() && self.parts.frozen.total() == 0;
         let mut since = Instant::now();
         while self.program.as_ref().is_none_or(|program| program.runs()) {

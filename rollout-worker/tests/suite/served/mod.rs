@@ -1,4 +1,5 @@
-//! A worker whose engine is a vLLM or SGLang server (`--engine-url`): groups, weights, and the ways in which a server goes wrong.
+//! A worker whose engine is a vLLM or SGLang server (`--engine-url`): groups, weights, and the ways in which a server
+//! goes wrong.
 
 mod frozen;
 #[cfg(feature = "nccl")]
@@ -223,7 +224,8 @@ async fn with_partial_rollouts_new_weights_do_not_wait_for_a_slow_response() {
     overtaken(Some(Fault::Unnamed)).await;
 }
 
-/// Returns the group of a slow prompt that is overtaken by one of the next version. `fault` hits that version's weight update.
+/// Returns the group of a slow prompt that is overtaken by one of the next version.
+/// `fault` hits that version's weight update.
 async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
     let stub = Stub::new(Vllm, checkpoint());
     stub.inside().faults.extend([Fault::Slow; 2]);

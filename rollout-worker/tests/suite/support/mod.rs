@@ -1,5 +1,5 @@
-//! An in-process fake coordinator that serves what the test sets up and records what it receives. It has no ledger or scheduling rules.
-//! Shared with the learner's tests by path.
+//! An in-process fake coordinator that serves what the test sets up and records what it receives.
+//! It has no ledger or scheduling rules. Shared with the learner's tests by path.
 #![allow(dead_code, unused_imports)]
 
 mod fake;

@@ -1,4 +1,5 @@
-//! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled model.
+//! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled
+//! model.
 
 mod endpoint;
 mod fields;

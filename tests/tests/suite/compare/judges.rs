@@ -1,4 +1,5 @@
-//! The three judges that need no labels: a spreadsheet, the page's server and a model. Each takes the start model's side.
+//! The three judges that need no labels: a spreadsheet, the page's server and a model.
+//! Each takes the start model's side.
 
 use super::{LIMIT, Scene, found, lines, refused};
 use quorum_tests::{Cluster, report, signal};
@@ -146,7 +147,8 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     assert_eq!(report(&scene.path("run"))["outcome"], outcome);
 }
 
-/// Starts an OpenAI-compatible server that replies Yes or No by applying `right` to the message content. Returns its URL.
+/// Starts an OpenAI-compatible server that replies Yes or No by applying `right` to the message content.
+/// Returns its URL.
 fn judge_model(right: impl Fn(&Value) -> bool + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());

@@ -39,7 +39,8 @@ fn refused(command: &mut Command) -> String {
     String::from_utf8_lossy(&out.stderr).into_owned()
 }
 
-/// A folder with a ruined `run`, `questions.jsonl`, the same as `labelled.jsonl`, and the start model's `answers.jsonl`.
+/// A folder with a ruined `run`, `questions.jsonl`, the same as `labelled.jsonl`, and the start model's
+/// `answers.jsonl`.
 struct Scene(TempDir);
 
 impl Scene {

@@ -1,4 +1,5 @@
-//! Every released path of the Rust libraries still resolves. `.ci/semver` cannot check those that are re-exported from another crate.
+//! Every released path of the Rust libraries still resolves.
+//! `.ci/semver` cannot check those that are re-exported from another crate.
 #![allow(deprecated, unused_imports)]
 
 macro_rules! importable {

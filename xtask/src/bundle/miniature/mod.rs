@@ -1,4 +1,5 @@
-//! `miniature`: the data sets of docs/results.md, which are other questions about the bundled images. Training, validation and test sets share no image.
+//! `miniature`: the data sets of docs/results.md, which are other questions about the bundled images.
+//! Training, validation and test sets share no image.
 
 mod skills;
 mod task;

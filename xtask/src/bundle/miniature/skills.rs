@@ -1,9 +1,11 @@
-//! The second seed model's training tasks: answering, asking, judging and describing. bench/miniature/table.toml uses the same prompts.
+//! The second seed model's training tasks: answering, asking, judging and describing. bench/miniature/table.toml uses
+//! the same prompts.
 
 use super::task::{Questions, Task};
 use crate::bundle::draw::Draw;
 
-/// Share of examples in which a digit is deliberately misread. It is the same for all skills, so that no method has a better teacher.
+/// Share of examples in which a digit is deliberately misread.
+/// It is the same for all skills, so that no method has a better teacher.
 const CARELESS: f64 = 0.2;
 
 /// A prompt about an image of these digits, and its response.

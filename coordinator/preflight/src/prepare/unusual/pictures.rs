@@ -29,7 +29,8 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     })
 }
 
-/// Whether one grey level covers over half the image, as with paper but not photographs. `rgb` has three bytes per pixel.
+/// Whether one grey level covers over half the image, as with paper but not photographs.
+/// `rgb` has three bytes per pixel.
 fn drawn(rgb: &[u8]) -> bool {
     let mut levels = [0_usize; 256 / STEP as usize];
     let grey = |p: &[u8]| (u32::from(p[0]) + 2 * u32::from(p[1]) + u32::from(p[2])) / 4;

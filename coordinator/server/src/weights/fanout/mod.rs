@@ -1,4 +1,5 @@
-//! Chooses each worker's source of weights. Tracks the workers for the relay trees (`tree`), recent failures, and how each version spread.
+//! Chooses each worker's source of weights. Tracks the workers for the relay trees (`tree`), recent failures, and how
+//! each version spread.
 
 mod tree;
 
@@ -183,7 +184,8 @@ impl Fanout {
         }
     }
 
-    /// Assigns `id` a source for `item` in this form: a relay as (id, URL), or `None` for the coordinator. A `passive` worker will not relay it.
+    /// Assigns `id` a source for `item` in this form: a relay as (id, URL), or `None` for the coordinator.
+    /// A `passive` worker will not relay it.
     pub fn locate(&self, id: &str, item: Item, form: Form, fanout: usize, passive: bool) -> Option<(String, String)> {
         let now = self.now();
         let Inside { peers, items, .. } = &mut *self.inside();

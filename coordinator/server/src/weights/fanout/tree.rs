@@ -1,5 +1,5 @@
-//! The relay tree of one version, rooted at the coordinator and grown as workers request it. Pure: the same requests in the same order
-//! give the same tree.
+//! The relay tree of one version, rooted at the coordinator and grown as workers request it.
+//! Pure: the same requests in the same order give the same tree.
 
 use std::collections::BTreeMap;
 
@@ -47,9 +47,9 @@ pub trait Neighbours {
 }
 
 impl Tree {
-    /// Assigns `id` a source: a relay, or `None` for the coordinator. A relay serves `fanout` workers at a time, and the coordinator `fanout`
-    /// in all, or more if no relay has capacity. With `fanout` 0 it serves everyone. Prefers the nearest source, then one that holds the version,
-    /// then the shallowest.
+    /// Assigns `id` a source: a relay, or `None` for the coordinator. A relay serves `fanout` workers at a time, and
+    /// the coordinator `fanout` in all, or more if no relay has capacity. With `fanout` 0 it serves everyone. Prefers
+    /// the nearest source, then one that holds the version, then the shallowest.
     pub fn attach(
         &mut self,
         id: &str,

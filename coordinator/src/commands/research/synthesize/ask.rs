@@ -1,4 +1,5 @@
-//! Prompts for question generation, and parsing of the generated questions. The prompts are our own, because the papers' are not known.
+//! Prompts for question generation, and parsing of the generated questions.
+//! The prompts are our own, because the papers' are not known.
 
 use super::sampled::Sampled;
 use clap::ValueEnum;
@@ -113,7 +114,8 @@ impl Written {
     }
 }
 
-/// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the same images.
+/// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the
+/// same images.
 pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Written> {
     let mut known: HashSet<(String, String)> = from.iter().map(|r| identity(r, &r.question)).collect();
     let mut of_row: HashMap<u64, usize> = HashMap::new();

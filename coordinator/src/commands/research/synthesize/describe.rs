@@ -1,4 +1,5 @@
-//! Prefixes questions with the model's own description of their images. The second stage of STIC (2405.19716) trains on its answers to these.
+//! Prefixes questions with the model's own description of their images.
+//! The second stage of STIC (2405.19716) trains on its answers to these.
 
 use super::ask::about;
 use super::sampled::Asking;

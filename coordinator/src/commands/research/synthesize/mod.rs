@@ -73,8 +73,8 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     Ok(())
 }
 
-/// Claims the work directory. One from an earlier release has no lock file, and is recognised by holding nothing but rounds of prompts. A round
-/// writes `NAME.parquet`, then `NAME.toml`, then the run `NAME`.
+/// Claims the work directory. One from an earlier release has no lock file, and is recognised by holding nothing but
+/// rounds of prompts. A round writes `NAME.parquet`, then `NAME.toml`, then the run `NAME`.
 fn claim(work: &Path) -> anyhow::Result<File> {
     work_dir::claim(work, "synthesize", |entry| {
         let has = |extension| entry.with_extension(extension).is_file();

@@ -1,5 +1,5 @@
-//! Generates question-answer pairs from images alone (after Genixer, 2312.06731). The model writes each pair and is asked whether the answer is right.
-//! Pairs that it is confident of are kept. The prompts are our own.
+//! Generates question-answer pairs from images alone (after Genixer, 2312.06731). The model writes each pair and is
+//! asked whether the answer is right. Pairs that it is confident of are kept. The prompts are our own.
 
 use super::ask::{self, about, identity};
 use super::sampled::{Asking, Response, Sampled, counted};

@@ -1,4 +1,5 @@
-//! Generates new questions. The model writes them and answers each several times; those with agreement within `--band` are kept.
+//! Generates new questions. The model writes them and answers each several times; those with agreement within `--band`
+//! are kept.
 
 use super::ask::{self, Written};
 use super::sampled::{Asking, Sampled, counted};
@@ -65,7 +66,8 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     Ok((selected.collect(), Summary { answerable, ..summary }))
 }
 
-/// The suffix for new questions. Unlike the source questions, they contain no answer format instruction, so one may have to be added.
+/// The suffix for new questions. Unlike the source questions, they contain no answer format instruction, so one may
+/// have to be added.
 fn suffix(config: &RunConfig) -> &str {
     let extract = &config.vote.extract;
     let has_format = !config.template.system.is_empty()
@@ -76,8 +78,8 @@ fn suffix(config: &RunConfig) -> &str {
     if config.data.suffix.is_empty() && !has_format { "method" } else { &config.data.suffix }
 }
 
-/// Selects the questions with agreement within the band, each with its majority. Questions with the same source record and answer are
-/// dropped as paraphrases. Also returns the count before this deduplication.
+/// Selects the questions with agreement within the band, each with its majority. Questions with the same source record
+/// and answer are dropped as paraphrases. Also returns the count before this deduplication.
 fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
     let mut selected = Vec::new();

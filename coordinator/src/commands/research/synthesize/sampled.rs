@@ -35,7 +35,8 @@ pub(super) struct Sampled {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Response {
     pub text: String,
-    /// Joint probability of the tokens through the first one with a letter, since the stars in `**Yes**` carry no meaning.
+    /// Joint probability of the tokens through the first one with a letter, since the stars in `**Yes**` carry no
+    /// meaning.
     pub sure: f64,
     /// Whether the response was truncated at the length limit.
     pub cut: bool,

@@ -74,7 +74,8 @@ impl Columns {
     }
 }
 
-/// `samples` and `tokens` count training steps only. Sampling by teachers, judges and synthesis shows only in `seconds`.
+/// `samples` and `tokens` count training steps only.
+/// Sampling by teachers, judges and synthesis shows only in `seconds`.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cost {
     pub samples: f64,

@@ -1,4 +1,5 @@
-//! Charts the changes in greedy accuracy: one panel per test set, and one bar with its interval per method and training set.
+//! Charts the changes in greedy accuracy: one panel per test set, and one bar with its interval per method and training
+//! set.
 
 use super::cells::Row;
 use crate::commands::eval::results::Mean;

@@ -19,8 +19,8 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
-    /// the files that were read.
+    /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on
+    /// the data. Also returns the files that were read.
     pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
         let mut files = quorum_output::Inputs::default();
         let mut printed = BTreeSet::new();

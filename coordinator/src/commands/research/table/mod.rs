@@ -73,7 +73,8 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lists the cells seed by seed, so that an interrupted table has every row. Methods that are not tuned yet are omitted.
+/// Lists the cells seed by seed, so that an interrupted table has every row.
+/// Methods that are not tuned yet are omitted.
 fn cells(spec: &TableSpec, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
     let rows = || spec.train.iter().flat_map(|train| spec.method.iter().map(move |method| (method, train)));
     let all = (1..=seeds).flat_map(|seed| rows().map(move |row| (row, seed)));
@@ -106,7 +107,8 @@ fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> a
     for train in together.into_iter().chain(spec.train.iter().map(Some)) {
         for method in &spec.method {
             let all = || done.iter().filter(|(cell, _)| cell.method == method);
-            // The combined row counts a seed only once it has finished on every set, so that all methods are compared on the same sets.
+            // The combined row counts a seed only once it has finished on every set, so that all methods are compared
+            // on the same sets.
             let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == spec.train.len();
             let its = all().filter(|(cell, _)| train.map_or_else(|| whole(cell.seed), |t| t == cell.train));
             let its: Vec<&Finished> = its.map(|(_, finished)| finished).collect();

@@ -20,7 +20,8 @@ const MADE: [&str; 10] = [
     "data.train_labels=",
 ];
 
-/// Settings for every run. Test sets are evaluated afterwards, uniformly; final models are compared, so no run may stop early.
+/// Settings for every run. Test sets are evaluated afterwards, uniformly; final models are compared, so no run may stop
+/// early.
 const ALWAYS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_trip=note"];
 
 /// A method on training data with one seed.
@@ -49,7 +50,8 @@ impl Cell<'_> {
         format!("{}-{}-{which}", self.method.name, self.train.name)
     }
 
-    /// Builds the stages, each using the latest model and data from earlier ones. Precedence: shared settings < data layout < method < tuning.
+    /// Builds the stages, each using the latest model and data from earlier ones.
+    /// Precedence: shared settings < data layout < method < tuning.
     pub fn parts(&self, spec: &TableSpec) -> Vec<Part> {
         let dir = spec.out.join(self.name());
         let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();

@@ -1,5 +1,5 @@
-//! Runs a table's stages as subprocesses: baseline evaluation, training and evaluation of the trained models. Each result is stored with its arguments
-//! and input digests, so that a stale result is never reused under other settings.
+//! Runs a table's stages as subprocesses: baseline evaluation, training and evaluation of the trained models. Each
+//! result is stored with its arguments and input digests, so that a stale result is never reused under other settings.
 
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
@@ -29,7 +29,8 @@ impl Program<'_> {
         self.answers(None, test, &self.spec.out.join(format!("start-{}.jsonl", test.name)))
     }
 
-    /// Starts or resumes a cell and evaluates its model on `tests`. Returns `None` with `only_read` if it is unfinished.
+    /// Starts or resumes a cell and evaluates its model on `tests`.
+    /// Returns `None` with `only_read` if it is unfinished.
     pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<Finished>> {
         let dir = self.spec.out.join(cell.name());
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
@@ -110,7 +111,8 @@ impl Program<'_> {
     }
 }
 
-/// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the `config` file).
+/// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the
+/// `config` file).
 fn resolved(spec: &TableSpec, arguments: &[String]) -> anyhow::Result<Vec<String>> {
     let digest = config::digest(&settings(spec, arguments)?);
     let own = arguments.iter().filter(|argument| !(spec.first_rules && FIRST_RULES.contains(&argument.as_str())));

@@ -78,7 +78,8 @@ pub(super) struct Stage {
     pub synthesize: Option<Vec<String>>,
 }
 
-/// The same budget for every method: each candidate is run once, and the best greedy accuracy on the validation data decides.
+/// The same budget for every method: each candidate is run once, and the best greedy accuracy on the validation data
+/// decides.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Tuning {

@@ -37,7 +37,8 @@ impl Scores {
         (0..self.candidates).map(|candidate| self.percent.get(&(method.to_owned(), candidate)).copied())
     }
 
-    /// Index of the first best candidate. `None` while any trial is missing, so that the choice does not depend on which ones failed.
+    /// Index of the first best candidate. `None` while any trial is missing, so that the choice does not depend on
+    /// which ones failed.
     pub fn best(&self, method: &str) -> Option<usize> {
         let all: Vec<f64> = self.each(method).collect::<Option<_>>()?;
         Some(all.iter().position(|one| all.iter().all(|other| one >= other)).unwrap_or(0))

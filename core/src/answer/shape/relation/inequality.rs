@@ -75,7 +75,8 @@ fn beside_infinity(left: &[Token], right: &[Token], flip: bool) -> Option<Bound>
     }
 }
 
-/// Normalises lhs < rhs to lhs − rhs < 0, up to a positive factor. The estimate at a fixed point determines the factor's sign.
+/// Normalises lhs < rhs to lhs − rhs < 0, up to a positive factor.
+/// The estimate at a fixed point determines the factor's sign.
 pub(super) fn key(left: &[Token], op: Op, right: &[Token], r: Reading<'_>) -> Option<String> {
     let f = value(left, r)?.1.sub(&value(right, r)?.1);
     let sign = f.real[0].sign()?;

@@ -1,5 +1,5 @@
-//! Equations and inequalities. A name before an equals sign only labels the value (`x = 5` is 5, `m+n = 293` is 293, and a chain
-//! is its last side). Lines are solved for y, and other equations are compared up to a constant factor.
+//! Equations and inequalities. A name before an equals sign only labels the value (`x = 5` is 5, `m+n = 293` is 293,
+//! and a chain is its last side). Lines are solved for y, and other equations are compared up to a constant factor.
 
 mod inequality;
 mod name;
@@ -22,7 +22,8 @@ pub(super) struct Rel {
 }
 
 impl Rel {
-    /// The key of a relation that is not part of a list. `y = 2` is a line, so y and z are retained; other names are dropped.
+    /// The key of a relation that is not part of a list.
+    /// `y = 2` is a line, so y and z are retained; other names are dropped.
     pub fn standalone(self) -> String {
         let key = set(self.keys, true);
         match self.name {
@@ -174,7 +175,8 @@ fn value_of(side: &[Token], name: Option<&[Token]>, r: Reading<'_>) -> Option<Re
     Some(Rel { name, keys, open })
 }
 
-/// Reads a named quantity and its constant value, possibly via a formula: `m+n = 293`, `\cos A = \frac35`, `V = πr²h = 12π`.
+/// Reads a named quantity and its constant value, possibly via a formula: `m+n = 293`, `\cos A = \frac35`,
+/// `V = πr²h = 12π`.
 fn closed_value(first: &[Token], last: &[Token], signs: usize, r: Reading<'_>) -> Option<Rel> {
     let (expr, v) = value(last, r)?;
     let named = is_named_value(first);
@@ -185,8 +187,9 @@ fn closed_value(first: &[Token], last: &[Token], signs: usize, r: Reading<'_>) -
     Some(Rel { name: Some(plain(first)), keys: vec![value_key(&expr, &v, r)?], open: false })
 }
 
-/// Keys lhs − rhs = 0: by the common value if it has no variable; by the solution for y if it is linear in y and has other variables
-/// (`y - 2x = 1` is the line `y = 2x + 1`); otherwise as a curve. An equation in one unknown does not equal its solution.
+/// Keys lhs − rhs = 0: by the common value if it has no variable; by the solution for y if it is linear in y and has
+/// other variables (`y - 2x = 1` is the line `y = 2x + 1`); otherwise as a curve. An equation in one unknown does not
+/// equal its solution.
 fn solve(f: Expr, left: &Expr, left_value: &Value, r: Reading<'_>) -> Option<Rel> {
     let v = eval(&f, &env(r))?;
     let mut names = Vec::new();

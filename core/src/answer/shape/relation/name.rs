@@ -3,7 +3,8 @@
 use super::super::super::lex::{Kind, Token};
 use super::super::super::parse::{is_function, is_greek};
 
-/// Whether the tokens only name a quantity: `x`, `BC`, `x_1`, `f(x)`, `f'(x)`, `f^{-1}(x)`, `\angle A`, `Area of ABC`, `(x,y)`, `|AB|`.
+/// Whether the tokens only name a quantity: `x`, `BC`, `x_1`, `f(x)`, `f'(x)`, `f^{-1}(x)`, `\angle A`, `Area of ABC`,
+/// `(x,y)`, `|AB|`.
 pub(super) fn is_name(tokens: &[Token]) -> bool {
     let mut letters = false;
     let mut depth = 0;
@@ -81,8 +82,8 @@ pub(super) fn has_coordinates(tokens: &[Token]) -> bool {
     })
 }
 
-/// True for quantities that a question asks the value of: sums of letters (`m+n`, `100a+10b+c`), functions of an angle that is named by a
-/// point (`\cos A`), limits, sums, integrals, greatest common divisors.
+/// True for quantities that a question asks the value of: sums of letters (`m+n`, `100a+10b+c`), functions of an angle
+/// that is named by a point (`\cos A`), limits, sums, integrals, greatest common divisors.
 pub(super) fn is_named_value(tokens: &[Token]) -> bool {
     let Some(first) = tokens.first() else { return false };
     if let Some("lim" | "int" | "sum" | "prod" | "gcd" | "det" | "max" | "min" | "operatorname") = first.cmd() {

@@ -1,5 +1,5 @@
-//! The `csv` crate's records with their offsets and line numbers, under a limit on memory. That crate accepts any quoting, so a stray quote mark would
-//! silently join rows: such a line is split at its delimiters instead.
+//! The `csv` crate's records with their offsets and line numbers, under a limit on memory. That crate accepts any
+//! quoting, so a stray quote mark would silently join rows: such a line is split at its delimiters instead.
 
 use crate::dataset::cells::Cell;
 use crate::dataset::formats::encoding::{At, BOM, TextFile};

@@ -89,8 +89,8 @@ struct Cursor {
     row: Cell,
 }
 
-/// A page is decompressed whole and may hold a hundred images. One cursor for the process bounds the memory of concurrent reads, and lets a pass over
-/// the rows in order decompress each page once.
+/// A page is decompressed whole and may hold a hundred images. One cursor for the process bounds the memory of
+/// concurrent reads, and lets a pass over the rows in order decompress each page once.
 static CURSOR: Mutex<Option<Cursor>> = Mutex::new(None);
 /// The cursor reads on to a row that is at most so far ahead.
 const NEAR: usize = 32;

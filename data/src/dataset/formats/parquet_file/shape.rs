@@ -1,4 +1,5 @@
-//! What a column looks like in the schema, and whether its role can use that. Lists may be written in any of the format's ways: only levels count.
+//! What a column looks like in the schema, and whether its role can use that.
+//! Lists may be written in any of the format's ways: only levels count.
 
 use crate::dataset::formats::IMPLIED;
 use crate::dataset::name::{head, quoted};
@@ -119,7 +120,8 @@ impl Column {
     }
 }
 
-/// Whether reading the column whole can give its role something to use. `columns` are those the name leads to, `all` those below its top-level column.
+/// Whether reading the column whole can give its role something to use.
+/// `columns` are those the name leads to, `all` those below its top-level column.
 fn may_be_nested(columns: &[(usize, &ColumnDescriptor)], all: &[(usize, &ColumnDescriptor)], role: &str) -> bool {
     let in_list = |(_, c): &(usize, &ColumnDescriptor)| c.max_rep_level() > 0;
     let is_turn = |(_, c): &(usize, &ColumnDescriptor)| {
