@@ -16,7 +16,8 @@ pub fn frozen(name: &str, found: &str) {
     let now = found.lines().count();
     assert!(
         changed.is_empty() && before == now,
-        "tests/frozen/{name}.txt: {} lines changed, {before} were there and {now} are. If that is meant, run the test with FREEZE=1 and look at the diff.\n{}",
+        "tests/frozen/{name}.txt: {} lines changed, {before} were there and {now} are. If that is meant, run the test \
+         with FREEZE=1 and look at the diff.\n{}",
         changed.len(),
         changed[..changed.len().min(12)].join("\n")
     );

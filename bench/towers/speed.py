@@ -6,12 +6,10 @@
     pip install llama_cpp_python-0.3.38.tar.gz    # builds llama.cpp for this CPU
     python bench/towers/speed.py PHOTOS --llama-cpp llama_cpp_python-0.3.38.tar.gz > towers.csv
 
-Every runtime gets the same pixels, and they take turns on new photographs in each round. `seconds` is the
-median over the rounds of the
-wall time for an image; the machine must be idle. `speedup` is the median of the rounds' ratios to the first
-runtime. `peak_share` is the
-share of one core's f32 peak. `cosine` is the mean over all tokens, against PyTorch.
-The peers are warmed up, while Quorum starts a new process in each round.
+Every runtime gets the same pixels, and they take turns on new photographs in each round. `seconds` is the median over
+the rounds of the wall time for an image; the machine must be idle. `speedup` is the median of the rounds' ratios to
+the first runtime. `peak_share` is the share of one core's f32 peak. `cosine` is the mean over all tokens, against
+PyTorch. The peers are warmed up, while Quorum starts a new process in each round.
 """
 
 import argparse

@@ -1,8 +1,7 @@
 """Peak memory of `coordinator label`, summed over its processes, on 100,000 images of 32 pixels.
 
-Usage: memory.py COORDINATOR SET. Writes SET/memory.csv. The voter is SigLIP 2 cut down to one layer and four
-patches: its
-width, tokenizer and vocabulary are the real ones.
+Usage: memory.py COORDINATOR SET. Writes SET/memory.csv. The voter is SigLIP 2 cut down to one layer and four patches:
+its width, tokenizer and vocabulary are the real ones.
 """
 
 import contextlib

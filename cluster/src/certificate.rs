@@ -104,5 +104,8 @@ fn revoke(keys: &mut HashSet<blake3::Hash>, text: &str) -> Result<(), &'static s
         sound &= lines(before).next().is_none() && (key.is_some() || pem.is_empty());
         keys.extend(key);
     }
-    sound.then_some(()).ok_or("it may hold certificates in PEM and lines that begin with #, nothing else; add one with `cat cert.pem >> FILE`")
+    sound.then_some(()).ok_or(
+        "it may hold certificates in PEM and lines that begin with #, nothing else; add one with `cat cert.pem >> \
+         FILE`",
+    )
 }

@@ -9,7 +9,8 @@ use tonic::metadata::AsciiMetadataValue;
 
 /// Minimum token length, in bytes.
 const SHORTEST: usize = 16;
-const UNFIT: &str = "a token needs at least 16 visible ASCII characters, on a line of its own that does not begin with #; make one with `quorum certs DIR` or `openssl rand -hex 32`";
+const UNFIT: &str = "a token needs at least 16 visible ASCII characters, on a line of its own that does not begin \
+                     with #; make one with `quorum certs DIR` or `openssl rand -hex 32`";
 
 /// The accepted tokens, as header values. Every caller must present one. Cheap to clone, and never printed.
 #[derive(Clone)]

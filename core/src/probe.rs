@@ -144,7 +144,8 @@ fn wrong(groups: &[Sampled<'_>], config: &RunConfig) -> Option<Reason> {
         rule: "wrong",
         level: Level::Watch,
         text: format!(
-            "{wrong} of {labelled} pseudo-labels with non-zero advantage are wrong: a run would learn these errors, and look healthy; use easier questions or a stronger model, or watch it with eval.every"
+            "{wrong} of {labelled} pseudo-labels with non-zero advantage are wrong: a run would learn these errors, \
+             and look healthy; use easier questions or a stronger model, or watch it with eval.every"
         ),
         keys: &["data.train", "model.path", "eval.every"],
     })
@@ -155,7 +156,8 @@ fn few_teach(teach: f64, reasons: &[Reason]) -> Option<Reason> {
         rule: "few_teach",
         level: Level::Watch,
         text: format!(
-            "only {} of the groups have different rewards: nearly all sampling is wasted; raise rollout.temperature, or ask harder questions",
+            "only {} of the groups have different rewards: nearly all sampling is wasted; raise rollout.temperature, \
+             or ask harder questions",
             percent(teach)
         ),
         keys: &["rollout.temperature", "data.train"],
@@ -169,7 +171,8 @@ fn unsure(groups: &[Sampled<'_>]) -> Option<Reason> {
         rule: "unsure",
         level: Level::Watch,
         text: format!(
-            "{} of the majorities with non-zero advantage are within sampling noise; raise rollout.group_size, or vote.band_low so that only clear ones are rewarded",
+            "{} of the majorities with non-zero advantage are within sampling noise; raise rollout.group_size, or \
+             vote.band_low so that only clear ones are rewarded",
             percent(unsure)
         ),
         keys: &["rollout.group_size", "vote.band_low"],
@@ -181,7 +184,9 @@ fn unseen(blind: f64) -> Option<Reason> {
         rule: "blind",
         level: Level::Watch,
         text: format!(
-            "{} of the questions get the same majority when their images are blanked: the reward follows what the model expects, not what it sees; do the images arrive (data.image_column), and do the questions need them (data.train)?",
+            "{} of the questions get the same majority when their images are blanked: the reward follows what the \
+             model expects, not what it sees; do the images arrive (data.image_column), and do the questions need them \
+             (data.train)?",
             percent(blind)
         ),
         keys: &["data.image_column", "data.train"],

@@ -40,7 +40,8 @@ pub enum DecodeError {
     #[error("the image has {width} × {height} pixels, more than data.max_image_pixels = {max}")]
     TooManyPixels { width: u32, height: u32, max: u64 },
     #[error(
-        "the image has {width} × {height} pixels in {scans} scans: more work than {MAX_SCANS} scans of data.max_image_pixels = {max}"
+        "the image has {width} × {height} pixels in {scans} scans: more work than {MAX_SCANS} scans of \
+         data.max_image_pixels = {max}"
     )]
     TooMuchWork { width: u32, height: u32, scans: u64, max: u64 },
     #[error("not a readable PNG, JPEG, WebP, GIF or BMP image ({0})")]

@@ -15,11 +15,13 @@ pub enum DataError {
     #[error("data set {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(
-        "data set {path}: not a readable parquet file ({reason}); was it downloaded completely, or is it a Git LFS pointer?"
+        "data set {path}: not a readable parquet file ({reason}); was it downloaded completely, or is it a Git LFS \
+         pointer?"
     )]
     NotParquet { path: PathBuf, reason: String },
     #[error(
-        "data set {path}: column `{column}` is compressed with {codec}, which this build cannot read; write it again with zstd, snappy, gzip or none"
+        "data set {path}: column `{column}` is compressed with {codec}, which this build cannot read; write it again \
+         with zstd, snappy, gzip or none"
     )]
     Codec { path: PathBuf, column: String, codec: String },
     #[error("data set {path}: column `{column}` is {found}, but {wanted} is needed; set data.{role}_column")]
@@ -29,13 +31,15 @@ pub enum DataError {
     #[error("data set {path}: is UTF-16 text; save it as UTF-8 (iconv -f utf-16 -t utf-8 OLD > NEW)")]
     Encoding { path: PathBuf },
     #[error(
-        "data set {path}: is one JSON object, but a list of objects or one object per line is needed; jq -c '{filter}' OLD.json > NEW.jsonl makes lines of it"
+        "data set {path}: is one JSON object, but a list of objects or one object per line is needed; jq -c \
+         '{filter}' OLD.json > NEW.jsonl makes lines of it"
     )]
     OneObject { path: PathBuf, filter: String },
     #[error("data set {path}: column `{column}` appears twice in the first row; rename one")]
     TwoColumns { path: PathBuf, column: String },
     #[error(
-        "data set {path}: files of different columns: {first}; {second}; name one, as in {path}#{example}, or give each a directory of its own"
+        "data set {path}: files of different columns: {first}; {second}; name one, as in {path}#{example}, or give \
+         each a directory of its own"
     )]
     DifferentColumns {
         path: PathBuf,
@@ -45,7 +49,8 @@ pub enum DataError {
         example: String,
     },
     #[error(
-        "data set {path}: {}, but no questions: pass --question \"…\" (or set data.template) to ask the same about all of them, or put a metadata.csv (header file_name,question, then one row per image) into the directory",
+        "data set {path}: {}, but no questions: pass --question \"…\" (or set data.template) to ask the same about \
+         all of them, or put a metadata.csv (header file_name,question, then one row per image) into the directory",
         count(*.images as u64, "image")
     )]
     NoQuestions { path: PathBuf, images: usize },
@@ -54,7 +59,8 @@ pub enum DataError {
     #[error("data set {path}: holds several splits ({available}); name one after a `#`, as in {path}#{example}{rest}")]
     SeveralSplits { path: PathBuf, available: String, example: String, rest: &'static str },
     #[error(
-        "data set {path}: files {missing} of {total} of `{name}` are missing; download the data set again, or name the files one by one"
+        "data set {path}: files {missing} of {total} of `{name}` are missing; download the data set again, or name \
+         the files one by one"
     )]
     MissingFiles { path: PathBuf, name: String, missing: String, total: usize },
     #[error("data set {path}: holds several subsets ({available}); give the directory of one, as in {path}/SUBSET")]
@@ -84,11 +90,13 @@ pub enum DataError {
     #[error("data set {path}: there is no subset `{subset}`; there are: {available}")]
     NoSubset { path: PathBuf, subset: String, available: String },
     #[error(
-        "data set {path}: several columns hold images; set data.image_column to one of them, to \"{columns}\" for all, or to \"none\" for text only"
+        "data set {path}: several columns hold images; set data.image_column to one of them, to \"{columns}\" for \
+         all, or to \"none\" for text only"
     )]
     SeveralImageColumns { path: PathBuf, columns: String },
     #[error(
-        "data set {path}: --question (data.template) asks about images, but no row has one; set data.image_column to the column with their names, and data.image_root to their folder"
+        "data set {path}: --question (data.template) asks about images, but no row has one; set data.image_column to \
+         the column with their names, and data.image_root to their folder"
     )]
     NoImages { path: PathBuf },
     #[error("data set {path}: both {first} and {second} hold images that it names; set data.image_root to one of them")]

@@ -76,8 +76,9 @@ fn group_length(records: &[Record]) -> usize {
 fn schema_text(texts: &[TextColumn]) -> String {
     let texts: String = texts.iter().map(|(name, _)| format!("  optional binary {name} (STRING);\n")).collect();
     format!(
-        "message schema {{\n{texts}  optional group images (LIST) {{\n    repeated group list {{\n      optional group element {{\n        \
-         optional binary bytes;\n        optional binary path (STRING);\n      }}\n    }}\n  }}\n}}"
+        "message schema {{\n{texts}  optional group images (LIST) {{\n    repeated group list {{\n      optional \
+         group element {{\n        optional binary bytes;\n        optional binary path (STRING);\n      }}\n    }}\n  \
+         }}\n}}"
     )
 }
 

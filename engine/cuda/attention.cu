@@ -7,10 +7,12 @@
 #include "common.cuh"
 
 constexpr int TILE = 32, THREADS = 128, ACROSS = 16, DOWN = THREADS / ACROSS;
-// of the tile of scores, each thread's part
+// Each thread's part of the tile of scores.
 constexpr int ROWS = TILE / DOWN, KEYS = TILE / ACROSS;
-constexpr int LONGEST = 128, PARTS = LONGEST / ACROSS;   // of a row of values, each thread's part: elements lane, lane + ACROSS, …
-constexpr int STRIDE = LONGEST + 1;                      // odd, so that the rows of a tile start in different banks
+// Each thread's part of a row of values: elements lane, lane + ACROSS, …
+constexpr int LONGEST = 128, PARTS = LONGEST / ACROSS;
+// Odd, so that the rows of a tile start in different banks.
+constexpr int STRIDE = LONGEST + 1;
 constexpr int SCORES = TILE + 1;
 
 struct Shape {

@@ -88,13 +88,15 @@ impl Device {
         let names = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
         let reason = if names(&["CUBLAS_STATUS_NOT_INITIALIZED", "CURAND_STATUS_INITIALIZATION_FAILED"]) {
             format!(
-                "cuBLAS or cuRAND of CUDA 13 cannot be loaded ({message}); put them on LD_LIBRARY_PATH, as `. target/cuda/env` does"
+                "cuBLAS or cuRAND of CUDA 13 cannot be loaded ({message}); put them on LD_LIBRARY_PATH, as `. \
+                 target/cuda/env` does"
             )
         } else if names(&["UNSUPPORTED_PTX_VERSION"]) {
             format!("the driver is older than the kernels ({message}); install driver 580 or newer")
         } else if names(&["INVALID_PTX", "NO_BINARY_FOR_GPU"]) {
             format!(
-                "the kernels were built for a newer GPU ({message}); run deploy/cuda/build.sh with this GPU's CUDA_COMPUTE_CAP, e.g. 80 for an A100"
+                "the kernels were built for a newer GPU ({message}); run deploy/cuda/build.sh with this GPU's \
+                 CUDA_COMPUTE_CAP, e.g. 80 for an A100"
             )
         } else {
             let n = self.ordinal().unwrap_or(0);

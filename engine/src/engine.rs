@@ -262,7 +262,8 @@ impl Loader {
         let needed = if devices.first() == Device::Cpu { Arithmetic::Cpu } else { Arithmetic::Everywhere };
         if config.family.arithmetic < needed {
             return Err(EngineError::Shape(format!(
-                "Quorum's own engine cannot compute {} on {devices}; train with learner.backend=torch and sample with --engine-url",
+                "Quorum's own engine cannot compute {} on {devices}; train with learner.backend=torch and sample with \
+                 --engine-url",
                 config.family.model_type
             )));
         }

@@ -7,7 +7,8 @@ use thiserror::Error;
 pub enum EngineError {
     /// The layout lacks a tensor that the configuration needs, or it has another shape.
     #[error(
-        "tensor {name} should have shape {expected:?} but the layout has {found}; check that config.json belongs to these weights"
+        "tensor {name} should have shape {expected:?} but the layout has {found}; check that config.json belongs to \
+         these weights"
     )]
     Tensor { name: String, expected: Vec<usize>, found: String },
     /// A shape that the kernels do not support.
@@ -21,7 +22,8 @@ pub enum EngineError {
     Request(String),
     /// Arithmetic left the finite numbers.
     #[error(
-        "not a finite number in {0}; the weights are damaged or training diverged: go back to an older checkpoint or lower the learning rate"
+        "not a finite number in {0}; the weights are damaged or training diverged: go back to an older checkpoint or \
+         lower the learning rate"
     )]
     NotFinite(String),
     /// The caller's cancel function returned true.

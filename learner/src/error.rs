@@ -26,7 +26,8 @@ pub enum LearnerError {
     #[error(transparent)]
     Wire(#[from] WireError),
     #[error(
-        "step {} ended with weights {found} but the ledger says {expected}; is this the same machine type, build and model? If it is not to be had, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint",
+        "step {} ended with weights {found} but the ledger says {expected}; is this the same machine type, build and \
+         model? If it is not to be had, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint",
         .step + 1
     )]
     Replay { step: u64, expected: String, found: String },
@@ -36,7 +37,9 @@ pub enum LearnerError {
     )]
     NotFinite { step: u64 },
     #[error(
-        "step {} was not trained: worker `{worker}` sampled slot {slot} with log-probs up to {nats:.3e} nats from this learner's ({}), but both compute with our own kernels on {instruction_set}, where the difference is 0; is it the same build, with the same model files, on a sound machine?",
+        "step {} was not trained: worker `{worker}` sampled slot {slot} with log-probs up to {nats:.3e} nats from \
+         this learner's ({}), but both compute with our own kernels on {instruction_set}, where the difference is 0; \
+         is it the same build, with the same model files, on a sound machine?",
         .step + 1,
         count(*.groups as u64, "group")
     )]
@@ -48,11 +51,13 @@ pub enum LearnerError {
     #[error("this learner is one of {asked} ranks but the run has learner.ranks = {ranks}; start {ranks}")]
     World { asked: u32, ranks: u32 },
     #[error(
-        "rank {rank} is not below the number of ranks, {world}; give both --rank and --world, or start with mpirun or srun"
+        "rank {rank} is not below the number of ranks, {world}; give both --rank and --world, or start with mpirun or \
+         srun"
     )]
     WorldRank { rank: u32, world: u32 },
     #[error(
-        "this build of the learner has no transport between ranks; build it with `cargo build --release -p quorum-learner --features {feature}`, or give --backend torch if the run uses that"
+        "this build of the learner has no transport between ranks; build it with `cargo build --release -p \
+         quorum-learner --features {feature}`, or give --backend torch if the run uses that"
     )]
     NoTransport { feature: &'static str },
     #[error("learner group, {what}: {source}")]
@@ -62,7 +67,8 @@ pub enum LearnerError {
     #[error("learner group, {what}: rank {rank} failed: {reason}")]
     Peer { rank: usize, what: &'static str, reason: String },
     #[error(
-        "learner group, {what}: rank {own} has {mine}, rank {rank} has {other}; are all ranks the same build on the same machine type?"
+        "learner group, {what}: rank {own} has {mine}, rank {rank} has {other}; are all ranks the same build on the \
+         same machine type?"
     )]
     Apart { what: &'static str, own: usize, mine: String, rank: usize, other: String },
     #[error("cannot start {what}: {source}")]

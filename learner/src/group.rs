@@ -69,7 +69,8 @@ impl Group {
             Self { python: Some(ranks.python.clone()), ..Self::new(Box::new(ranks), lanes) }
         } else if options.uses_torch() {
             return Err(LearnerError::torch(
-                "the run has learner.backend = \"native\"; remove --backend, or start a run with --set learner.backend=torch",
+                "the run has learner.backend = \"native\"; remove --backend, or start a run with --set \
+                 learner.backend=torch",
             ));
         } else if world_rank.world == 1 {
             // With colocation, meeting also waits for the servers to sleep.

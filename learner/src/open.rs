@@ -85,7 +85,8 @@ impl<'g> Learner<'g> {
         let (backend, cx) = self.backend();
         if backend.load(cx, if to.step == 0 { &[] } else { std::slice::from_ref(to) })? != to.step {
             let reason = format!(
-                "it rolls back to checkpoints/{}, which is damaged or gone; put it back from a copy of the run directory",
+                "it rolls back to checkpoints/{}, which is damaged or gone; put it back from a copy of the run \
+                 directory",
                 to.name
             );
             return Err(LearnerError::Batch { step: self.step, reason });

@@ -117,8 +117,8 @@ impl Checkpoint {
         if this.config.tie_word_embeddings && StoredWeights::heads_differ(dir, &this.layout) {
             this = this.with_config(TIED, false.into()).map_err(|e| e.in_dir(&location))?;
             this.notes.push(format!(
-                "{location}: config.json ties lm_head.weight to the embedding, but the files hold two different matrices: both are kept, as in \
-                 transformers 5 (version 4 drops lm_head.weight)"
+                "{location}: config.json ties lm_head.weight to the embedding, but the files hold two different \
+                 matrices: both are kept, as in transformers 5 (version 4 drops lm_head.weight)"
             ));
         }
         let adapter = hints::inner_adapters(dir).pop();

@@ -60,7 +60,10 @@ impl FeatureCache {
         if let Err(error) = self.write(key, values) {
             let dir = self.dir.display();
             self.warned.call_once(|| {
-                tracing::warn!("cannot write the cache {dir}: {error}; images go through the vision tower each time, so set cache.dir");
+                tracing::warn!(
+                    "cannot write the cache {dir}: {error}; images go through the vision tower each time, so set \
+                     cache.dir"
+                );
             });
         }
     }

@@ -39,7 +39,8 @@ pub(crate) fn no_directory(path: &Path) -> String {
     }
     match hub_name(path) {
         Some(name) => format!(
-            "it does not exist; {whole} (for the model of that name on the Hugging Face hub, give hf://{name}, or DIR after `hf download {name} --local-dir DIR`)"
+            "it does not exist; {whole} (for the model of that name on the Hugging Face hub, give hf://{name}, or DIR \
+             after `hf download {name} --local-dir DIR`)"
         ),
         None => format!("it does not exist; {whole}"),
     }
@@ -62,7 +63,8 @@ pub(crate) fn broken_link(dir: &Path, needed: impl Fn(&str) -> bool) -> Option<S
     let name = names(dir).into_iter().find(|name| needed(name) && !dir.join(name).exists())?;
     let target = std::fs::read_link(dir.join(&name)).ok()?;
     Some(format!(
-        "{name} is a link to {}, which leads nowhere; copy the model with its links followed (cp -rL), or download it again",
+        "{name} is a link to {}, which leads nowhere; copy the model with its links followed (cp -rL), or download it \
+         again",
         target.display()
     ))
 }
@@ -94,8 +96,9 @@ pub(crate) fn is_checkpoint(inner: &Path) -> bool {
 /// What to do about an adapter in a model's sub-folder.
 pub(crate) fn unapplied(inner: &Path) -> String {
     format!(
-        "it holds an adapter in {}, which would not be applied; merge it in Python with PeftModel.from_pretrained(MODEL, ADAPTER)\
-         .merge_and_unload().save_pretrained(NEW_DIR), or move it elsewhere to use the model without it",
+        "it holds an adapter in {}, which would not be applied; merge it in Python with \
+         PeftModel.from_pretrained(MODEL, ADAPTER).merge_and_unload().save_pretrained(NEW_DIR), or move it elsewhere \
+         to use the model without it",
         inner.display()
     )
 }
@@ -125,7 +128,9 @@ pub(crate) fn without_config(dir: &Path) -> String {
         return "it holds weights in their maker's own format; take the model in Hugging Face's layout".to_owned();
     }
     if names.iter().any(|n| n.starts_with("model_world_size_") || n.starts_with("global_step")) {
-        return "it holds a trainer's sharded checkpoint; merge it into Hugging Face's layout first (for verl: python -m verl.model_merger merge)".to_owned();
+        return "it holds a trainer's sharded checkpoint; merge it into Hugging Face's layout first (for verl: python \
+                -m verl.model_merger merge)"
+            .to_owned();
     }
     // Of a trainer's checkpoints, the last.
     let step = |name: &&String| name.rsplit(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok();
@@ -149,8 +154,9 @@ pub(crate) fn without_weights(dir: &Path) -> String {
     let may_be_converted = |name: &str| name != "training_args.bin" && !is_of_open_clip(name);
     if let Some(file) = any(&|n| pickled.iter().any(|end| n.ends_with(end)) && may_be_converted(n)) {
         return format!(
-            "only safetensors are read, so convert {file} first: in Python, from_pretrained(DIR).save_pretrained(NEW_DIR) writes them; \
-             then copy the tokenizer and processor files there, and give NEW_DIR"
+            "only safetensors are read, so convert {file} first: in Python, \
+             from_pretrained(DIR).save_pretrained(NEW_DIR) writes them; then copy the tokenizer and processor files \
+             there, and give NEW_DIR"
         );
     }
     if names.iter().any(|name| is_of_open_clip(name)) {
@@ -176,8 +182,8 @@ pub(crate) fn adapter(dir: &Path) -> Option<String> {
     let of = base.map(|b| format!(" of {b}")).unwrap_or_default();
     let start = base.unwrap_or("BASE_MODEL");
     let merge = format!(
-        "merge it into its base model in Python: PeftModel.from_pretrained(MODEL.from_pretrained({start:?}), DIR).merge_and_unload().save_pretrained(NEW_DIR), \
-         copy tokenizer and processor files there, and give NEW_DIR"
+        "merge it into its base model in Python: PeftModel.from_pretrained(MODEL.from_pretrained({start:?}), \
+         DIR).merge_and_unload().save_pretrained(NEW_DIR), copy tokenizer and processor files there, and give NEW_DIR"
     );
     let whole = dir.join("config.json").is_file()
         && names(dir).iter().any(|n| n.starts_with("model") && n.ends_with(".safetensors"));

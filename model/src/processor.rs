@@ -146,7 +146,10 @@ impl Processor {
     pub(crate) fn template_defaults(&self) -> String {
         let system = self.options.system.as_deref().map(|text| {
             let turn = json!({"role": "system", "content": self.plain(text)});
-            format!("{{% if messages[0]['role'] != 'system' %}}{{% set messages = ([{turn}] + messages | list) | list %}}{{% endif %}}\n")
+            format!(
+                "{{% if messages[0]['role'] != 'system' %}}{{% set messages = ([{turn}] + messages | list) | list \
+                 %}}{{% endif %}}\n"
+            )
         });
         let thinking = self.options.enable_thinking.map(|on| {
             format!("{{% if enable_thinking is not defined %}}{{% set enable_thinking = {on} %}}{{% endif %}}\n")

@@ -104,7 +104,8 @@ fn failure(e: &Error) -> ModelError {
     let detail = e.detail();
     if detail.is_some_and(|d| d.contains("strftime_now")) {
         return ModelError::Template(format!(
-            "it asks for the date (strftime_now), but a prompt must be the same on every day; write a date into chat_template.jinja instead{line}"
+            "it asks for the date (strftime_now), but a prompt must be the same on every day; write a date into \
+             chat_template.jinja instead{line}"
         ));
     }
     ModelError::Template(match detail {

@@ -56,7 +56,8 @@ impl TextTokenizer {
         let largest = inner.get_vocab(false).into_values().max().unwrap_or(0);
         if largest as usize >= vocab_size {
             return Err(ModelError::Tokenizer(format!(
-                "its id {largest} is outside vocab_size {vocab_size} of config.json; the files belong to different models"
+                "its id {largest} is outside vocab_size {vocab_size} of config.json; the files belong to different \
+                 models"
             )));
         }
         let named = roles::named_tokens(files)?;
@@ -175,7 +176,8 @@ fn beyond(tokenizer: &Tokenizer, vocab_size: usize) -> Vec<String> {
     let Some((_, first)) = names.first() else { return Vec::new() };
     let more = if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
     vec![format!(
-        "tokenizer: the model has no row for {first:?}{more} (vocab_size {vocab_size}): prompts that hold it are refused"
+        "tokenizer: the model has no row for {first:?}{more} (vocab_size {vocab_size}): prompts that hold it are \
+         refused"
     )]
 }
 

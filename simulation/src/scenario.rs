@@ -48,8 +48,9 @@ impl Scenario {
     pub fn new(seed: u64, prompts: Option<u32>, cut: Option<Cut>) -> Self {
         let mut dice = Dice::new("scenario", seed);
         let prompts = prompts.unwrap_or(dice.within(2..9) as u32);
-        let always = "preset=digits-grpo rollout.group_size=4 rollout.max_new_tokens=6 view.count=2 vote.min_votes=1 optim.gradient_batches=1 \
-                      eval.samples=2 cluster.insecure=true cluster.join_seconds=600 cluster.calls_per_second=0";
+        let always = "preset=digits-grpo rollout.group_size=4 rollout.max_new_tokens=6 view.count=2 vote.min_votes=1 \
+                      optim.gradient_batches=1 eval.samples=2 cluster.insecure=true cluster.join_seconds=600 \
+                      cluster.calls_per_second=0";
         let modes =
             ["", "rollout.max_lag=1", "rollout.refill=2", "rollout.max_lag=3", "teacher.samples=4 teacher.every=3"];
         let mode = modes[seed as usize % modes.len()];
@@ -60,8 +61,9 @@ impl Scenario {
             (true, false) => "rollout.anchor_share=0.5 rollout.blind_share=0.5",
         };
         let chosen = format!(
-            "{always} {mode} {beside} run.seed={} run.steps={} rollout.prompts_per_step={prompts} checkpoint.every={} eval.every={} cluster.prompts_per_lease={} \
-             cluster.relay_fanout={} cluster.weight_delta={} cluster.lease_seconds={}",
+            "{always} {mode} {beside} run.seed={} run.steps={} rollout.prompts_per_step={prompts} checkpoint.every={} \
+             eval.every={} cluster.prompts_per_lease={} cluster.relay_fanout={} cluster.weight_delta={} \
+             cluster.lease_seconds={}",
             seed as u32,
             if cut.is_some() { 4 } else { dice.within(5..10) },
             dice.within(1..4),

@@ -62,7 +62,8 @@ fn all(lines: &[String]) -> anyhow::Result<Vec<RunStats>> {
     let runs = parallel(quorum_cluster::member::cores(), lines.len(), |panic| anyhow!(panic), run)?;
     let sum = |of: fn(&RunStats) -> u64| runs.iter().map(of).sum::<u64>();
     println!(
-        "{} runs in {:.0?}, no violation: {:.1} simulated hours, {} prompts trained\n{} faults, {} crashes, {} sectors lost; longest wait after a fault {:.1} s",
+        "{} runs in {:.0?}, no violation: {:.1} simulated hours, {} prompts trained\n{} faults, {} crashes, {} \
+         sectors lost; longest wait after a fault {:.1} s",
         runs.len(),
         start.elapsed(),
         runs.iter().map(|run| run.seconds).sum::<f64>() / 3600.0,

@@ -175,12 +175,12 @@ fn of_alerts(root: &Path) -> Result<Vec<String>> {
 /// The text of docs/metrics.md.
 fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
     let mut text = String::from(
-        "# Metrics\n\n\
-         <!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics --write`. -->\n\n\
-         Every process serves Prometheus metrics: the coordinator at `http://127.0.0.1:7071/metrics`, and workers and the learner at their `--metrics` \
-         address. The coordinator lists them for HTTP service discovery at `/sd`. Dashboards are in `deploy/grafana`, and alerts in \
-         `deploy/prometheus`, with a [runbook](../deploy/runbook.md).\n\n\
-         | name | type | labels | unit | meaning | dashboards |\n|---|---|---|---|---|---|\n",
+        "# Metrics\n\n<!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics \
+         --write`. -->\n\nEvery process serves Prometheus metrics: the coordinator at `http://127.0.0.1:7071/metrics`, \
+         and workers and the learner at their `--metrics` address. The coordinator lists them for HTTP service \
+         discovery at `/sd`. Dashboards are in `deploy/grafana`, and alerts in `deploy/prometheus`, with a \
+         [runbook](../deploy/runbook.md).\n\n| name | type | labels | unit | meaning | dashboards \
+         |\n|---|---|---|---|---|---|\n",
     );
     for m in ALL {
         let shows = |names: &&BTreeSet<String>| names.iter().any(|n| metric_of(n).is_some_and(|d| d.name == m.name));

@@ -20,7 +20,8 @@ pub enum ClientError {
     Fabric { name: String, reason: String },
     /// The coordinator did not reply in time.
     #[error(
-        "coordinator {url} did not answer {call} within {seconds:.0} s (last: {last}); is it running, and is this its gRPC address?"
+        "coordinator {url} did not answer {call} within {seconds:.0} s (last: {last}); is it running, and is this its \
+         gRPC address?"
     )]
     Unreachable { url: String, call: &'static str, seconds: f64, last: String },
     /// The coordinator rejected this process permanently.

@@ -166,7 +166,8 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Page) ->
     };
     let length = body.len();
     let reply = format!(
-        "HTTP/1.1 {status} {reason}\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"
+        "HTTP/1.1 {status} {reason}\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\nconnection: \
+         close\r\n\r\n{body}"
     );
     stream.write_all(reply.as_bytes()).await?;
     stream.shutdown().await

@@ -87,7 +87,8 @@ fn unpacked(cache: &CacheSection) -> Option<PathBuf> {
     if let Err(error) = &found {
         let temp = std::env::temp_dir();
         tracing::warn!(
-            "cannot unpack the bundled model and data into the cache or {}: {error}; set cache.dir or TMPDIR to a writable folder",
+            "cannot unpack the bundled model and data into the cache or {}: {error}; set cache.dir or TMPDIR to a \
+             writable folder",
             temp.display()
         );
     }

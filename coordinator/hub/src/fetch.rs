@@ -95,28 +95,31 @@ impl Hub {
         match failure {
             Failure::NotCached(path) => {
                 format!(
-                    "HF_HUB_OFFLINE or TRANSFORMERS_OFFLINE is set, and the cache lacks `{path}` of this {kind}: fetch it once without"
+                    "HF_HUB_OFFLINE or TRANSFORMERS_OFFLINE is set, and the cache lacks `{path}` of this {kind}: \
+                     fetch it once without"
                 )
             }
             Failure::Status { status, code, path } => {
                 match (status.as_u16(), code.as_str(), path.contains("/revision/")) {
                     (_, "RepoNotFound", _) | (401, "", true) => format!(
-                        "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
+                        "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth \
+                         login` also works)"
                     ),
                     (404, _, true) => {
                         let revision = name.revision.as_deref().unwrap_or("main");
                         format!("the hub has no such {kind}, or it has no revision {revision}")
                     }
                     (401 | 403, ..) => format!(
-                        "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({failure})"
+                        "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, \
+                         ask its administrator ({failure})"
                     ),
                     _ => format!("the hub answered with {failure}; try again"),
                 }
             }
             Failure::TokenRefused(token) => {
                 format!(
-                    "{failure}, and does not give this {kind} without one; {}. Also check the name, and accept the terms \
-                 on the {kind}'s page if it has any",
+                    "{failure}, and does not give this {kind} without one; {}. Also check the name, and accept the \
+                     terms on the {kind}'s page if it has any",
                     token.remedy
                 )
             }
@@ -127,7 +130,8 @@ impl Hub {
                 format!("{failure}; set HF_TOKEN to raise it, or try again in five minutes. Complete files are kept")
             }
             Failure::Unreachable(_) => format!(
-                "the hub is unreachable: {failure}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the cached copy is used"
+                "the hub is unreachable: {failure}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the \
+                 cached copy is used"
             ),
             Failure::Io(error) => {
                 format!("cannot write to {}: {error}; HF_HUB_CACHE names another cache", self.cache.display())

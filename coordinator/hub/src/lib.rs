@@ -130,7 +130,8 @@ fn directory(name: &Name, _: Part) -> Result<PathBuf, String> {
     let id = name.id();
     let kind = if name.data { "--repo-type dataset " } else { "" };
     Err(format!(
-        "this coordinator was built without the hub: build it with `cargo build --release --features quorum-coordinator/hub`, or `hf download {id} {kind}--local-dir DIR` and give DIR"
+        "this coordinator was built without the hub: build it with `cargo build --release --features \
+         quorum-coordinator/hub`, or `hf download {id} {kind}--local-dir DIR` and give DIR"
     ))
 }
 

@@ -61,7 +61,10 @@ impl Backends {
         (torch || server).then(|| {
             let kind = family.model_type;
             let command = words.join(" ");
-            format!("Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed (docs/gpu.md), run:\n  {command}")
+            format!(
+                "Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed \
+                 (docs/gpu.md), run:\n  {command}"
+            )
         })
     }
 }

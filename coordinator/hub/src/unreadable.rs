@@ -16,8 +16,8 @@ const MAX_PAGES: u32 = 10;
 /// The weights that `from_pretrained` of transformers loads if there are no safetensors.
 const PICKLED: [&str; 2] = ["pytorch_model.bin", "pytorch_model.bin.index.json"];
 
-pub(super) const OPEN_CLIP: &str = "it is an open_clip checkpoint, and those are not read; give a CLIP or SigLIP in the \
-                                    layout of transformers, such as google/siglip-base-patch16-224";
+pub(super) const OPEN_CLIP: &str = "it is an open_clip checkpoint, and those are not read; give a CLIP or SigLIP in \
+                                    the layout of transformers, such as google/siglip-base-patch16-224";
 
 /// Whether the repository has open_clip's files. Some have those of transformers as well.
 pub(super) fn has_open_clip_files(snapshot: &Snapshot<'_>) -> bool {

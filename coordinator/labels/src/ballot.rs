@@ -29,7 +29,8 @@ impl Ballot {
     /// The ballot of a response that the token limit cut off.
     pub fn cut_off() -> Self {
         Self::abstention(
-            "its response was cut off by the token limit; raise rollout.max_new_tokens, or teacher.max_new_tokens if that is set",
+            "its response was cut off by the token limit; raise rollout.max_new_tokens, or teacher.max_new_tokens if \
+             that is set",
         )
     }
 

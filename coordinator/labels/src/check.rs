@@ -51,7 +51,8 @@ pub enum Wrong {
     #[error("sample {sample} is judged with more than {most}")]
     Judged { sample: u32, most: f32 },
     #[error(
-        "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version {newest}"
+        "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version \
+         {newest}"
     )]
     Spans { sample: u32, version: u64, newest: u64 },
     #[error("the lease asks for the log-probs of {0} candidates; a worker of an older release cannot score them")]

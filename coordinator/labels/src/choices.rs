@@ -265,14 +265,14 @@ fn verdict(fit: &Fit, has_list: bool) -> Result<Option<String>, String> {
     let Fit { responses, listed, negated, .. } = *fit;
     let denial = fit.usual_negated.as_ref().map(|usual| {
         format!(
-            "{negated} of {responses} free responses deny a listed answer, such as {usual:?}, and would be scored as that answer: add \
-             those words to the line of the answer that they mean, as a synonym"
+            "{negated} of {responses} free responses deny a listed answer, such as {usual:?}, and would be scored as \
+             that answer: add those words to the line of the answer that they mean, as a synonym"
         )
     });
     let unlisted = fit.usual_unlisted.as_ref().filter(|_| 2 * listed < responses).map(|usual| {
         format!(
-            "only {listed} of {responses} free responses give a listed answer, so the scores may say little; the model also says \
-             {usual:?}: add its words as answers or synonyms, or ask for the name only"
+            "only {listed} of {responses} free responses give a listed answer, so the scores may say little; the \
+             model also says {usual:?}: add its words as answers or synonyms, or ask for the name only"
         )
     });
     match denial {

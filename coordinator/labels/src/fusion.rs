@@ -120,7 +120,8 @@ impl Fusion {
             Doubt::OwnFeatures => format!("{leader} is the most consistent only by its own image features"),
         };
         Some(format!(
-            "cannot tell which voter to trust: {why}. Label some rows with quorum review, or set --voter-weight NAME=SHARE"
+            "cannot tell which voter to trust: {why}. Label some rows with quorum review, or set --voter-weight \
+             NAME=SHARE"
         ))
     }
 }

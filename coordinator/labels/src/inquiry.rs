@@ -112,7 +112,8 @@ impl Inner {
         let key = self.key;
         let command = printable(&self.command, SHOWN);
         format!(
-            "{key} `{command}` {why} ({about}): fix it, or name another with --set {key}=…; groups that were recorded are kept"
+            "{key} `{command}` {why} ({about}): fix it, or name another with --set {key}=…; groups that were recorded \
+             are kept"
         )
     }
 }

@@ -53,7 +53,8 @@ pub struct Outcome {
 
 impl Default for Outcome {
     fn default() -> Self {
-        let line = "`quorum compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
+        let line = "`quorum compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its \
+                    last step";
         Self {
             level: Level::NotMeasured,
             line: line.into(),

@@ -21,8 +21,8 @@ pub fn low_coverage(rows: impl IntoIterator<Item = f32>) -> Option<String> {
     let coverage = covered.iter().sum::<f32>() / covered.len() as f32;
     (coverage < LOW_COVERAGE).then(|| {
         format!(
-            "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own words with `coordinator \
-             answer` without --choices, then add them as synonyms or ask for the name only",
+            "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own \
+             words with `coordinator answer` without --choices, then add them as synonyms or ask for the name only",
             100.0 * coverage
         )
     })

@@ -17,7 +17,8 @@ pub struct Vocabulary {
 #[derive(Debug, thiserror::Error)]
 pub enum Impossible {
     #[error(
-        "sample {sample} has token {token}, which the model never samples (its vocabulary has {size} tokens, some of them forbidden)"
+        "sample {sample} has token {token}, which the model never samples (its vocabulary has {size} tokens, some of \
+         them forbidden)"
     )]
     Token { sample: u32, token: u32, size: usize },
     /// `found`: where its first stop token is.

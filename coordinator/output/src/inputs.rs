@@ -98,7 +98,8 @@ impl Inputs {
         };
         ensure!(
             !(has_extension(&real, TABLES) && self.folders.iter().any(reads)),
-            "cannot write {shown}: it is inside the input folder, where it would be read as data; choose a file outside it"
+            "cannot write {shown}: it is inside the input folder, where it would be read as data; choose a file \
+             outside it"
         );
         Ok(())
     }

@@ -85,7 +85,8 @@ impl RunState {
         }
         if !alone && others.transport != meeting.transport {
             return Some(format!(
-                "rank {rank} comes with transport `{}`, the others with `{}`: start all ranks with the same --transport",
+                "rank {rank} comes with transport `{}`, the others with `{}`: start all ranks with the same \
+                 --transport",
                 meeting.transport, others.transport
             ));
         }

@@ -82,7 +82,10 @@ impl RunState {
             return (now - self.progress_at > limit).then(|| {
                 let who = self.slowest().join(", ");
                 let phase = self.phase.describe();
-                format!("learner {who} has made no progress for {limit:.0} s while {phase} (cluster.step_seconds sets the limit)")
+                format!(
+                    "learner {who} has made no progress for {limit:.0} s while {phase} (cluster.step_seconds sets the \
+                     limit)"
+                )
             });
         }
         self.late_workers(now, launched)
@@ -143,7 +146,8 @@ impl RunState {
             return (now - self.workers_gone_at.max(self.progress_at) > join).then(|| {
                 if let Some((_, reason)) = self.barred().next() {
                     return format!(
-                        "{reason}; no other rollout worker has joined for {join:.0} s (cluster.join_seconds sets the limit). {ONE_BUILD}"
+                        "{reason}; no other rollout worker has joined for {join:.0} s (cluster.join_seconds sets the \
+                         limit). {ONE_BUILD}"
                     );
                 }
                 let cure = "start one with `rollout-worker --coordinator URL`, or use --workers N";

@@ -138,6 +138,7 @@ fn diverged(version: u64, known: &str, digest: &str) -> String {
         );
     }
     format!(
-        "the replay of step {version} gave weights {digest}, but the ledger says {known}: results are bit-identical on one kind of CPU only. Elsewhere, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint"
+        "the replay of step {version} gave weights {digest}, but the ledger says {known}: results are bit-identical \
+         on one kind of CPU only. Elsewhere, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint"
     )
 }

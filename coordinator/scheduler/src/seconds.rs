@@ -214,7 +214,8 @@ fn a_slow_worker_costs_a_step_no_more_than_a_tenth() {
         let later = mean(&steps(4, 0.0, |w, step| if w == 0 && step > 1 { 20.0 } else { 1.0 }, prompts, capacity));
         assert!(
             healthy >= 0.9 * always && healthy >= 0.9 * later,
-            "{prompts} prompts, {capacity} a lease: {healthy} s; with a slow worker {always} s, with one that became slow {later} s"
+            "{prompts} prompts, {capacity} a lease: {healthy} s; with a slow worker {always} s, with one that became \
+             slow {later} s"
         );
     }
 }

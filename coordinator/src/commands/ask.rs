@@ -63,7 +63,8 @@ fn run_and_question<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Re
         [] | [_] => bail!("give a question: quorum ask --model MODEL --image FILE \"What is this?\""),
         [first, _] if run_dir.is_none() => {
             bail!(
-                "`{first}` is not a run directory; give one question, in quotes, a model with --model and each image with --image"
+                "`{first}` is not a run directory; give one question, in quotes, a model with --model and each image \
+                 with --image"
             )
         }
         _ => bail!("give one question, in quotes, and each image with its own --image"),

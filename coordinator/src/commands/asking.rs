@@ -88,7 +88,8 @@ fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     let dir = dir.display();
     let body = answer.with_context(|| match url {
         Some(url) => format!(
-            "the dashboard of the run in {dir} does not answer at {http}; from another machine, query {url}: give --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
+            "the dashboard of the run in {dir} does not answer at {http}; from another machine, query {url}: give \
+             --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
         ),
         None => format!(
             "the coordinator of {dir} does not answer at {http}; if it was killed, resume with `quorum resume {word}`"
@@ -127,8 +128,8 @@ fn finished(dir: &Path) -> Finished {
     let word = quorum_core::shell::path(dir);
     let dir = dir.display().to_string();
     let complete = format!(
-        "the run in {dir} is finished: open it with `quorum view {word}`, export its model with `quorum export {word} --to DIR`, or add \
-         steps with `quorum extend {word} --steps N`"
+        "the run in {dir} is finished: open it with `quorum view {word}`, export its model with `quorum export {word} \
+         --to DIR`, or add steps with `quorum extend {word} --steps N`"
     );
     let state = if halted.is_some() { "halted" } else { "complete" };
     let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
@@ -165,7 +166,12 @@ fn get(address: &str, path: &str) -> anyhow::Result<String> {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nAccept: application/json\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.take(LARGEST).read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| anyhow!("the reply is not HTTP; if the coordinator uses HTTPS, pass --coordinator https://HOST:PORT and the flags of a worker"))?;
+    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| {
+        anyhow!(
+            "the reply is not HTTP; if the coordinator uses HTTPS, pass --coordinator https://HOST:PORT and the flags \
+             of a worker"
+        )
+    })?;
     let line = head.lines().next().unwrap_or_default();
     ensure!(line.split(' ').nth(1) == Some("200"), "it says: {line}");
     Ok(body.to_owned())

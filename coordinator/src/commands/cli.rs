@@ -54,9 +54,8 @@ pub enum Command {
     /// Sample some votes, to see whether they give a training signal.
     Probe(ProbeOptions),
     /// Ask a model one question.
-    #[command(
-        override_usage = "quorum ask --model MODEL [--image FILE]... QUESTION\n       quorum ask RUN_DIR [--image FILE]... QUESTION"
-    )]
+    #[command(override_usage = "quorum ask --model MODEL [--image FILE]... QUESTION\n       quorum ask RUN_DIR \
+                                [--image FILE]... QUESTION")]
     Ask(AskOptions),
     /// Write a model's answer to every row of a data set.
     Answer(AnswerOptions),

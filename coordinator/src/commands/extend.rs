@@ -60,7 +60,8 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
     ensure!(
         !counts.teacher.has_voters() || counts.run.steps * u64::from(counts.rollout.prompts_per_step) >= rows,
-        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to reuse their answers",
+        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to \
+         reuse their answers",
         shell::path(dir)
     );
     let longer = if half_done { counts.clone() } else { checked(&counts, steps, dir)? };
@@ -109,8 +110,8 @@ fn summary(dir: &Path, longer: &RunConfig) -> String {
                 .to_owned()
         }
         schedule => format!(
-            "with optim.schedule = \"{}\" the learning rate of step {} is that of a run of {steps} steps: it rises there, and the end is not that of a run \
-             of {steps} steps from the start",
+            "with optim.schedule = \"{}\" the learning rate of step {} is that of a run of {steps} steps: it rises \
+             there, and the end is not that of a run of {steps} steps from the start",
             format!("{schedule:?}").to_lowercase(),
             last + 1
         ),

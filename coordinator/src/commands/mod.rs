@@ -59,7 +59,8 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
     let rule = quorum_preflight::prepare::configuration(&request)?.vote;
     anyhow::ensure!(
         !rule.by_program(),
-        "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to `quorum grade --pairs`"
+        "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to \
+         `quorum grade --pairs`"
     );
     Ok(rule)
 }

@@ -235,16 +235,19 @@ impl RunOptions {
         let engines = self.engine_url.len();
         ensure!(
             engines == 0 || (1..=engines).contains(&workers),
-            "--engine-url names {}, and --workers is {workers}: one worker keeps a server busy, so start 1 to {engines}",
+            "--engine-url names {}, and --workers is {workers}: one worker keeps a server busy, so start 1 to \
+             {engines}",
             count(engines as u64, "server")
         );
         ensure!(
             engines > 0 || self.engine_launch.is_none(),
-            "--engine-launch starts the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
+            "--engine-launch starts the servers of --engine-url, which is missing, e.g. --engine-url \
+             http://127.0.0.1:8000"
         );
         if let Some(flag) = self.engine_flags().first().filter(|_| engines == 0) {
             bail!(
-                "{flag} applies to the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
+                "{flag} applies to the servers of --engine-url, which is missing, e.g. --engine-url \
+                 http://127.0.0.1:8000"
             );
         }
         if let Some(reason) = config.unserved().filter(|_| engines > 0) {

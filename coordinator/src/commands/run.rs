@@ -208,8 +208,8 @@ fn time_for_last_copy(over: bool, notice: Option<f64>) -> Duration {
 pub(super) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
     let seconds = config.cluster.stall_seconds;
     let error = format!(
-        "the coordinator has been stalled for {seconds} s (cluster.stall_seconds); see the stack traces above. Is the run directory's \
-         file system responding? Resume with: {again}"
+        "the coordinator has been stalled for {seconds} s (cluster.stall_seconds); see the stack traces above. Is the \
+         run directory's file system responding? Resume with: {again}"
     );
     Watchdog::start(run.ticks(), seconds, error).context("cannot start the watchdog")
 }
@@ -245,7 +245,8 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         }
         RunEnd::Stopped if signal == ANSWERED => {
             print(&format!(
-                "the pseudo-labels are ready; check them with `quorum compare {0}` or correct them with `quorum review {0}`, and train on them with --set teacher.run={0}",
+                "the pseudo-labels are ready; check them with `quorum compare {0}` or correct them with `quorum \
+                 review {0}`, and train on them with --set teacher.run={0}",
                 shell::path(dir.path())
             ));
             Ok(ExitCode::SUCCESS)
@@ -281,7 +282,8 @@ async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::
     let Some(text) = request.resume.as_ref().and_then(|r| r.to_str()).filter(|r| Bucket::looks_like(r)) else {
         return match &options.run_dir {
             Some(_) => Err(anyhow!(
-                "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use --out DIR"
+                "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use \
+                 --out DIR"
             )),
             None => Ok(()),
         };

@@ -40,7 +40,10 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     quorum_store::rundir::reviewed::restore(run_dir, &history, &mut inputs)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
-        format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")
+        format!(
+            "questions and images are not shown, because the run's data was not found ({e}); give its new path with \
+             --data PATH"
+        )
     });
     if let Some(note) = &note {
         quorum_cluster::logging::notify(&format!("note: {note}"));

@@ -113,8 +113,8 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     );
     let _ = writeln!(
         out,
-        "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use hold, and those of the data below. \
-         No further rights are granted.\n"
+        "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use \
+         hold, and those of the data below. No further rights are granted.\n"
     );
     usage(&mut out, config, facts);
     fields::section(&mut out, config, facts.served.is_some());
@@ -211,7 +211,8 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     };
     let _ = writeln!(
         out,
-        "Accuracy in % on {}, with 95 % intervals over questions, paired for the change. One run with seed {}; other seeds differ.\n",
+        "Accuracy in % on {}, with 95 % intervals over questions, paired for the change. One run with seed {}; other \
+         seeds differ.\n",
         count(after.n, "held-out question"),
         config.run.seed
     );
@@ -228,7 +229,8 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     let cool = config.eval.cool_temperature;
     let _ = writeln!(
         out,
-        "\n`mean of samples` is the mean of {samples} responses at temperature {t}, `low temperature` at {cool}, `vote` their majority at {t} (a tie is wrong).\n"
+        "\n`mean of samples` is the mean of {samples} responses at temperature {t}, `low temperature` at {cool}, \
+         `vote` their majority at {t} (a tie is wrong).\n"
     );
     if let Some(gains) = &facts.gain {
         let _ = writeln!(out, "{}\n", sharpening(gains));
@@ -248,13 +250,15 @@ pub fn sharpening(gains: &Gains) -> String {
     let significant = gains.greedy.interval[0] > 0.0;
     if gains.mean.interval[0] <= 0.0 {
         return format!(
-            "**Source of the gain.** The mean of samples changed by {mean:+.1} points, which is within noise: there is no gain to explain."
+            "**Source of the gain.** The mean of samples changed by {mean:+.1} points, which is within noise: there \
+             is no gain to explain."
         );
     }
     let part = (mean - greedy.max(0.0)).max(0.0);
     let learned = match (significant, greedy > 0.0) {
         (true, _) => format!(
-            "Greedy decoding, the model's single best answer, gained {greedy:.1} points, which is statistically significant: that part was learned."
+            "Greedy decoding, the model's single best answer, gained {greedy:.1} points, which is statistically \
+             significant: that part was learned."
         ),
         (false, true) => format!(
             "Greedy decoding, the model's single best answer, changed by {greedy:+.1} points, which is within noise."
@@ -262,8 +266,8 @@ pub fn sharpening(gains: &Gains) -> String {
         (false, false) => format!("Greedy decoding, the model's single best answer, changed by {greedy:+.1} points."),
     };
     format!(
-        "**Source of the gain.** Of the {mean:.1} points that the mean of samples gained, {part:.1} are *sharpening*: the model \
-         samples its less likely answers less often. {learned}"
+        "**Source of the gain.** Of the {mean:.1} points that the mean of samples gained, {part:.1} are *sharpening*: \
+         the model samples its less likely answers less often. {learned}"
     )
 }
 
@@ -290,7 +294,8 @@ fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
     }
     let _ = writeln!(
         out,
-        "\nWith Quorum's own engine, the same base model, data, configuration and seed give the same `weights_sha256` on CPUs of one instruction set, with any number of workers.\n"
+        "\nWith Quorum's own engine, the same base model, data, configuration and seed give the same `weights_sha256` \
+         on CPUs of one instruction set, with any number of workers.\n"
     );
 }
 
@@ -299,25 +304,27 @@ fn limits(out: &mut String, config: &RunConfig) {
     if config.teacher.has_voters() {
         let _ = writeln!(
             out,
-            "The training signal was the voters' answers, not correctness: the model learns their errors, too, and their licences and terms of \
-             use may apply to it. Check it on questions of your own before use."
+            "The training signal was the voters' answers, not correctness: the model learns their errors, too, and \
+             their licences and terms of use may apply to it. Check it on questions of your own before use."
         );
     } else if config.imitates() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(
             out,
-            "The training signal was the model's own pseudo-labels, not correctness: where they are wrong, training reinforces the error. \
-             Check it on questions of your own before use."
+            "The training signal was the model's own pseudo-labels, not correctness: where they are wrong, training \
+             reinforces the error. Check it on questions of your own before use."
         );
     } else if config.objective.kind.uses_rewards() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(
             out,
-            "The training signal was agreement, not correctness: where the base model's majority is wrong, training reinforces the error, \
-             and long training can end in one constant answer. Check it on questions of your own before use."
+            "The training signal was agreement, not correctness: where the base model's majority is wrong, training \
+             reinforces the error, and long training can end in one constant answer. Check it on questions of your own \
+             before use."
         );
     }
     let _ = writeln!(
         out,
-        "Everything the base model's card says about bias, safety and intended use still holds; nothing was done about either."
+        "Everything the base model's card says about bias, safety and intended use still holds; nothing was done \
+         about either."
     );
 }
 

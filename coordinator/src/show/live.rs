@@ -267,7 +267,8 @@ mod tests {
         assert_eq!(news(&now), news(&later));
         later["committed"] = 8.into();
         assert_ne!(news(&now), news(&later));
-        let line = "step 7/20  sampling step 8, 4 of 64  reward 0.250  agreement 0.750  1 min 5 s left  2.0 rows/s  2400 tok/s  2 workers  Watch  responses shrank";
+        let line = "step 7/20  sampling step 8, 4 of 64  reward 0.250  agreement 0.750  1 min 5 s left  2.0 rows/s  \
+                    2400 tok/s  2 workers  Watch  responses shrank";
         assert_eq!(sentence(&now), line);
     }
 }

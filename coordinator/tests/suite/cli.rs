@@ -55,7 +55,8 @@ fn a_device_that_the_children_do_not_have_is_refused_before_anything_begins() {
     std::fs::copy(env!("CARGO_BIN_EXE_coordinator"), &program).unwrap();
     // Stub executables that reject the device cuda:9.
     for name in ["rollout-worker", "learner"] {
-        let script = "#!/bin/sh\ncase \"$*\" in *--check-device*cuda:9*) echo \"error: built without CUDA; build with: X\" >&2; exit 1;; esac\n";
+        let script = "#!/bin/sh\ncase \"$*\" in *--check-device*cuda:9*) echo \"error: built without CUDA; build \
+                      with: X\" >&2; exit 1;; esac\n";
         std::fs::write(tmp.path().join(name), script).unwrap();
         std::fs::set_permissions(tmp.path().join(name), PermissionsExt::from_mode(0o755)).unwrap();
     }

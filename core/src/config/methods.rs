@@ -1,9 +1,9 @@
 //! Named methods (`--recipe NAME`): settings that apply to any model and data.
 //! Each is a small file in assets/recipes/methods.
 
-use std::sync::LazyLock;
 use super::error::ConfigError;
 use super::overlay::Overlay;
+use std::sync::LazyLock;
 use toml::Value;
 
 /// A method's name, the preset to use if no model or data is given, and its settings.

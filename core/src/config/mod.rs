@@ -51,7 +51,8 @@ pub const SHORT_ANSWERS: [&str; 8] = [
 ];
 
 /// The error message for scoring choices on an external server.
-pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url, or sample instead with --set teacher.scores=false --set eval.scores=false";
+pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url, or sample instead with \
+                            --set teacher.scores=false --set eval.scores=false";
 
 /// Everything a run needs to know. An unknown key is an error that names the nearest right one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -112,11 +113,13 @@ impl RunConfig {
         let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
         if self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || evaluates || relabels) {
             return Some(
-                "this run samples from the trained model, and no server takes an adapter on the projector: remove --engine-url, or --set train.lora.projector_rank=0",
+                "this run samples from the trained model, and no server takes an adapter on the projector: remove \
+                 --engine-url, or --set train.lora.projector_rank=0",
             );
         }
         (self.rollout.reward == RewardSource::SelfCertainty).then_some(
-            "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove --engine-url, or choose another reward",
+            "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove \
+             --engine-url, or choose another reward",
         )
     }
 
@@ -126,7 +129,8 @@ impl RunConfig {
         let reasons = [
             (
                 !on_vllm,
-                "--colocate needs vLLM servers (--engine-url, without --engine-nccl), because no other engine sleeps; or use --set cluster.colocate=false",
+                "--colocate needs vLLM servers (--engine-url, without --engine-nccl), because no other engine sleeps; \
+                 or use --set cluster.colocate=false",
             ),
             (
                 learner_on_gpu && !self.learner.uses_torch(),

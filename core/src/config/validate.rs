@@ -102,7 +102,8 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
     need((1..=crate::answer::RULES).contains(&c.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&c.vote.min_answered),
-        "vote.min_answered must lie in 0..1: the share of a group's samples that must have an answer; 0 switches it off",
+        "vote.min_answered must lie in 0..1: the share of a group's samples that must have an answer; 0 switches it \
+         off",
     );
     need(
         (0.0..=1.0).contains(&c.vote.band_low)
@@ -132,7 +133,8 @@ fn lag(c: &RunConfig, need: &mut Need) {
     mistakes.iter().flatten().for_each(|mistake| need(false, mistake));
     need(
         lag == 0 || c.run.mirror.is_empty(),
-        "rollout.max_lag needs two checkpoints to resume from, and run.mirror copies one: set rollout.max_lag to 0 or run.mirror to \"\"",
+        "rollout.max_lag needs two checkpoints to resume from, and run.mirror copies one: set rollout.max_lag to 0 or \
+         run.mirror to \"\"",
     );
 }
 
@@ -152,7 +154,8 @@ fn augmentation(c: &RunConfig, need: &mut Need) {
     need(
         augmentations <= group || !c.objective.kind.samples(),
         &format!(
-            "view.count is {augmentations}, more than rollout.group_size {group}; set view.count to {group} or less (1 = no augmentation)"
+            "view.count is {augmentations}, more than rollout.group_size {group}; set view.count to {group} or less \
+             (1 = no augmentation)"
         ),
     );
     for (key, v) in [("shift", c.view.shift), ("scale", c.view.scale), ("contrast", c.view.contrast)] {
@@ -170,11 +173,13 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     let t = &c.teacher;
     need(
         !t.votes() || !c.objective.distils(),
-        "teacher.samples has no effect with objective.kind = \"distillation\", whose teacher does not vote: set it to 0; objective.teacher_rate says who it is",
+        "teacher.samples has no effect with objective.kind = \"distillation\", whose teacher does not vote: set it to \
+         0; objective.teacher_rate says who it is",
     );
     need(
         !c.imitates() || c.rollout.reward != RewardSource::Command,
-        "rollout.reward = \"command\" scores rollouts; with objective.kind = \"imitation\" there are none, so choose another reward or objective",
+        "rollout.reward = \"command\" scores rollouts; with objective.kind = \"imitation\" there are none, so choose \
+         another reward or objective",
     );
     need(
         t.votes() || !c.imitates(),
@@ -206,7 +211,8 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     let reward = c.rollout.reward.rule();
     need(
         !c.objective.kind.needs_responses(),
-        "teacher.samples has no effect with objective.kind = \"sft\", which learns from the data's responses; \"imitation\" learns from the teacher's",
+        "teacher.samples has no effect with objective.kind = \"sft\", which learns from the data's responses; \
+         \"imitation\" learns from the teacher's",
     );
     need(
         reward.by_vote && !reward.own_votes || !c.objective.kind.samples(),
@@ -224,12 +230,14 @@ fn judge(c: &RunConfig, need: &mut Need) {
             || j.prompt.contains("{response}")
                 && j.prompt.matches("{question}").count() == 1
                 && !j.prompt.contains("<image>"),
-        "judge.prompt must hold {question} once, which brings its images along, and {response}; empty = the built-in prompt",
+        "judge.prompt must hold {question} once, which brings its images along, and {response}; empty = the built-in \
+         prompt",
     );
     let rule = c.rollout.reward.rule();
     need(
         !rule.between_views || c.objective.kind == ObjectiveKind::Dpo,
-        "rollout.reward = \"clear_view\" says which view a response is from, not how good it is: it needs objective.kind = \"dpo\"",
+        "rollout.reward = \"clear_view\" says which view a response is from, not how good it is: it needs \
+         objective.kind = \"dpo\"",
     );
     need(j.samples > 0, "judge.samples must be at least 1");
     need(j.points > 0, "judge.points must be at least 1");
@@ -255,7 +263,8 @@ fn doubt(c: &RunConfig, need: &mut Need) {
     need((0.0..=1.0).contains(&o.blind_weight), "objective.blind_weight must be between 0 and 1; 1 changes nothing");
     need(
         o.blind_weight == 1.0 || c.rollout.blind_share > 0.0,
-        "objective.blind_weight is for prompts that are also asked without their images: set rollout.blind_share above 0",
+        "objective.blind_weight is for prompts that are also asked without their images: set rollout.blind_share \
+         above 0",
     );
     need(
         (o.negative_below == 0.0 && o.blind_weight == 1.0) || o.kind == ObjectiveKind::Grpo,
@@ -289,12 +298,14 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
     let trained = if c.rollout.train_size == 0 { c.rollout.group_size } else { c.rollout.train_size };
     need(
         !prefers || c.objective.beta > 0.0,
-        "objective.kind = \"dpo\" needs objective.beta above 0, e.g. 0.1: it says how far the policy may move for a preference",
+        "objective.kind = \"dpo\" needs objective.beta above 0, e.g. 0.1: it says how far the policy may move for a \
+         preference",
     );
     need(
         !prefers || c.rollout.reward.rule().between_views || 2 * c.view.count <= trained,
         &format!(
-            "objective.kind = \"dpo\" pairs responses of one view: {trained} are trained on (rollout.train_size, rollout.group_size), and view.count = {} needs twice as many",
+            "objective.kind = \"dpo\" pairs responses of one view: {trained} are trained on (rollout.train_size, \
+             rollout.group_size), and view.count = {} needs twice as many",
             c.view.count
         ),
     );
@@ -305,11 +316,13 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
     );
     need(
         !c.objective.distils() || c.view.count > 1,
-        "objective.kind = \"distillation\" needs augmented inputs for the student: set view.count, e.g. to 4, or data.paraphrases with it for text",
+        "objective.kind = \"distillation\" needs augmented inputs for the student: set view.count, e.g. to 4, or \
+         data.paraphrases with it for text",
     );
     need(
         !c.objective.distils() || c.rollout.reward != RewardSource::Command,
-        "rollout.reward = \"command\" conflicts with objective.kind = \"distillation\", which uses no rewards: change one of them",
+        "rollout.reward = \"command\" conflicts with objective.kind = \"distillation\", which uses no rewards: change \
+         one of them",
     );
     need(
         c.objective.advantage_epsilon > 0.0 && c.objective.advantage_epsilon.is_finite(),
@@ -317,7 +330,8 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
     );
     need(
         c.objective.baseline == Baseline::Mean || !c.objective.scale_advantages,
-        "objective.baseline = \"leave_one_out\" needs objective.scale_advantages = false: RLOO does not divide by the standard deviation",
+        "objective.baseline = \"leave_one_out\" needs objective.scale_advantages = false: RLOO does not divide by the \
+         standard deviation",
     );
     need(c.optim.epsilon > 0.0 && c.optim.epsilon.is_finite(), "optim.epsilon must be above 0");
     need(
@@ -345,16 +359,19 @@ fn evaluation_and_checkpoints(c: &RunConfig, need: &mut Need) {
     );
     need(
         c.checkpoint.every == 0 || c.checkpoint.keep_every.is_multiple_of(c.checkpoint.every),
-        "checkpoint.keep_every must be a multiple of checkpoint.every: other steps have no checkpoint; 0 switches it off",
+        "checkpoint.keep_every must be a multiple of checkpoint.every: other steps have no checkpoint; 0 switches it \
+         off",
     );
     if c.sentinel.on_trip == super::OnTrip::Rollback {
         need(
             !c.teacher.votes() || (c.teacher.every == 0 && c.run.extended_from.is_empty()),
-            "sentinel.on_trip = \"rollback\" cannot take back what a collapsed teacher has answered: choose \"stop\", or teacher.every = 0 in a run that is not extended",
+            "sentinel.on_trip = \"rollback\" cannot take back what a collapsed teacher has answered: choose \"stop\", \
+             or teacher.every = 0 in a run that is not extended",
         );
         need(
             c.run.mirror.is_empty(),
-            "sentinel.on_trip = \"rollback\" needs older checkpoints, which the copies in run.mirror lack: choose \"stop\"",
+            "sentinel.on_trip = \"rollback\" needs older checkpoints, which the copies in run.mirror lack: choose \
+             \"stop\"",
         );
     }
     need(c.sentinel.patience > 0, "sentinel.patience must be at least 1");
@@ -406,7 +423,8 @@ fn cluster(c: &RunConfig, need: &mut Need) {
     );
     need(
         c.cluster.tls_client_ca.is_empty() || !c.cluster.tls_cert.is_empty(),
-        "cluster.tls_client_ca asks callers for certificates, which needs TLS: set cluster.tls_cert and cluster.tls_key",
+        "cluster.tls_client_ca asks callers for certificates, which needs TLS: set cluster.tls_cert and \
+         cluster.tls_key",
     );
     need(
         c.cluster.tls_revoked.is_empty() || !c.cluster.tls_client_ca.is_empty(),

@@ -20,17 +20,19 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || c.teacher.votes(),
-        "pool.prior, pool.neighbours and pool.keep work on a teacher's answers: give --choices, or set teacher.samples, e.g. to 16",
+        "pool.prior, pool.neighbours and pool.keep work on a teacher's answers: give --choices, or set \
+         teacher.samples, e.g. to 16",
     );
     need(
         !c.teacher.has_known_labels() || c.teacher.votes(),
-        "teacher.known_labels (--known-labels) corrects a teacher's pseudo-labels, and this run has none: give --voter, --choices or \
-         --recipe adapt",
+        "teacher.known_labels (--known-labels) corrects a teacher's pseudo-labels, and this run has none: give \
+         --voter, --choices or --recipe adapt",
     );
     need(
         !c.pools() || c.rollout.reward == RewardSource::Majority,
-        "scored choices, voters, known labels and [pool] yield one pseudo-label a question, which only rollout.reward = \"majority\" uses: choose that \
-         reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and pool.keep=1",
+        "scored choices, voters, known labels and [pool] yield one pseudo-label a question, which only rollout.reward \
+         = \"majority\" uses: choose that reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and \
+         pool.keep=1",
     );
     need(
         c.teacher.samples > 0 || !c.imitates() || c.rollout.anchor_share == 0.0,
@@ -90,8 +92,8 @@ pub(super) fn choices(c: &RunConfig, need: &mut Need) {
             let (first, other) = *seen.entry((read.key, read.unit)).or_insert((at, name));
             wrong.extend((first != at).then(|| {
                 format!(
-                    "data.choices (--choices): `{}` of answer {} and `{}` of answer {} count as the same: remove one, or put both on one line; \
-                     --set vote.notation=wide keeps plurals apart",
+                    "data.choices (--choices): `{}` of answer {} and `{}` of answer {} count as the same: remove one, \
+                     or put both on one line; --set vote.notation=wide keeps plurals apart",
                     short(other),
                     first + 1,
                     short(name),

@@ -108,12 +108,14 @@ fn check(source: &str) -> Result<(), String> {
     match endpoint(source) {
         _ if source.trim().is_empty() => Err("--voter is empty; give a model, a URL or a file".into()),
         // These messages omit the URL, which may contain an API key.
-        Some((url, _)) if url.contains("api-version=") => Err(
-            "--voter: for Azure, give https://RESOURCE.openai.azure.com/openai/v1#DEPLOYMENT, which needs no api-version".into(),
-        ),
-        Some((url, _)) if url.contains(['@', '?']) => Err(
-            "--voter: the URL has a user name or a query, which would be stored with the run; remove it, and put the key in QUORUM_VOTER_KEY".into(),
-        ),
+        Some((url, _)) if url.contains("api-version=") => Err("--voter: for Azure, give \
+                                                               https://RESOURCE.openai.azure.com/openai/v1#DEPLOYMENT, \
+                                                               which needs no api-version"
+            .into()),
+        Some((url, _)) if url.contains(['@', '?']) => Err("--voter: the URL has a user name or a query, which would \
+                                                           be stored with the run; remove it, and put the key in \
+                                                           QUORUM_VOTER_KEY"
+            .into()),
         Some((url, model)) if model.is_empty() || host(url).is_empty() => {
             Err(format!("--voter {source}: give the endpoint and its model as https://HOST/v1#MODEL"))
         }

@@ -30,7 +30,8 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
         (false, false) => (
             &["data.suffix", "vote.extract"],
             format!(
-                "they end without a \\boxed{{…}}, which nothing here asks for: set data.suffix = \"method\", or extract unboxed answers with {found}"
+                "they end without a \\boxed{{…}}, which nothing here asks for: set data.suffix = \"method\", or \
+                 extract unboxed answers with {found}"
             ),
         ),
         (false, true) => (
@@ -40,12 +41,15 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
         (true, false) => (
             &["vote.extract", "model.path"],
             format!(
-                "they end without the \\boxed{{…}} that the prompts ask for: extract unboxed answers with {found}, or use a model that follows instructions"
+                "they end without the \\boxed{{…}} that the prompts ask for: extract unboxed answers with {found}, or \
+                 use a model that follows instructions"
             ),
         ),
         (true, true) => (
             &["model.path", "data.suffix"],
-            "they end without an extractable answer, though the prompts ask for it: use a model that follows instructions".to_owned(),
+            "they end without an extractable answer, though the prompts ask for it: use a model that follows \
+             instructions"
+                .to_owned(),
         ),
     };
     (keys, if extract.whole { text } else { text + "; if the model answers in a few words, pass --short-answers" })
@@ -70,13 +74,13 @@ pub(super) fn scattered(c: &RunConfig) -> Advice {
         ),
         (true, true) => (
             &["vote.extract", "rollout.temperature", "data.train"],
-            "vote.extract.last_number may take numbers that are not answers; otherwise lower rollout.temperature, or ask easier questions"
+            "vote.extract.last_number may take numbers that are not answers; otherwise lower rollout.temperature, or \
+             ask easier questions"
                 .to_owned(),
         ),
-        (true, false) => (
-            &["rollout.temperature", "data.train"],
-            "lower rollout.temperature, or ask easier questions".to_owned(),
-        ),
+        (true, false) => {
+            (&["rollout.temperature", "data.train"], "lower rollout.temperature, or ask easier questions".to_owned())
+        }
     }
 }
 
@@ -89,7 +93,9 @@ pub(super) fn no_signal(c: &RunConfig) -> Advice {
         ),
         RewardSource::Judge => (
             &["judge.prompt", "judge.max_new_tokens"],
-            "a judgement without a score gives no reward: check that the model follows judge.prompt, and has enough tokens".to_owned(),
+            "a judgement without a score gives no reward: check that the model follows judge.prompt, and has enough \
+             tokens"
+                .to_owned(),
         ),
         _ => (&["rollout.reward", "vote.extract"], "see the votes_… of metrics.jsonl".to_owned()),
     }

@@ -44,7 +44,8 @@ fn most(recent: &[Point], share: f64) -> Option<Level> {
 fn no_question(recent: &[Point], found: &mut Reasons) {
     let Some(blank) = mean(recent, |p| p.blank) else { return };
     let text = format!(
-        "{} of the prompts contain no question, so there is nothing to agree on; name the column with data.question_column, or ask in data.template",
+        "{} of the prompts contain no question, so there is nothing to agree on; name the column with \
+         data.question_column, or ask in data.template",
         percent(blank)
     );
     let keys = &["data.question_column", "data.template"];
@@ -78,7 +79,8 @@ fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         Some(length) if length <= EMPTY_RESPONSE_TOKENS => (
             &["model.path", "template.system", "data.suffix"],
             format!(
-                "{seen}: they end after {length:.1} tokens; does the checkpoint at model.path chat, with this template and data.suffix? If it answers in a word, pass --short-answers"
+                "{seen}: they end after {length:.1} tokens; does the checkpoint at model.path chat, with this \
+                 template and data.suffix? If it answers in a word, pass --short-answers"
             ),
         ),
         _ => with_observation(&seen, advice::unanswered(c)),
@@ -165,7 +167,8 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         found.0.retain(|r| r.rule != "dropped");
     }
     let seen = format!(
-        "nearly every response in a group has a different answer (agreement {}, 1 of {size:.0} is {}), so no majority means anything",
+        "nearly every response in a group has a different answer (agreement {}, 1 of {size:.0} is {}), so no majority \
+         means anything",
         percent(agreement),
         percent(1.0 / size)
     );
@@ -182,7 +185,8 @@ fn same_answers(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut R
         // Pseudo-labels that are all made before training follow the data, in which one class may be nearly all.
         let always = then >= 0.8 && now >= NEARLY_ALL && !(c.pools() && c.teacher.every == 0);
         let text = format!(
-            "{} of the groups vote for the same answer{}: it is rewarded whatever the question. Unless that class really is so common, are images and questions those you meant (data.question_column, data.image_column)?",
+            "{} of the groups vote for the same answer{}: it is rewarded whatever the question. Unless that class \
+             really is so common, are images and questions those you meant (data.question_column, data.image_column)?",
             percent(now),
             if then >= 0.8 { " since the start" } else { "" }
         );
@@ -195,7 +199,8 @@ fn same_answers(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut R
         let always = then >= NEARLY_ALL && enough;
         let text = match always {
             true => format!(
-                "{} of the groups have been unanimous since the start: there is nothing to learn; raise rollout.temperature, or ask harder questions",
+                "{} of the groups have been unanimous since the start: there is nothing to learn; raise \
+                 rollout.temperature, or ask harder questions",
                 percent(now)
             ),
             false => format!("{} of the groups are unanimous: there is little left to learn from", percent(now)),
@@ -225,7 +230,8 @@ fn nothing_learned(points: &[Point], recent: &[Point], c: &RunConfig, found: &mu
 fn noise(recent: &[Point], found: &mut Reasons) {
     let Some(entropy) = mean(recent, |p| p.entropy) else { return };
     let text = format!(
-        "the policy's tokens have {entropy:.1} nats of entropy, as random text has: are the weights at model.path intact, and rollout.temperature right?"
+        "the policy's tokens have {entropy:.1} nats of entropy, as random text has: are the weights at model.path \
+         intact, and rollout.temperature right?"
     );
     let level = level(Level::Failing, entropy > 5.0, entropy > 3.0);
     found.add("noise", level, &["model.path", "rollout.temperature"], text);
@@ -235,7 +241,8 @@ fn mismatch(recent: &[Point], found: &mut Reasons) {
     let Some(most) = largest(recent, |p| p.mismatch) else { return };
     let groups = sum(recent, |p| p.mismatched).unwrap_or(0.0);
     let text = format!(
-        "rollout and learner differ by up to {most:.2} nats on one token ({groups:.0} groups are beyond learner.max_mismatch_nats): the learner's log names the worker; is it the same build, model and precision?"
+        "rollout and learner differ by up to {most:.2} nats on one token ({groups:.0} groups are beyond \
+         learner.max_mismatch_nats): the learner's log names the worker; is it the same build, model and precision?"
     );
     let level = level(Level::Failing, most >= ANOTHER_MODEL, groups > 0.0);
     found.add("mismatch", level, &["learner.max_mismatch_nats", "train.precision"], text);

@@ -32,7 +32,8 @@ fn accuracy(probes: &[Probe], found: &mut Reasons) {
     let Some(last) = probes.last() else { return };
     let nothing = last.n >= 50.0 && probes.iter().all(|p| p.greedy == 0.0 && p.mean == 0.0);
     let text = format!(
-        "not one answer to {:.0} held-out questions is right: are answers found (vote.extract), and do labels have their form (data.answer_column, data.answer_form)?",
+        "not one answer to {:.0} held-out questions is right: are answers found (vote.extract), and do labels have \
+         their form (data.answer_column, data.answer_form)?",
         last.n
     );
     let keys = &["vote.extract", "data.answer_column", "data.answer_form"];
@@ -146,7 +147,8 @@ fn lengths(head: &[Point], tail: &[Point], found: &mut Reasons) {
     if let Some((a, b)) = pair(head, tail, |p| p.truncated) {
         let chance = chance(head, tail);
         let text = format!(
-            "{} of the responses are truncated ({} at the start): raise rollout.max_new_tokens, or lower the learning rate",
+            "{} of the responses are truncated ({} at the start): raise rollout.max_new_tokens, or lower the learning \
+             rate",
             percent(b),
             percent(a)
         );

@@ -13,7 +13,8 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by agreement with the majority of random halves of its group, on average: **no label of the training data was used**",
+    paid: "by agreement with the majority of random halves of its group, on average: **no label of the training data \
+           was used**",
     assign,
 };
 

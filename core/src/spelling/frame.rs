@@ -8,8 +8,8 @@ const NEGATIONS: [&str; 12] =
     ["no", "not", "non", "none", "never", "without", "cannot", "nothing", "neither", "nor", "absent", "zero"];
 const CHINESE_NEGATIONS: [&str; 6] = ["没有", "不是", "无", "非", "不", "未"];
 /// Words that say nothing about the answer.
-const NEUTRAL: &str = "a an the it its s this that is are answer option choice correct final image picture photo shows of in \
-                       boxed text 这是 答案 答案是";
+const NEUTRAL: &str = "a an the it its s this that is are answer option choice correct final image picture photo \
+                       shows of in boxed text 这是 答案 答案是";
 /// A negation applies to a name within so many words.
 const REACH: usize = 3;
 

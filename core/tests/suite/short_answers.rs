@@ -11,10 +11,12 @@ fn key(answer: &str) -> Option<String> {
 
 #[test]
 fn a_plural_has_its_singular_as_key() {
-    let pairs = "apples:apple tomatoes:tomato berries:berry peaches:peach leaves:leaf kiwis:kiwi cookies:cookie asparaguses:asparagus mangoes:mango \
-        mangos:mango olives:olive endives:endive chilies:chili chillies:chilli radishes:radish cheeses:cheese glasses:glass buses:bus houses:house \
-        boxes:box shoes:shoe pies:pie flies:fly knives:knife shelves:shelf gloves:glove women:woman specimens:specimen children:child lenses:lens \
-        irises:iris menus:menu quiches:quiche peas:pea bananas:banana keys:key skis:ski cacti:cactus";
+    let pairs = "apples:apple tomatoes:tomato berries:berry peaches:peach leaves:leaf kiwis:kiwi cookies:cookie \
+                 asparaguses:asparagus mangoes:mango mangos:mango olives:olive endives:endive chilies:chili \
+                 chillies:chilli radishes:radish cheeses:cheese glasses:glass buses:bus houses:house boxes:box \
+                 shoes:shoe pies:pie flies:fly knives:knife shelves:shelf gloves:glove women:woman specimens:specimen \
+                 children:child lenses:lens irises:iris menus:menu quiches:quiche peas:pea bananas:banana keys:key \
+                 skis:ski cacti:cactus";
     for (plural, singular) in pairs.split(' ').map(|pair| pair.split_once(':').unwrap()) {
         assert_eq!([key(plural).unwrap(), key(singular).unwrap()], [singular; 2]);
     }

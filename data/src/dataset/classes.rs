@@ -112,13 +112,15 @@ impl Dataset {
             Some(classes) => classes,
             None => first_level(&folders).map_err(|(first, second)| {
                 refused(format!(
-                    "either folders like `{first}` or those like `{second}` may be the classes; list the classes with --choices"
+                    "either folders like `{first}` or those like `{second}` may be the classes; list the classes with \
+                     --choices"
                 ))
             })?,
         };
         if let Some((record, _)) = self.records.iter().zip(&classes).find(|(_, class)| class.is_none()) {
             return Err(refused(format!(
-                "{} has no label; put each image in a folder named after its class, or add a table with the columns `image` and `answer`",
+                "{} has no label; put each image in a folder named after its class, or add a table with the columns \
+                 `image` and `answer`",
                 quoted(record.id.as_deref().unwrap_or_default())
             )));
         }

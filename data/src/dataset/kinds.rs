@@ -20,7 +20,8 @@ pub(super) enum Kind {
     Image,
 }
 
-const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of images (.png, .jpg, .webp, .gif, .bmp)";
+const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of \
+                    images (.png, .jpg, .webp, .gif, .bmp)";
 
 /// Files that describe a data set and hold none of it.
 const DESCRIPTIONS: [&str; 6] =
@@ -141,7 +142,8 @@ pub(super) fn not_found(path: &Path) -> DataError {
         [.., owner, name] if !path.parent().is_some_and(Path::exists) && kind_of(path).is_none() => {
             let name = name.split('#').next().unwrap_or(name);
             format!(
-                "nothing is fetched: if `{owner}/{name}` is a data set of the hub, `hf download {owner}/{name} --repo-type dataset --local-dir {name}` and give that directory"
+                "nothing is fetched: if `{owner}/{name}` is a data set of the hub, `hf download {owner}/{name} \
+                 --repo-type dataset --local-dir {name}` and give that directory"
             )
         }
         _ => READ.to_string(),

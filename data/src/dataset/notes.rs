@@ -35,30 +35,47 @@ impl Note {
             Self::Lost(Loss::BlankOnWhite) => {
                 "images are blank, because their transparent ground becomes white; put them on a dark ground".into()
             }
-            Self::Lost(Loss::ClippedGrey) => "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into(),
+            Self::Lost(Loss::ClippedGrey) => {
+                "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into()
+            }
             Self::TextOnly => "rows without an image are asked as text questions".into(),
             Self::Rendered => "prompts hold a chat template already; it is replaced by the model's own".into(),
             Self::Replaced(column) => format!(
-                "--question (data.template) replaces the questions in column `{column}`, so the labels must answer it; to evaluate a run on the \
-                 file's own questions: quorum eval RUN_DIR --set 'data.template={{question}}'"
+                "--question (data.template) replaces the questions in column `{column}`, so the labels must answer \
+                 it; to evaluate a run on the file's own questions: quorum eval RUN_DIR --set \
+                 'data.template={{question}}'"
             ),
             Self::Added(columns) => format!("the prompt includes {columns}; data.template sets another layout"),
             Self::HiddenChoices(columns, lines) => {
-                format!("the choices in {columns} are not shown to the model: set data.template = \"{{question}}{lines}\"")
+                format!(
+                    "the choices in {columns} are not shown to the model: set data.template = \"{{question}}{lines}\""
+                )
             }
-            Self::HiddenContext(name) => format!("column `{name}` is not shown to the model: add {{{name}}} to data.template"),
-            Self::GuessedLabel(name) => format!("labels are read from column `{name}`; data.answer_column names another"),
-            Self::Unwrapped(form) => format!("labels are taken out of their markup, as with data.answer_form = \"{form}\""),
-            Self::DecimalComma => "labels such as 12,5 are read as 12.5, because semicolons separate the columns".into(),
-            Self::UnclearComma => "a comma between a label's digits is not read as a decimal comma; if it is one, write a point".into(),
+            Self::HiddenContext(name) => {
+                format!("column `{name}` is not shown to the model: add {{{name}}} to data.template")
+            }
+            Self::GuessedLabel(name) => {
+                format!("labels are read from column `{name}`; data.answer_column names another")
+            }
+            Self::Unwrapped(form) => {
+                format!("labels are taken out of their markup, as with data.answer_form = \"{form}\"")
+            }
+            Self::DecimalComma => {
+                "labels such as 12,5 are read as 12.5, because semicolons separate the columns".into()
+            }
+            Self::UnclearComma => {
+                "a comma between a label's digits is not read as a decimal comma; if it is one, write a point".into()
+            }
             Self::Positions(first) => format!(
-                "labels are read as positions of options, counted from {first}; data.answer_form = \"index\", \"index_from_one\" or \"letter\" \
-                 (an option's text) decides it"
+                "labels are read as positions of options, counted from {first}; data.answer_form = \"index\", \
+                 \"index_from_one\" or \"letter\" (an option's text) decides it"
             ),
-            Self::NumericOptions => {
-                "numeric labels are read as the text of an option; if they are positions, set data.answer_form = \"index\"".into()
+            Self::NumericOptions => "numeric labels are read as the text of an option; if they are positions, set \
+                                     data.answer_form = \"index\""
+                .into(),
+            Self::NoOption => {
+                "labels are not one of their row's options; check data.answer_column and data.answer_form".into()
             }
-            Self::NoOption => "labels are not one of their row's options; check data.answer_column and data.answer_form".into(),
         }
     }
 }

@@ -162,7 +162,8 @@ fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     };
     let has_double_letters = choices.len() == 26 && ["(AA)", "AA.", "AA)"].iter().any(|mark| question.contains(mark));
     if has_double_letters || choices.iter().enumerate().any(is_other_mark) {
-        let reason = "options after Z must be numbered from 27, and no option may be such a number; give the answers with --choices";
+        let reason = "options after Z must be numbered from 27, and no option may be such a number; give the answers \
+                      with --choices";
         return Err(Fault::new(Fault::BAD_VALUE, reason).about(Skipped::of(&built.record)));
     }
     Ok(built)

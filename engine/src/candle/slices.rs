@@ -101,7 +101,8 @@ fn check(t: &TextConfig, world: usize) -> Result<(), EngineError> {
     }
     let others: Vec<String> = (1..=t.num_heads).filter(|&n| fits(n)).map(|n| n.to_string()).collect();
     Err(EngineError::Shape(format!(
-        "{} heads, {} key-value heads and an MLP of {} cannot be shared evenly by {world} devices joined with +; a number that works: {}",
+        "{} heads, {} key-value heads and an MLP of {} cannot be shared evenly by {world} devices joined with +; a \
+         number that works: {}",
         t.num_heads,
         t.num_kv_heads,
         t.intermediate_size,

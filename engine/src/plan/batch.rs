@@ -196,7 +196,8 @@ pub fn check_prompt(plan: &Plan, prompt: &EncodedPrompt, longest: usize) -> Resu
                 .sum();
             if tokens != pads {
                 return bad(format!(
-                    "the prompt holds {pads} image tokens but its images give {tokens}; encode both with this model's processor"
+                    "the prompt holds {pads} image tokens but its images give {tokens}; encode both with this model's \
+                     processor"
                 ));
             }
         }

@@ -83,7 +83,8 @@ fn check_text(t: &TextConfig) -> Result<(), EngineError> {
         let kv = t.num_kv_heads;
         let hd = t.head_dim;
         return Err(EngineError::Shape(format!(
-            "{h} heads, {kv} key-value heads, head_dim {hd}: heads must be a multiple of key-value heads and head_dim even"
+            "{h} heads, {kv} key-value heads, head_dim {hd}: heads must be a multiple of key-value heads and head_dim \
+             even"
         )));
     }
     let sections: usize = t.mrope_section.iter().sum();

@@ -75,7 +75,10 @@ impl ModelConfig {
         if total > MAX_ELEMENTS {
             return Err(root.error(
                 "hidden_size",
-                format!("and the other sizes give {total} parameters, more than any real model; take config.json from the checkpoint's source"),
+                format!(
+                    "and the other sizes give {total} parameters, more than any real model; take config.json from the \
+                     checkpoint's source"
+                ),
             ));
         }
         Ok(config)
@@ -105,7 +108,8 @@ fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Resul
 fn family(root: &Object) -> Result<&'static Family, ModelError> {
     let given = root.string("model_type")?.ok_or_else(|| root.missing("model_type"))?;
     if given == "siglip2" {
-        let problem = "is \"siglip2\", the NaFlex variant, which is not supported; use one of a fixed size, such as google/siglip2-base-patch16-224";
+        let problem = "is \"siglip2\", the NaFlex variant, which is not supported; use one of a fixed size, such as \
+                       google/siglip2-base-patch16-224";
         return Err(root.error("model_type", problem));
     }
     Family::of(given).ok_or_else(|| {

@@ -22,13 +22,15 @@ pub enum GgufError {
     #[error("has {0}; take another file of this model")]
     Conversion(String),
     #[error(
-        "has tensor {tensor} of type {id} ({name}), which is not read; take a file quantised as Q4_0…Q8_0, Q2_K…Q6_K, F16, BF16 or F32"
+        "has tensor {tensor} of type {id} ({name}), which is not read; take a file quantised as Q4_0…Q8_0, Q2_K…Q6_K, \
+         F16, BF16 or F32"
     )]
     TensorType { tensor: String, id: u32, name: &'static str },
     #[error("holds a model of architecture {name:?}, which is not supported; take one of {known}")]
     Architecture { name: String, known: String },
     #[error(
-        "has {heads} heads, {kv_heads} key-value heads and head size {head_dim}; the second must divide the first and the third be even, so download it again"
+        "has {heads} heads, {kv_heads} key-value heads and head size {head_dim}; the second must divide the first and \
+         the third be even, so download it again"
     )]
     Heads { heads: usize, kv_heads: usize, head_dim: usize },
     /// The file may be good, but not for this import.

@@ -13,15 +13,16 @@ impl Processor {
     /// sees tiles.
     pub fn with_bounds(mut self, section: &DataSection) -> Result<Self, ModelError> {
         if self.own_tokens.is_some() && (section.min_pixels > 0 || section.max_pixels > 0) {
-            let problem = "data.min_pixels and data.max_pixels do not apply to this model, whose own processor sizes its images; set both to 0";
+            let problem = "data.min_pixels and data.max_pixels do not apply to this model, whose own processor sizes \
+                           its images; set both to 0";
             return Err(ModelError::Image(problem.to_owned()));
         }
         let Some(images) = &mut self.images else { return Ok(self) };
         if let Some(tiling) = &mut images.tiling {
             if section.min_pixels > 0 || section.max_pixels > 0 {
                 return Err(ModelError::Image(format!(
-                    "data.min_pixels and data.max_pixels do not apply to this model, which sees tiles of {0}×{0} pixels; set both to 0, and \
-                     data.tiles = false for fewer image tokens",
+                    "data.min_pixels and data.max_pixels do not apply to this model, which sees tiles of {0}×{0} \
+                     pixels; set both to 0, and data.tiles = false for fewer image tokens",
                     tiling.seen
                 )));
             }

@@ -51,8 +51,9 @@ fn the_published_training_template_renders() {
         {"role": "assistant", "content": "A cat."},
         {"role": "user", "content": "Sure?"}
     ]);
-    let expected = "<|im_start|>system\nYou are a helpful assistant.<|im_end|>\n<|im_start|>user\n<|vision_start|><|image_pad|><|vision_end|>What?<|im_end|>\n\
-                  <|im_start|>assistant\nA cat.<|im_end|>\n<|im_start|>user\nSure?<|im_end|>\n<|im_start|>assistant\n";
+    let expected = "<|im_start|>system\nYou are a helpful \
+                    assistant.<|im_end|>\n<|im_start|>user\n<|vision_start|><|image_pad|><|vision_end|>What?<|im_end|>\n<|im_start|>assistant\nA \
+                    cat.<|im_end|>\n<|im_start|>user\nSure?<|im_end|>\n<|im_start|>assistant\n";
     assert_eq!(template.render(&messages, true, &Map::new()).unwrap(), expected);
 }
 

@@ -84,6 +84,7 @@ fn tojson_prints_as_python_does() {
     let value = serde_json::json!([{"z": 1, "a": [true, null, 1e-6, 2.0, "é<&\"\n"], "e": {}, "l": []}]);
     let got = template.render(&value, true, &serde_json::Map::new()).unwrap();
     let line = r#"[{"z": 1, "a": [true, null, 1e-06, 2.0, "é<&\"\n"], "e": {}, "l": []}]"#;
-    let block = "[\n  {\n    \"z\": 1,\n    \"a\": [\n      true,\n      null,\n      1e-06,\n      2.0,\n      \"é<&\\\"\\n\"\n    ],\n    \"e\": {},\n    \"l\": []\n  }\n]";
+    let block = "[\n  {\n    \"z\": 1,\n    \"a\": [\n      true,\n      null,\n      1e-06,\n      2.0,\n      \
+                 \"é<&\\\"\\n\"\n    ],\n    \"e\": {},\n    \"l\": []\n  }\n]";
     assert_eq!(got, format!("{line}|{block}|TrueNone"));
 }

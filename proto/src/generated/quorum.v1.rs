@@ -83,7 +83,8 @@ pub struct JoinReply {
     /// Their matrices are bf16, otherwise f32.
     #[prost(bool, tag = "11")]
     pub frozen_bf16: bool,
-    /// The run has no learner: all weights are frozen, whatever the configuration says, and leases name version 0, which is empty and is not fetched.
+    /// The run has no learner: all weights are frozen, whatever the configuration says, and leases name version 0, which
+    /// is empty and is not fetched.
     #[prost(bool, tag = "12")]
     pub sample_only: bool,
     /// The run is that of one voter, and another follows at the same address: when it is complete, workers join again.
@@ -139,7 +140,8 @@ pub struct HeartbeatRequest {
     /// What the caller cannot write because a disk is full; it tries again by itself. Empty = nothing.
     #[prost(string, tag = "6")]
     pub disk_full: ::prost::alloc::string::String,
-    /// The caller is neither answering nor submitting any lease. Those that it was granted some heartbeats ago never reached it, and are taken back.
+    /// The caller is neither answering nor submitting any lease.
+    /// Those that it was granted some heartbeats ago never reached it, and are taken back.
     #[prost(bool, tag = "7")]
     pub idle: bool,
 }
@@ -266,8 +268,8 @@ pub struct LocateWeightsReply {
     /// Absent = the whole version is to be fetched.
     #[prost(message, optional, tag = "4")]
     pub delta: ::core::option::Option<WeightDelta>,
-    /// Of a version that was published as safetensors files: the bytes of tensor data in each. With several, weights_digest is the SHA-256 of their
-    /// SHA-256 digests in hex.
+    /// Of a version that was published as safetensors files: the bytes of tensor data in each.
+    /// With several, weights_digest is the SHA-256 of their SHA-256 digests in hex.
     #[prost(uint64, repeated, tag = "5")]
     pub shard_bytes: ::prost::alloc::vec::Vec<u64>,
     /// The directory of those files, as the coordinator sees it.
@@ -443,7 +445,8 @@ pub struct LeaseRequest {
     pub capacity: u32,
     #[prost(double, tag = "3")]
     pub wait_seconds: f64,
-    /// Set by an engine that is still sampling by this version and has room again: only prompts of that version that nobody has.
+    /// Set by an engine that is still sampling by this version and has room again: only prompts of that version that
+    /// nobody has.
     #[prost(uint64, optional, tag = "4")]
     pub top_up: ::core::option::Option<u64>,
     /// With top_up: the engine takes new weights in the middle of responses, so prompts of steps may be of any version.
@@ -662,7 +665,8 @@ pub struct PublishChunk {
     /// The teacher's weights at this version, where they are not the policy's; sent before those. First message only.
     #[prost(bool, tag = "3")]
     pub teacher: bool,
-    /// The version is a directory of safetensors files in the run directory, and this is the only message. Its chunk has no data.
+    /// The version is a directory of safetensors files in the run directory, and this is the only message.
+    /// Its chunk has no data.
     #[prost(bool, tag = "4")]
     pub in_files: bool,
 }
@@ -690,8 +694,8 @@ pub struct CommitRequest {
     /// Durations and rates: go to timing.jsonl.
     #[prost(map = "string, double", tag = "6")]
     pub timings: ::std::collections::HashMap<::prost::alloc::string::String, f64>,
-    /// Directory name of a complete checkpoint made by this step; empty = none. One that was written in the background is named by sending the
-    /// same commit again, before the next.
+    /// Directory name of a complete checkpoint made by this step; empty = none.
+    /// One that was written in the background is named by sending the same commit again, before the next.
     #[prost(string, tag = "7")]
     pub checkpoint: ::prost::alloc::string::String,
     /// SHA-256 of its MANIFEST.json.
@@ -2441,7 +2445,8 @@ pub mod rollout_client {
             req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Rollout", "Submit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Up to 256 of them in one call, answered when all are. After an error any of them may have counted: all are sent again.
+        /// Up to 256 of them in one call, answered when all are.
+        /// After an error any of them may have counted: all are sent again.
         pub async fn submit_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitBatchRequest>,
@@ -2491,7 +2496,8 @@ pub mod rollout_server {
             &self,
             request: tonic::Request<super::SubmitRequest>,
         ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status>;
-        /// Up to 256 of them in one call, answered when all are. After an error any of them may have counted: all are sent again.
+        /// Up to 256 of them in one call, answered when all are.
+        /// After an error any of them may have counted: all are sent again.
         async fn submit_batch(
             &self,
             request: tonic::Request<super::SubmitBatchRequest>,
@@ -2927,9 +2933,9 @@ pub mod learner_client {
             req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Learner", "Commit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Groups of the open step that are not trained on. With a reason they cannot be: they are dropped and sampled again while the run goes on. Else
-        /// their log-probs cannot be what their workers should have computed: they are dropped and the run fails, naming the workers; a resumed run samples
-        /// them again.
+        /// Groups of the open step that are not trained on. With a reason they cannot be: they are dropped and sampled again
+        /// while the run goes on. Else their log-probs cannot be what their workers should have computed: they are dropped and
+        /// the run fails, naming the workers; a resumed run samples them again.
         pub async fn refuse(
             &mut self,
             request: impl tonic::IntoRequest<super::RefuseRequest>,
@@ -2989,9 +2995,9 @@ pub mod learner_server {
             &self,
             request: tonic::Request<super::CommitRequest>,
         ) -> std::result::Result<tonic::Response<super::CommitReply>, tonic::Status>;
-        /// Groups of the open step that are not trained on. With a reason they cannot be: they are dropped and sampled again while the run goes on. Else
-        /// their log-probs cannot be what their workers should have computed: they are dropped and the run fails, naming the workers; a resumed run samples
-        /// them again.
+        /// Groups of the open step that are not trained on. With a reason they cannot be: they are dropped and sampled again
+        /// while the run goes on. Else their log-probs cannot be what their workers should have computed: they are dropped and
+        /// the run fails, naming the workers; a resumed run samples them again.
         async fn refuse(
             &self,
             request: tonic::Request<super::RefuseRequest>,

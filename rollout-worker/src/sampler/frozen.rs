@@ -55,8 +55,9 @@ impl FrozenFiles {
             return Ok(());
         }
         Err(Wrong::Server(format!(
-            "on a CPU it keeps the tied output head of {root}, which is not this model's or cannot be read here; start it with the \
-             absolute path of this model (for a run, of `quorum export --dtype f32`), or leave out --engine-url"
+            "on a CPU it keeps the tied output head of {root}, which is not this model's or cannot be read here; \
+             start it with the absolute path of this model (for a run, of `quorum export --dtype f32`), or leave out \
+             --engine-url"
         )))
     }
 }

@@ -259,8 +259,8 @@ mod tests {
         );
         assert_eq!(
             full,
-            "CUDA_VISIBLE_DEVICES=1 vllm serve dir --port=9 --host 127.0.0.1 --enable-scale-out  --logprobs-mode processed_logprobs --enable-lora  \
-             --max-lora-rank 16 --mm-processor-kwargs '{\"max_pixels\":50176}'"
+            "CUDA_VISIBLE_DEVICES=1 vllm serve dir --port=9 --host 127.0.0.1 --enable-scale-out  --logprobs-mode \
+             processed_logprobs --enable-lora  --max-lora-rank 16 --mm-processor-kwargs '{\"max_pixels\":50176}'"
         );
         assert_eq!(
             completed(

@@ -220,8 +220,8 @@ impl Server {
             return Ok(());
         }
         Err(Wrong::Server(format!(
-            "a prompt of {prompt} tokens with a response of up to {response} does not fit into its {flag} of {most}: start it with {all} or more, or lower \
-             rollout.max_new_tokens, eval.max_new_tokens or judge.max_new_tokens"
+            "a prompt of {prompt} tokens with a response of up to {response} does not fit into its {flag} of {most}: \
+             start it with {all} or more, or lower rollout.max_new_tokens, eval.max_new_tokens or judge.max_new_tokens"
         )))
     }
 

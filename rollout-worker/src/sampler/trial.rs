@@ -11,7 +11,8 @@ use std::time::Duration;
 /// Tolerance for log-probs from the same weights, in nats.
 const ALIKE: f32 = 0.05;
 const LABEL: &str = "doctor";
-const CHANGED: &str = "reload: it answers differently after reloading its own model; restart it, and if that happens again, do not train with this server and model";
+const CHANGED: &str = "reload: it answers differently after reloading its own model; restart it, and if that happens \
+                       again, do not train with this server and model";
 
 /// Tests the first server of `options` and returns a summary of what worked.
 /// Waits for a launched server as long as a run would.

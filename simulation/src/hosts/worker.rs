@@ -26,7 +26,8 @@ pub async fn run(number: u8, engines: usize) -> anyhow::Result<()> {
     let own = host.address();
     let timeout = TIMEOUT.as_secs();
     let line = format!(
-        "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {timeout}"
+        "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure \
+         --join-seconds {timeout}"
     );
     let options = Options::try_parse_from(line.split(' '))?;
     Ok(run_on(Hashing { host, engines }, options, String::new(), Stop::default()).await?)

@@ -53,7 +53,8 @@ fn the_printed_commands_work_as_they_are() {
     let more = |run: &str| {
         let dir = scratch.path().join(run).display().to_string();
         format!(
-            "--config tests/configs/small.toml --set run.steps=1 --set eval.enabled=false --set cluster.listen=0.0.0.0:{port} --set cluster.http=127.0.0.1:0 --set 'run.dir={dir}' --progress plain"
+            "--config tests/configs/small.toml --set run.steps=1 --set eval.enabled=false --set \
+             cluster.listen=0.0.0.0:{port} --set cluster.http=127.0.0.1:0 --set 'run.dir={dir}' --progress plain"
         )
     };
     let log = |name: &str| scratch.path().join(name);

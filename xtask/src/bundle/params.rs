@@ -61,7 +61,8 @@ impl WrongKind {
     pub fn describe(self) -> &'static str {
         match self {
             Self::MisreadDigit => {
-                "one of the two digits is misread as another one, uniformly at random, and the response is consistent with the misreading"
+                "one of the two digits is misread as another one, uniformly at random, and the response is consistent \
+                 with the misreading"
             }
             Self::WrongResult => "the digits are read well, and the result is that of some other digits",
         }

@@ -43,12 +43,14 @@ fn render(dir: &Path, params: &Params, warmup: &[Item]) -> Result<String> {
     writeln!(out, "\n## How it was made")?;
     writeln!(
         out,
-        "`cargo run --release -p xtask -- bundle-data --mnist DIR --out assets/data` (docs/data.md says how to get DIR) gives the same bytes again. Parameters:"
+        "`cargo run --release -p xtask -- bundle-data --mnist DIR --out assets/data` (docs/data.md says how to get \
+         DIR) gives the same bytes again. Parameters:"
     )?;
     writeln!(out, "\n```json\n{}\n```", serde_json::to_string_pretty(params)?)?;
     writeln!(
         out,
-        "\nSynthetic label noise: the generator corrupts a warm-up label with probability {}, as follows: {}. By chance some of these still end in the right result; {wrong} of {} answers ({:.1} %) are wrong.",
+        "\nSynthetic label noise: the generator corrupts a warm-up label with probability {}, as follows: {}. By \
+         chance some of these still end in the right result; {wrong} of {} answers ({:.1} %) are wrong.",
         params.wrong_rate,
         params.wrong_kind.describe(),
         warmup.len(),

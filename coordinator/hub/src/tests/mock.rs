@@ -160,7 +160,8 @@ fn answer(request: &Request, files: Files, seen: &Mutex<Vec<String>>) -> Option<
     let link =
         if path.ends_with("?recursive=true") { "Link: <http://127.0.0.1:9/t?cursor=2>; rel=\"next\"\r\n" } else { "" };
     let head = format!(
-        "HTTP/1.1 {status}\r\n{link}Content-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
+        "HTTP/1.1 {status}\r\n{link}Content-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: \
+         close\r\n\r\n",
         body.len(),
         blake3::hash(body.as_bytes()).to_hex()
     );

@@ -52,7 +52,11 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
             .take_if(|m| m.config.family.arithmetic == Arithmetic::Library && m.config.listed.is_none())
             .is_some()
         {
-            plan.notes.push("model.path: memory is not estimated, because this family's sizes are read from its weights; download them first".to_owned());
+            plan.notes.push(
+                "model.path: memory is not estimated, because this family's sizes are read from its weights; download \
+                 them first"
+                    .to_owned(),
+            );
         }
     }
     if reached && !found.config.data.train.is_empty() {
@@ -78,7 +82,8 @@ fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
             let described = found.model.is_some() && !dir.join("tokenizer.json").exists() && !holds_weights(dir);
             match described {
                 true => plan.notes.push(format!(
-                    "model.path: {} holds neither tokenizer.json nor weights: its shapes can be planned, but a run needs both",
+                    "model.path: {} holds neither tokenizer.json nor weights: its shapes can be planned, but a run \
+                     needs both",
                     dir.display()
                 )),
                 false => plan.mistakes.push(format!("model.path: {e}")),

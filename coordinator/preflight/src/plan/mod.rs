@@ -163,7 +163,8 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let share = quorum_core::footprint::SERVER_SHARE;
         let model = text::bytes(shapes.elements * demand.panel_bytes);
         plan.notes.push(format!(
-            "vLLM needs --gpu-memory-utilization {share}, which --engine-launch adds. Its own RAM is not counted here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
+            "vLLM needs --gpu-memory-utilization {share}, which --engine-launch adds. Its own RAM is not counted \
+             here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
         ));
     }
     plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));

@@ -40,7 +40,8 @@ pub(super) fn remedies(
         TrainSection { freeze: Vec::new(), precision: Precision::Bf16, checkpointing: true, lora, ..train.clone() };
     let small = Demand { lanes: 1, prompts_per_lease: 1, micro_batch_tokens: demand.max_new_tokens, ..alone };
     let all = format!(
-        "--workers 1, train.lora.rank={} train.precision=bf16 train.checkpointing=true learner.lanes=1 cluster.prompts_per_lease=1 train.micro_batch_tokens={}",
+        "--workers 1, train.lora.rank={} train.precision=bf16 train.checkpointing=true learner.lanes=1 \
+         cluster.prompts_per_lease=1 train.micro_batch_tokens={}",
         least.lora.rank, small.micro_batch_tokens
     );
     out.extend(estimate(all, &least, &small, workers.min(1)));

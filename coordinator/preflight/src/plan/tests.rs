@@ -65,7 +65,8 @@ fn published_models_have_their_published_sizes() {
 
 #[test]
 fn a_plan_fits_the_terminal() {
-    let long = "optim.learning_rate = 1e-6 is low for a model of 1.2 M parameters; typical values are 1e-5 to 1e-4, as in docs/plan.md";
+    let long = "optim.learning_rate = 1e-6 is low for a model of 1.2 M parameters; typical values are 1e-5 to 1e-4, \
+                as in docs/plan.md";
     let quoted = "run.toml is not valid TOML: expected a value here\n  |\n1 | [run\n  |     ^";
     let plan = Plan { notes: vec![long.into()], mistakes: vec![long.into(), quoted.into()], ..Plan::default() };
     for width in [50, 80] {

@@ -38,7 +38,8 @@ pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
         let tokens = processor.encode_text(name)?.len() + FRAME_TOKENS;
         if tokens > most {
             return unfit(format!(
-                "--choices: `{name}` does not fit in a response of {most} tokens; shorten it, or --set rollout.max_new_tokens={tokens}"
+                "--choices: `{name}` does not fit in a response of {most} tokens; shorten it, or --set \
+                 rollout.max_new_tokens={tokens}"
             ));
         }
     }

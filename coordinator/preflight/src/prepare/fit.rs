@@ -16,8 +16,8 @@ pub fn lacking(c: &RunConfig) -> Option<String> {
     };
     let or = |path: &str, none: &str| if path.is_empty() { none.to_owned() } else { word(path).into_owned() };
     Some(format!(
-        "{missing}{given}; run: quorum train --model {} --data {} (a Hugging Face checkpoint directory, and a file or directory \
-         of questions; the bundled model and data are --preset digits)",
+        "{missing}{given}; run: quorum train --model {} --data {} (a Hugging Face checkpoint directory, and a file or \
+         directory of questions; the bundled model and data are --preset digits)",
         or(model, "DIR"),
         or(data, "PATH")
     ))
@@ -83,7 +83,8 @@ pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<Stri
     for (key, limit) in limits {
         if *limit as usize >= positions {
             notes.push(format!(
-                "responses of at most {max_response} tokens instead of {limit}: the model has {positions} positions, for prompt and response ({key})"
+                "responses of at most {max_response} tokens instead of {limit}: the model has {positions} positions, \
+                 for prompt and response ({key})"
             ));
             *limit = max_response;
         }

@@ -95,7 +95,10 @@ impl<'a> Ruler<'a> {
             return Some(format!("the prompt has {prompt} tokens, more than rollout.max_prompt_tokens = {limit}"));
         }
         (prompt + response > positions).then(|| {
-            format!("the prompt has {prompt} tokens, the response up to {response}; together they exceed the model's {positions} positions (a lower rollout.max_new_tokens leaves more room)")
+            format!(
+                "the prompt has {prompt} tokens, the response up to {response}; together they exceed the model's \
+                 {positions} positions (a lower rollout.max_new_tokens leaves more room)"
+            )
         })
     }
 

@@ -58,7 +58,8 @@ pub fn is_biased(c: &RunConfig) -> bool {
 }
 
 /// The warning printed if `is_biased` is true.
-pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of the whole one: the policy gradient is biased";
+pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of \
+                          the whole one: the policy gradient is biased";
 
 /// What the user asked for.
 #[derive(Debug, Clone, Default)]

@@ -30,7 +30,8 @@ impl Stored {
     fn of_other(&self, what: &str) -> PrepareError {
         let dir = quorum_core::shell::path(&self.path);
         PrepareError::Unfit(format!(
-            "{dir} holds unfinished work with {what}; repeat the original command to finish it, or remove that directory to start over"
+            "{dir} holds unfinished work with {what}; repeat the original command to finish it, or remove that \
+             directory to start over"
         ))
     }
 }
@@ -86,7 +87,8 @@ pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
     let older = format!("the ledger of {} is older than the rest of the run: it ends at step {steps}", dir.display());
     if !later.is_empty() {
         return Err(PrepareError::Unfit(format!(
-            "{older}, and checkpoints/ has {}. Put the newest {LEDGER} back together with its {LEDGER}-wal, or move these checkpoints away to do their steps again",
+            "{older}, and checkpoints/ has {}. Put the newest {LEDGER} back together with its {LEDGER}-wal, or move \
+             these checkpoints away to do their steps again",
             later.join(", ")
         )));
     }
@@ -143,7 +145,8 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
         false => String::new(),
     };
     Err(PrepareError::Unfit(format!(
-        "run {} was started with another configuration; different: {}{why}{way}. Resume it without these settings, or start a new run",
+        "run {} was started with another configuration; different: {}{why}{way}. Resume it without these settings, or \
+         start a new run",
         stored.path.display(),
         keys.join(", ")
     )))

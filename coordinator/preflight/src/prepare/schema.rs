@@ -24,7 +24,8 @@ pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
         ),
         (
             uses_labels,
-            "with --schema, labels are columns of the data; remove data.train_labels, and train on them with --set objective.kind=sft",
+            "with --schema, labels are columns of the data; remove data.train_labels, and train on them with --set \
+             objective.kind=sft",
         ),
     ];
     match mistakes.into_iter().find(|(is_made, _)| *is_made) {

@@ -13,11 +13,13 @@ pub(super) fn fit_thought(config: &mut RunConfig, processor: &Processor) -> Opti
     let is_special = |ids: Vec<u32>| ids.len() == 1 && processor.decode(&ids, true).is_ok_and(|text| text.is_empty());
     if processor.encode_text(close).is_ok_and(is_special) {
         return Some(format!(
-            "{close} is a special token and is missing from decoded responses, so answers in unfinished thoughts count; mark it \"special\": false in tokenizer.json"
+            "{close} is a special token and is missing from decoded responses, so answers in unfinished thoughts \
+             count; mark it \"special\": false in tokenizer.json"
         ));
     }
     config.vote.open_thought = true;
     Some(format!(
-        "the chat template opens a thought: a response has no answer unless it reaches {close} within rollout.max_new_tokens"
+        "the chat template opens a thought: a response has no answer unless it reaches {close} within \
+         rollout.max_new_tokens"
     ))
 }

@@ -32,7 +32,8 @@ pub(crate) fn fit_tiles(c: &mut RunConfig, processor: &Processor, data: &Dataset
     }
     let most = records.into_iter().flatten().max().filter(|&most| most > 1)?;
     Some(format!(
-        "tiling costs up to {most} passes of the vision tower for each image, even a small one; --set data.tiles=false takes one pass and sees less detail, and data.max_tiles sets a limit"
+        "tiling costs up to {most} passes of the vision tower for each image, even a small one; --set \
+         data.tiles=false takes one pass and sees less detail, and data.max_tiles sets a limit"
     ))
 }
 

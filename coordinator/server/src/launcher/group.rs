@@ -163,7 +163,8 @@ mod tests {
         assert_eq!(
             lines(Transport::Nccl, "cuda:0,cuda:1"),
             [0, 1].map(|r| format!(
-                "learner-{r} /x/learner --coordinator u --id learner-{r} --threads 3 --device cuda:{r} --rank {r} --world 2"
+                "learner-{r} /x/learner --coordinator u --id learner-{r} --threads 3 --device cuda:{r} --rank {r} \
+                 --world 2"
             ))
         );
     }

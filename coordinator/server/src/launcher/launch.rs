@@ -15,22 +15,26 @@ pub struct Launch {
 /// Why the processes cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
-    #[error("{program} is not beside {own}; keep all three executables in one folder, as `cargo build --release` and installing the package `quorum` do", program = .program, own = .own.display())]
+    #[error("{program} is not beside {own}; keep all three executables in one folder, as `cargo build --release` and \
+             installing the package `quorum` do", program = .program, own = .own.display())]
     NoSibling { program: &'static str, own: PathBuf },
     #[error("cannot find this executable's own path: {0}")]
     OwnPath(std::io::Error),
     #[error("cannot start the launcher's thread: {0}")]
     Thread(std::io::Error),
     #[error(
-        "learner.ranks = {ranks} needs a learner with feature {feature}, this one was built with: {built}; build it with: {build}; or use --set learner.backend=torch"
+        "learner.ranks = {ranks} needs a learner with feature {feature}, this one was built with: {built}; build it \
+         with: {build}; or use --set learner.backend=torch"
     )]
     Feature { ranks: u32, feature: &'static str, built: String, build: &'static str },
     #[error(
-        "learner ranks on one machine are started by mpirun, which is not on PATH: install it, e.g. apt-get install openmpi-bin"
+        "learner ranks on one machine are started by mpirun, which is not on PATH: install it, e.g. apt-get install \
+         openmpi-bin"
     )]
     NoMpirun,
     #[error(
-        "learner.ranks = {ranks} on GPUs needs one device per rank, and --learner-device, or else --device, names {devices}"
+        "learner.ranks = {ranks} on GPUs needs one device per rank, and --learner-device, or else --device, names \
+         {devices}"
     )]
     Devices { ranks: u32, devices: String },
     #[error("--device {devices} is not for this {program}: {reason}")]

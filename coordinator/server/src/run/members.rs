@@ -9,8 +9,8 @@ use quorum_scheduler::{Beat, Formation, Meeting, Member, Refusal};
 const LEFT: &str = "left";
 
 /// The warning for a run whose workers use vLLM or SGLang.
-pub const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its log-probs, and the run is not bitwise \
-                      reproducible";
+pub const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its \
+                          log-probs, and the run is not bitwise reproducible";
 
 impl Actor {
     pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {

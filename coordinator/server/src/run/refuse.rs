@@ -62,7 +62,10 @@ fn sentence(step: u64, refused: &[v1::RefusedGroup], stored: &[v1::GroupMsg], di
     let set = of(prompt_index).map_or("", |g| g.instruction_set.as_str());
     let groups = quorum_core::text::count(refused.len() as u64, "group");
     format!(
-        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {prompt_index}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then run quorum resume {dir} (the groups were dropped and are sampled again)",
+        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats \
+         (slot {prompt_index}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is \
+         0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that \
+         worker and of the learner, then run quorum resume {dir} (the groups were dropped and are sampled again)",
         step + 1,
         named.join(", ")
     )

@@ -141,7 +141,8 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
     let most = rollback::MOST;
     let rate = rollback::rate_factor(n);
     format!(
-        "sentinel: rolled back to {to} ({n} of at most {most}); training continues at {rate} times the learning rate{gate}"
+        "sentinel: rolled back to {to} ({n} of at most {most}); training continues at {rate} times the learning \
+         rate{gate}"
     )
 }
 
@@ -170,8 +171,9 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
             };
             let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
             format!(
-                "the last good checkpoint is that of step {steps}; start a new run from it with: quorum export {run} --step {steps} --to \
-                 {to} && quorum train --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
+                "the last good checkpoint is that of step {steps}; start a new run from it with: quorum export {run} \
+                 --step {steps} --to {to} && quorum train --config {run}/config.resolved.toml --model {to} --set \
+                 run.dir={mirror}{slower}"
             )
         }
         None => format!(

@@ -16,11 +16,13 @@ pub enum ListenError {
     #[error("{key} = \"{address}\" is no address: {reason}; give HOST:PORT, e.g. 127.0.0.1:7070")]
     Address { key: &'static str, address: String, reason: String },
     #[error(
-        "{key} = \"{address}\" is not a loopback address: set cluster.tls_cert, cluster.tls_key and cluster.token_file (`quorum certs DIR` makes them), or allow it with --insecure"
+        "{key} = \"{address}\" is not a loopback address: set cluster.tls_cert, cluster.tls_key and \
+         cluster.token_file (`quorum certs DIR` makes them), or allow it with --insecure"
     )]
     Open { key: &'static str, address: String },
     #[error(
-        "port in use: cannot listen on {address}; stop what listens there, or choose another with --set {key}=127.0.0.1:PORT (0 = any)"
+        "port in use: cannot listen on {address}; stop what listens there, or choose another with --set \
+         {key}=127.0.0.1:PORT (0 = any)"
     )]
     InUse { key: &'static str, address: SocketAddr },
     #[error("cannot listen on {address} ({key}): {source}")]

@@ -30,7 +30,8 @@ use std::sync::Arc;
 
 /// The content security policy: only the dashboard's own files and data are loaded, whatever a question or an answer
 /// contains.
-pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src \
+                          'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 macro_rules! file {
     ($name:literal, $kind:literal) => {

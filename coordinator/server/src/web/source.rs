@@ -40,7 +40,8 @@ pub enum ApiError {
     #[error("the dashboard is busy: {READERS} reads of the ledger are under way; ask again")]
     Busy,
     #[error(
-        "{LISTENERS} listeners are connected, and no more are served: close pages that are open elsewhere, or ask for /api/v1/run from time to time instead"
+        "{LISTENERS} listeners are connected, and no more are served: close pages that are open elsewhere, or ask for \
+         /api/v1/run from time to time instead"
     )]
     Crowded,
     #[error("the API is read-only: use GET")]

@@ -116,7 +116,8 @@ pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRul
         let same = |its: &&Row| (&its.id, &its.image, &its.question) == (&ours.id, &ours.image, &ours.question);
         ensure!(
             by_row.get(&ours.row).is_some_and(same),
-            "{file} has no row {} with the id, image and question that it has in {}; give answers to the same data, or leave the option out",
+            "{file} has no row {} with the id, image and question that it has in {}; give answers to the same data, \
+             or leave the option out",
             ours.row,
             root.display()
         );
@@ -126,7 +127,8 @@ pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRul
         |row: &&Row| row.answer.is_none() && row.response.as_ref().is_some_and(|text| rule.answer(text).is_some());
     ensure!(
         rule.by_program() || 2 * rows.iter().filter(unread).count() <= rows.len(),
-        "most responses in {file} have no answer, though this run's rules find one; answer with the run's settings, such as --short-answers"
+        "most responses in {file} have no answer, though this run's rules find one; answer with the run's settings, \
+         such as --short-answers"
     );
     Ok(rows)
 }

@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 /// The judge's prompt for rows without a label, as published in docs/compare.md.
 fn unlabelled(question: &str, answer: &str) -> String {
     format!(
-        "Question:\n{question}\n\nProposed answer:\n{answer}\n\nIs the proposed answer correct? Reply with one word: Yes or No."
+        "Question:\n{question}\n\nProposed answer:\n{answer}\n\nIs the proposed answer correct? Reply with one word: \
+         Yes or No."
     )
 }
 

@@ -266,7 +266,8 @@ fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow
     let lacks = if checkpoints.is_empty() { "no checkpoint yet, and " } else { "" };
     ensure!(
         !labels.is_empty(),
-        "run {run} has {lacks}no pseudo-labels; only a teacher (--recipe adapt, --choices or teacher.samples) makes them before training, once it has answered everything"
+        "run {run} has {lacks}no pseudo-labels; only a teacher (--recipe adapt, --choices or teacher.samples) makes \
+         them before training, once it has answered everything"
     );
     Ok(Candidate::PseudoLabels(labels))
 }
@@ -298,7 +299,8 @@ fn warn_of_overlap(run: &RunConfig, records: &[Record]) -> HashSet<u64> {
     let rows = overlap::trained_on(run, records).inspect_err(unknown).unwrap_or_default();
     if let Some(first) = rows.iter().min() {
         notify(&format!(
-            "warning: the training data holds {} of {}, first row {first}; a gain on them need not carry over to new data",
+            "warning: the training data holds {} of {}, first row {first}; a gain on them need not carry over to new \
+             data",
             rows.len(),
             count(records.len() as u64, "held-out row")
         ));

@@ -45,7 +45,8 @@ impl Scorer {
             && let Some(Record { row, .. }) = records.iter().find(|record| of(record)[0].len() < 2)
         {
             bail!(
-                "--metric vqa needs every annotator's answer, but the label of row {row} has only one; name the column that lists them, with repeats: --set data.answer_column=NAME"
+                "--metric vqa needs every annotator's answer, but the label of row {row} has only one; name the \
+                 column that lists them, with repeats: --set data.answer_column=NAME"
             );
         }
         Ok(Self {

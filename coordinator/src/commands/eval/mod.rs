@@ -149,7 +149,8 @@ fn against(
     if let Some(before) = other.iter().flatten().next() {
         ensure!(
             before.samples == config.eval.samples,
-            "--against has {} responses per question, and this evaluation would have {}: the votes would not be comparable; --set eval.samples={0}",
+            "--against has {} responses per question, and this evaluation would have {}: the votes would not be \
+             comparable; --set eval.samples={0}",
             before.samples,
             config.eval.samples
         );

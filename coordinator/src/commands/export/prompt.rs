@@ -90,10 +90,11 @@ impl Pieces {
     /// For llama.cpp, which marks an image as `<__media…__>`.
     pub fn jinja(&self) -> String {
         self.filled(
-            "{% if messages[0].role == 'system' %}{{ @BEFORE_SYSTEM + messages[0].content + @AFTER_SYSTEM }}{% else %}{{ @HEAD }}{% endif %}\
-             {% for m in messages %}{% if m.role == 'user' %}{% if not m.content.startswith('<__media') %}{{ @BEFORE_TEXT }}{% endif %}\
-             {{ m.content | replace('__>', '__>' + @AFTER_IMAGE) }}{{ @TAIL }}\
-             {% elif m.role == 'assistant' %}{{ m.content + @BETWEEN_TURNS }}{% endif %}{% endfor %}",
+            "{% if messages[0].role == 'system' %}{{ @BEFORE_SYSTEM + messages[0].content + @AFTER_SYSTEM \
+             }}{% else %}{{ @HEAD }}{% endif %}{% for m in messages %}{% if m.role == 'user' %}{% if not \
+             m.content.startswith('<__media') %}{{ @BEFORE_TEXT }}{% endif %}{{ m.content | replace('__>', '__>' + \
+             @AFTER_IMAGE) }}{{ @TAIL }}{% elif m.role == 'assistant' %}{{ m.content + @BETWEEN_TURNS \
+             }}{% endif %}{% endfor %}",
         )
     }
 

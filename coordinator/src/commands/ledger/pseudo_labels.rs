@@ -87,7 +87,8 @@ impl Relabelled {
                 let differs = pseudo_label(&recorded) != pseudo_label(&teacher_answer);
                 ensure!(
                     !(same && differs && recorded.pool.is_some()),
-                    "row {row}: the recorded pseudo-label does not follow from the run's own rule: the ledger is of another version of Quorum"
+                    "row {row}: the recorded pseudo-label does not follow from the run's own rule: the ledger is of \
+                     another version of Quorum"
                 );
                 this.changed += u64::from(differs);
                 this.was.add(books, row, &recorded);

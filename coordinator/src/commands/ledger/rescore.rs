@@ -57,7 +57,8 @@ pub(super) fn rule(run_dir: &Path, set: &[String], options: &RescoreOptions) -> 
             || ["teacher.weights", "rollout.reward", "rollout.truncated"].contains(&key);
         ensure!(
             affects_rewards,
-            "--set {item}: only vote.…, pool.…, teacher.weights, rollout.reward and rollout.truncated affect the rewards of recorded groups"
+            "--set {item}: only vote.…, pool.…, teacher.weights, rollout.reward and rollout.truncated affect the \
+             rewards of recorded groups"
         );
     }
     let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
@@ -67,8 +68,8 @@ pub(super) fn rule(run_dir: &Path, set: &[String], options: &RescoreOptions) -> 
     let rule = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &set)?;
     ensure!(
         rule.rollout.reward != RewardSource::Command,
-        "rollout.reward_command is not run again: `show` and `export` give its recorded rewards, and `rescore --reward NAME` tries \
-         another reward"
+        "rollout.reward_command is not run again: `show` and `export` give its recorded rewards, and `rescore \
+         --reward NAME` tries another reward"
     );
     Ok(rule)
 }
@@ -103,11 +104,13 @@ fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
     let reads_anew = read(own) != read(requested);
     ensure!(
         !(reads_anew && own.teacher.votes()),
-        "of the teacher's answers only the votes are kept: vote.rules, vote.extract, vote.notation and rollout.truncated cannot be changed for this run"
+        "of the teacher's answers only the votes are kept: vote.rules, vote.extract, vote.notation and \
+         rollout.truncated cannot be changed for this run"
     );
     ensure!(
         !reads_anew || !(own.vote.by_program() || requested.vote.by_program()),
-        "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated cannot be changed"
+        "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated \
+         cannot be changed"
     );
     ensure!(
         own.data.choices.is_empty() || own.vote.notation == requested.vote.notation,
@@ -116,7 +119,8 @@ fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
     let reward = requested.rollout.reward.rule();
     ensure!(
         !(requested.imitates() && reward.reads_responses),
-        "rollout.reward = \"{}\" needs all responses, but the run keeps only one teacher response per question: `show` and `export` give the recorded rewards",
+        "rollout.reward = \"{}\" needs all responses, but the run keeps only one teacher response per question: \
+         `show` and `export` give the recorded rewards",
         reward.name
     );
     ensure!(

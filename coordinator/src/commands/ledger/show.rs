@@ -59,7 +59,8 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
     if entry.responses.is_none() {
         line!(
             out,
-            "\nthe texts, lengths and log-probs of the responses were dropped (checkpoint.texts_mb keeps more); votes and rewards are all there"
+            "\nthe texts, lengths and log-probs of the responses were dropped (checkpoint.texts_mb keeps more); votes \
+             and rewards are all there"
         );
     }
     for (i, answer) in entry.vote.answers().into_iter().enumerate() {

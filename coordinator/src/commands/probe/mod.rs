@@ -44,7 +44,8 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
     }
     ensure!(
         config.objective.kind.uses_rewards(),
-        "this objective.kind uses no votes: \"sft\" learns from worked responses, \"distillation\" from a teacher's token probabilities"
+        "this objective.kind uses no votes: \"sft\" learns from worked responses, \"distillation\" from a teacher's \
+         token probabilities"
     );
     let reward = config.rollout.reward.rule();
     ensure!(

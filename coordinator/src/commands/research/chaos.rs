@@ -58,7 +58,8 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
     let served = !run.engine_url.is_empty() || std::env::var_os("QUORUM_ENGINE_URL").is_some();
     ensure!(
         !served && run.device.iter().chain(&run.learner_device).all(|device| !device.contains("cuda")),
-        "runs on GPUs, or with inference servers, are not bitwise reproducible even without faults: use the CPU, with a small model"
+        "runs on GPUs, or with inference servers, are not bitwise reproducible even without faults: use the CPU, with \
+         a small model"
     );
     ensure!(
         run.resume.is_none(),

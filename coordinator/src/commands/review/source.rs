@@ -94,7 +94,8 @@ impl RunOnDisk {
                 )
             }
             None => format!(
-                "to train on the new labels, repeat the run's command with --known-labels {run} and another run directory"
+                "to train on the new labels, repeat the run's command with --known-labels {run} and another run \
+                 directory"
             ),
         }
     }

@@ -95,7 +95,8 @@ impl Local {
         let Checkpoint { config: model, processor, .. } = &checkpoint;
         ensure!(
             voter.is_start || model.family.arithmetic > Arithmetic::Library,
-            "{}: Quorum's own engine does not compute {} models; serve it with vLLM, and give --voter http://HOST:PORT/v1#MODEL",
+            "{}: Quorum's own engine does not compute {} models; serve it with vLLM, and give --voter \
+             http://HOST:PORT/v1#MODEL",
             about(),
             model.family.model_type
         );

@@ -102,7 +102,8 @@ impl Panel {
         };
         ensure!(
             !self.is_contrastive() || records.iter().any(is_captioned),
-            "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
+            "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to \
+             propose them"
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
         let mut keys = vec![VoterKey::default(); self.voters.len()];

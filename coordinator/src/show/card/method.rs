@@ -29,15 +29,16 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
     }
     if config.imitates() {
         return format!(
-            "Self-training: the model answered each question {} times, and was fine-tuned to give the best of these responses, judged {}.",
+            "Self-training: the model answered each question {} times, and was fine-tuned to give the best of these \
+             responses, judged {}.",
             config.teacher.samples,
             config.rollout.reward.rule().paid
         );
     }
     if config.objective.distils() {
         return format!(
-            "On-policy self-distillation: the model gave {} responses to each question from augmented images, and was trained to match the \
-             token probabilities of {} on the original images.",
+            "On-policy self-distillation: the model gave {} responses to each question from augmented images, and was \
+             trained to match the token probabilities of {} on the original images.",
             config.rollout.group_size,
             match config.objective.teacher_rate {
                 0.0 => "the start model",
@@ -48,13 +49,15 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
     }
     if config.objective.kind == ObjectiveKind::Dpo {
         return format!(
-            "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst were compared, rewarded {}.",
+            "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst \
+             were compared, rewarded {}.",
             config.rollout.group_size,
             config.rollout.reward.rule().paid
         );
     }
     format!(
-        "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each question, rewarded {}.",
+        "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each \
+         question, rewarded {}.",
         config.rollout.group_size,
         config.rollout.reward.rule().paid
     )
@@ -86,7 +89,8 @@ fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
     let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };
     if config.teacher.has_known_labels() {
         return format!(
-            "The model was {how} **a person's labels** where the data had any, and otherwise pseudo-labels from {source}.{pooled}"
+            "The model was {how} **a person's labels** where the data had any, and otherwise pseudo-labels from \
+             {source}.{pooled}"
         );
     }
     if config.teacher.has_voters() {
@@ -95,6 +99,7 @@ fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
         );
     }
     format!(
-        "Self-training: the model was {how} pseudo-labels from {source}: **no label of the training data was used**.{pooled}"
+        "Self-training: the model was {how} pseudo-labels from {source}: **no label of the training data was \
+         used**.{pooled}"
     )
 }

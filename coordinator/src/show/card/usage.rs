@@ -11,13 +11,15 @@ pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
         return gguf_usage(out, config, facts);
     }
     *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));
-    *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its system prompt as the \
-             default, and greedy decoding without penalties.\n\n";
+    *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its \
+             system prompt as the default, and greedy decoding without penalties.\n\n";
     if !facts.row_system.is_empty() {
-        *out += "Rows of the data had their own system messages, which you must pass yourself; `system` is the first of them.\n\n";
+        *out += "Rows of the data had their own system messages, which you must pass yourself; `system` is the first \
+                 of them.\n\n";
     }
     if !config.data.suffix.is_empty() {
-        *out += "`suffix` was added to every question in training and evaluation; without it the results below do not hold.\n\n";
+        *out += "`suffix` was added to every question in training and evaluation; without it the results below do not \
+                 hold.\n\n";
     }
     if !facts.adapter {
         let media = if facts.images { " --limit-mm-per-prompt '{\"image\": 4}'" } else { "" };
@@ -39,8 +41,8 @@ fn gguf_usage(out: &mut String, config: &RunConfig, facts: &Facts) {
         *out += &format!("**Warning:** {warning}.\n\n");
     }
     *out += &format!(
-        "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the run's system prompt and suffix. \
-         The results below were measured before the conversion.\n\n",
+        "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the run's system prompt and \
+         suffix. The results below were measured before the conversion.\n\n",
         fenced("text", &question(config))
     );
 }
@@ -71,7 +73,8 @@ fn example(config: &RunConfig, facts: &Facts) -> String {
         true => (
             "from peft import PeftModel\n",
             r#""BASE_MODEL""#,
-            "model.generation_config = model.generation_config.from_pretrained(path)\nmodel = PeftModel.from_pretrained(model, path)\n",
+            "model.generation_config = model.generation_config.from_pretrained(path)\nmodel = \
+             PeftModel.from_pretrained(model, path)\n",
         ),
         false => ("", "path", ""),
     };

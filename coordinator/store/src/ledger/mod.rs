@@ -47,7 +47,8 @@ pub enum LedgerError {
     #[error("ledger {path}: {reason}")]
     Sql { path: PathBuf, reason: String },
     #[error(
-        "ledger {path}: epoch {newest} has begun, this coordinator is of epoch {epoch}: another one has taken the run over"
+        "ledger {path}: epoch {newest} has begun, this coordinator is of epoch {epoch}: another one has taken the run \
+         over"
     )]
     Fenced { path: PathBuf, epoch: u64, newest: u64 },
     #[error("the ledger's writer has stopped: {0}")]

@@ -65,7 +65,8 @@ pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     match open(path, flags) {
         Err(e) if shut(&e) => {
             if std::fs::metadata(beside(path, "-wal")).is_ok_and(|m| m.len() > 0) {
-                let reason = "its newest commits are in the write-ahead log, which cannot be used in a directory that cannot be written; copy the run directory to one that can";
+                let reason = "its newest commits are in the write-ahead log, which cannot be used in a directory that \
+                              cannot be written; copy the run directory to one that can";
                 return Err(LedgerError::Sql { path: path.into(), reason: reason.into() });
             }
             open(&immutable(path), flags | OpenFlags::SQLITE_OPEN_URI).map_err(|e| explain(path, &e))

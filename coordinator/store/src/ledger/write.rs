@@ -78,8 +78,8 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
             insert(tx, sql, &[Text(key.as_bytes()), Text(value.as_bytes())], &[])?;
         }
         Write::Group { step, slot: index, prompt, version, samples, vote, rewards, worker, body } => {
-            let sql = "INSERT INTO groups (step, slot, prompt, version, samples, vote, rewards, worker, body_hash, hash, body) \
-                       VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)";
+            let sql = "INSERT INTO groups (step, slot, prompt, version, samples, vote, rewards, worker, body_hash, \
+                       hash, body) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)";
             let numbers =
                 [int(*step), i64::from(*index), int(*prompt), int(*version), i64::from(*samples)].map(Integer);
             let texts = [vote, rewards, worker].map(|t| Text(t.as_bytes()));
@@ -165,7 +165,8 @@ fn prune(tx: &Transaction<'_>, below: u64, keep: u64) -> rusqlite::Result<()> {
         if total > keep {
             // Rewrite the rows, because rows that shrink in place keep their pages.
             let sql = format!(
-                "REPLACE INTO groups ({GROUP}) SELECT {GROUP} FROM groups WHERE step >= ?1 AND step <= ?2 AND body IS NOT NULL"
+                "REPLACE INTO groups ({GROUP}) SELECT {GROUP} FROM groups WHERE step >= ?1 AND step <= ?2 AND body IS \
+                 NOT NULL"
             );
             tx.prepare_cached(&sql)?.execute(params![since, step])?;
             let value = (step + 1).to_string();

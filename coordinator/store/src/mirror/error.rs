@@ -12,11 +12,13 @@ pub enum MirrorError {
     )]
     NotBuilt,
     #[error(
-        "{place}: {action}: {reason}; are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for another server, AWS_ENDPOINT_URL set?"
+        "{place}: {action}: {reason}; are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for another \
+         server, AWS_ENDPOINT_URL set?"
     )]
     Store { place: Bucket, action: String, reason: String },
     #[error(
-        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; then run quorum resume {place} --run-dir DIR"
+        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; \
+         then run quorum resume {place} --run-dir DIR"
     )]
     Fenced { place: Bucket, own: u64, theirs: u64 },
     #[error("{place} holds run {theirs}, this is run {own}: choose another run.mirror, or remove what is there")]

@@ -119,7 +119,8 @@ impl Uploader {
                         Err(error) => {
                             metric::CHECKPOINT_FAILURES.with(["mirror"]).increment(1);
                             tracing::warn!(
-                                "run.mirror: {} was not copied: {error}; the run continues, the next checkpoint tries again",
+                                "run.mirror: {} was not copied: {error}; the run continues, the next checkpoint tries \
+                                 again",
                                 newest.name
                             );
                         }

@@ -70,15 +70,16 @@ pub fn none_usable(run_dir: &Path, step: u64, retained: &[CheckpointRow]) -> Str
     let whole = checked.iter().find(|(_, fault)| fault.as_ref().is_none_or(|f| f.weights_whole));
     let export = whole.map_or_else(String::new, |(row, _)| {
         format!(
-            "; the weights of {} are intact: `quorum export {} --to DIR --step {}` saves them, and a new run can start there",
+            "; the weights of {} are intact: `quorum export {} --to DIR --step {}` saves them, and a new run can \
+             start there",
             row.name,
             quorum_core::shell::path(run_dir),
             row.steps
         )
     });
     format!(
-        "no checkpoint can be used ({}), and step {} cannot be replayed because the tokens of its groups were pruned: put one of the directories \
-         back from a copy and resume, or start a new run{export}",
+        "no checkpoint can be used ({}), and step {} cannot be replayed because the tokens of its groups were pruned: \
+         put one of the directories back from a copy and resume, or start a new run{export}",
         all.join("; "),
         step + 1
     )

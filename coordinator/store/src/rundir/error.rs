@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 /// What can be wrong with a run directory.
 #[derive(Debug, thiserror::Error)]
 pub enum RunDirError {
-    #[error("run directory {path} already holds a run; resume with `quorum resume {path}`, or choose another run.dir with --out", path = quorum_core::shell::path(.0))]
+    #[error("run directory {path} already holds a run; resume with `quorum resume {path}`, or choose another run.dir \
+             with --out", path = quorum_core::shell::path(.0))]
     Taken(PathBuf),
     #[error("run directory {path} holds no run ({missing} is missing); start one with `--out {path}`", path = quorum_core::shell::path(.path))]
     NoRun { path: PathBuf, missing: &'static str },

@@ -144,7 +144,8 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
         if let Some(name) = presence.missing(dir) {
             let dir = dir.display();
             return lose(format!(
-                "run directory {dir} was removed or moved during the run ({name} is missing); put it back, or start a new run"
+                "run directory {dir} was removed or moved during the run ({name} is missing); put it back, or start a \
+                 new run"
             ));
         }
         match read(path) {

@@ -4,13 +4,15 @@ use super::{Form, unit};
 use crate::answer::pattern::{group, listed, pattern};
 use crate::answer::wide::spelt;
 
-const ORDINALS: &str = "first second third fourth fifth sixth seventh eighth ninth tenth eleventh twelfth thirteenth fourteenth \
-    fifteenth sixteenth seventeenth eighteenth nineteenth twentieth";
+const ORDINALS: &str = "first second third fourth fifth sixth seventh eighth ninth tenth eleventh twelfth thirteenth \
+                        fourteenth fifteenth sixteenth seventeenth eighteenth nineteenth twentieth";
 /// Words that change the meaning of a number, so that the sentence is not a plain count.
-const QUALIFIERS: &str = "not no never or and but plus minus than more fewer less least most except if half halves third thirds quarter \
-    quarters hundred thousand million billion trillion dozen pair pairs times each per too maybe";
+const QUALIFIERS: &str = "not no never or and but plus minus than more fewer less least most except if half halves \
+                          third thirds quarter quarters hundred thousand million billion trillion dozen pair pairs \
+                          times each per too maybe";
 /// Words that end the counted noun phrase.
-const AFTER_NOUN: &str = "in on at is are was were can that which with near under behind inside visible shown present here there total altogether";
+const AFTER_NOUN: &str = "in on at is are was were can that which with near under behind inside visible shown present \
+                          here there total altogether";
 
 /// Replaces a leading number word with digits.
 pub(super) fn in_digits(text: &str) -> String {

@@ -5,16 +5,20 @@ use super::Form;
 use crate::answer::pattern::{listed, pattern};
 
 /// Common surnames that are not everyday words and have none of the endings below.
-const SURNAMES: &str = "smith williams jones garcia miller davis thomas taylor moore martin lee harris clark lewis walker allen wright scott \
-    torres nguyen flores adams baker rivera campbell mitchell carter roberts phillips evans turner diaz parker cruz edwards collins reyes \
-    stewart morris morales murphy rogers ortiz morgan cooper bailey reed kelly howard ramos kim cox ward brooks james bennett hughes sanders \
-    patel myers ross foster powell jenkins perry russell sullivan fisher simmons graham wallace cole hayes ellis stevens murray marshall owens \
-    harper doe davies palmer holmes wagner weber meyer schmidt schneider fischer becker muller müller rossi silva santos dupont dubois novak \
-    cohen singh kumar sharma gupta khan ali wang li zhang liu chen yang huang zhao wu zhou wong chan tanaka suzuki sato";
+const SURNAMES: &str = "smith williams jones garcia miller davis thomas taylor moore martin lee harris clark lewis \
+                        walker allen wright scott torres nguyen flores adams baker rivera campbell mitchell carter \
+                        roberts phillips evans turner diaz parker cruz edwards collins reyes stewart morris morales \
+                        murphy rogers ortiz morgan cooper bailey reed kelly howard ramos kim cox ward brooks james \
+                        bennett hughes sanders patel myers ross foster powell jenkins perry russell sullivan fisher \
+                        simmons graham wallace cole hayes ellis stevens murray marshall owens harper doe davies palmer \
+                        holmes wagner weber meyer schmidt schneider fischer becker muller müller rossi silva santos \
+                        dupont dubois novak cohen singh kumar sharma gupta khan ali wang li zhang liu chen yang huang \
+                        zhao wu zhou wong chan tanaka suzuki sato";
 /// Epithets of well-known species that have none of the endings below.
-const EPITHETS: &str = "coli aureus elegans difficile melanogaster pylori sapiens erectus rex lupus cereus albicans thaliana rerio niger \
-    botulinum tetani jejuni faecium enterica mellifera aegypti gallus catus taurus carcharias sativa annuus vulpes neoformans perfringens \
-    anthracis pertussis trachomatis histolytica lamblia flavus fumigatus arabica rapa napus cepa latrans arctos caballus mydas";
+const EPITHETS: &str = "coli aureus elegans difficile melanogaster pylori sapiens erectus rex lupus cereus albicans \
+                        thaliana rerio niger botulinum tetani jejuni faecium enterica mellifera aegypti gallus catus \
+                        taurus carcharias sativa annuus vulpes neoformans perfringens anthracis pertussis trachomatis \
+                        histolytica lamblia flavus fumigatus arabica rapa napus cepa latrans arctos caballus mydas";
 
 /// `J. K. Rowling`, `J. Smith`, `E. coli`.
 pub(super) fn with_initials(text: &str) -> Option<Form> {

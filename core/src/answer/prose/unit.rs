@@ -6,12 +6,15 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The spellings of each unit, its name first.
-const UNITS: &str = "nm nanometer|mm millimeter 毫米|cm centimeter 厘米|dm decimeter 分米|m meter 米|km kilometer 千米 公里|in inch inches 英寸|\
-    ft foot feet 英尺|yd yard|mi mile 英里|ha hectare 公顷|acre|mg milligram 毫克|g gm gram gramme 克|kg kilo kilogram 千克 公斤|斤|t ton tonne 吨|lb|pound|\
-    oz ounce|ml milliliter 毫升|l liter 升|kl|gal gallon|pint|quart|ms millisecond|s sec second 秒|min minute 分钟|h hr hour 小时 个小时|day 天|\
-    week wk 周|month 个月|year yr 年 岁|mi/h mph|km/h kph kmh kmph|knot|rpm|ppm|° deg degree 度|°c c ℃ celsius 摄氏度|°f f ℉ fahrenheit|k kelvin|rad radian|\
-    % percent pct|$ usd dollar 美元|cent|€ eur euro|£ gbp|¥ yuan rmb yen 元|₹ rupee|n newton|kn|j joule|kj|cal calorie|kcal|w watt|kw kilowatt|kwh|\
-    v volt|a amp ampere|ohm ω omega|hz hertz|khz|mhz|ghz|pa pascal|kpa|mol mole|bit|byte|kb kilobyte|mb megabyte|gb gigabyte|tb terabyte|px pixel";
+const UNITS: &str = "nm nanometer|mm millimeter 毫米|cm centimeter 厘米|dm decimeter 分米|m meter 米|km kilometer 千米 公里|in \
+                     inch inches 英寸|ft foot feet 英尺|yd yard|mi mile 英里|ha hectare 公顷|acre|mg milligram 毫克|g gm gram \
+                     gramme 克|kg kilo kilogram 千克 公斤|斤|t ton tonne 吨|lb|pound|oz ounce|ml milliliter 毫升|l liter \
+                     升|kl|gal gallon|pint|quart|ms millisecond|s sec second 秒|min minute 分钟|h hr hour 小时 个小时|day \
+                     天|week wk 周|month 个月|year yr 年 岁|mi/h mph|km/h kph kmh kmph|knot|rpm|ppm|° deg degree 度|°c c ℃ \
+                     celsius 摄氏度|°f f ℉ fahrenheit|k kelvin|rad radian|% percent pct|$ usd dollar 美元|cent|€ eur euro|£ \
+                     gbp|¥ yuan rmb yen 元|₹ rupee|n newton|kn|j joule|kj|cal calorie|kcal|w watt|kw kilowatt|kwh|v \
+                     volt|a amp ampere|ohm ω omega|hz hertz|khz|mhz|ghz|pa pascal|kpa|mol mole|bit|byte|kb kilobyte|mb \
+                     megabyte|gb gigabyte|tb terabyte|px pixel";
 /// Generic words that are compatible with any counted noun.
 const GENERIC: &str = "unit item object thing piece total altogether each only respectively";
 

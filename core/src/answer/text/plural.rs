@@ -27,13 +27,16 @@ const IRREGULAR: [(&str, &str); 21] = [
 ];
 
 /// Singulars that look like plurals, and those whose plural in "es" is not covered by `ENDINGS`.
-const SINGULARS: &str = "yes this his has was does its news series species gas lens canvas atlas bias alias pancreas ananas christmas texas paris mars \
-    iris axis tennis ibis mantis trellis pelvis thermos rhinoceros chili chilli ramen omen amen yemen abdomen specimen stamen lumen";
+const SINGULARS: &str = "yes this his has was does its news series species gas lens canvas atlas bias alias pancreas \
+                         ananas christmas texas paris mars iris axis tennis ibis mantis trellis pelvis thermos \
+                         rhinoceros chili chilli ramen omen amen yemen abdomen specimen stamen lumen";
 
 /// Singulars that only take "s", although their plural has one of the endings below.
-const TAKE_S: &str = "cookie brownie smoothie veggie movie pie tie lie die necktie bowtie hoodie beanie selfie zombie calorie collie magpie prairie goalie \
-    budgie birdie rookie hoagie onesie toe hoe doe foe roe aloe sloe floe oboe canoe mistletoe quiche brioche ganache ceviche niche cache ache headache \
-    mustache moustache avalanche porsche mousse crevasse axe pickaxe use fuse muse excuse abuse hypotenuse menu emu gnu tofu tutu guru yuzu tiramisu cpu gpu";
+const TAKE_S: &str = "cookie brownie smoothie veggie movie pie tie lie die necktie bowtie hoodie beanie selfie zombie \
+                      calorie collie magpie prairie goalie budgie birdie rookie hoagie onesie toe hoe doe foe roe aloe \
+                      sloe floe oboe canoe mistletoe quiche brioche ganache ceviche niche cache ache headache mustache \
+                      moustache avalanche porsche mousse crevasse axe pickaxe use fuse muse excuse abuse hypotenuse \
+                      menu emu gnu tofu tutu guru yuzu tiramisu cpu gpu";
 
 /// Endings with their replacement; the first that matches applies.
 const ENDINGS: [(&str, &str); 29] = [

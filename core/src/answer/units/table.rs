@@ -15,30 +15,36 @@ pub(super) enum Class {
 }
 
 /// Words that are units wherever they follow a value; a plural -s or -es is understood.
-const UNITS: &str = "mm cm dm km meter metre millimeter millimetre centimeter centimetre kilometer kilometre inch foot feet ft yard mile mph \
-    kmh kmph second sec minute min hour hr day week month year yr kg mg gm gram kilogram pound lb degree deg unit square \
-    cubic sq liter litre acre hectare gallon percent percentage pct per";
+const UNITS: &str = "mm cm dm km meter metre millimeter millimetre centimeter centimetre kilometer kilometre inch \
+                     foot feet ft yard mile mph kmh kmph second sec minute min hour hr day week month year yr kg mg gm \
+                     gram kilogram pound lb degree deg unit square cubic sq liter litre acre hectare gallon percent \
+                     percentage pct per";
 /// Units that only the wide notation recognises outside `\text{…}`.
-const MORE_UNITS: &str = "nm in yd mi kph knot ms gramme tonne ton ounce oz radian rad celsius fahrenheit kelvin squared cubed ml kl milliliter \
-    millilitre ha pint quart cup newton joule kj watt kw kwh volt amp ampere ohm hertz hz khz mhz ghz pascal pa kpa mol mole \
-    coulomb tesla farad henry calorie cal kcal bit byte kb mb gb tb dollar cent euro usd eur gbp yuan rmb rupee pixel px \
-    point pt mark";
+const MORE_UNITS: &str = "nm in yd mi kph knot ms gramme tonne ton ounce oz radian rad celsius fahrenheit kelvin \
+                          squared cubed ml kl milliliter millilitre ha pint quart cup newton joule kj watt kw kwh volt \
+                          amp ampere ohm hertz hz khz mhz ghz pascal pa kpa mol mole coulomb tesla farad henry calorie \
+                          cal kcal bit byte kb mb gb tb dollar cent euro usd eur gbp yuan rmb rupee pixel px point pt \
+                          mark";
 /// Counted nouns and filler words that cannot be recognised by a plural ending.
-const COUNTED: &str = "people person children child men man women woman student item object apple ball cube block tile book coin way time total \
-    altogether each piece number sheep fish mice geese teeth vertices vertex side edge face term digit car cat dog bird \
-    figure shape of the a an in about approximately respectively";
+const COUNTED: &str = "people person children child men man women woman student item object apple ball cube block \
+                       tile book coin way time total altogether each piece number sheep fish mice geese teeth vertices \
+                       vertex side edge face term digit car cat dog bird figure shape of the a an in about \
+                       approximately respectively";
 /// Letters that are units after a bare number and a space or slash.
 const LETTERS: &[&str] = &["m", "g", "s", "h", "l", "t", "L", "N", "V", "A", "W", "J", "K", "F", "C", "T", "H"];
 /// Words that change the meaning of a number.
-const QUALIFIERS: &str = "more fewer less increase increased decrease decreased rise fall drop growth decline reduction loss profit gain discount \
-    off surplus deficit north south east west northeast northwest southeast southwest northward southward eastward westward \
-    up down upward upwards downward downwards left right forward forwards backward backwards above below over under even odd \
-    prime before after ago later earlier ahead behind early late clockwise counterclockwise anticlockwise am pm bc ad bce ce \
-    hundred thousand million billion trillion dozen half halves third quarter tenth hundredth thousandth older younger \
-    taller shorter faster slower higher lower greater smaller larger longer wider heavier lighter cheaper warmer colder \
-    hotter minimum maximum min max least most remainder negative positive red blue green yellow black white orange purple \
-    pink brown gray grey boy girl male female win lose defeat victory head tail remaining extra additional true false yes no \
-    not only 万 亿 千 百 十 上午 下午 早上 晚上 公元前";
+const QUALIFIERS: &str = "more fewer less increase increased decrease decreased rise fall drop growth decline \
+                          reduction loss profit gain discount off surplus deficit north south east west northeast \
+                          northwest southeast southwest northward southward eastward westward up down upward upwards \
+                          downward downwards left right forward forwards backward backwards above below over under \
+                          even odd prime before after ago later earlier ahead behind early late clockwise \
+                          counterclockwise anticlockwise am pm bc ad bce ce hundred thousand million billion trillion \
+                          dozen half halves third quarter tenth hundredth thousandth older younger taller shorter \
+                          faster slower higher lower greater smaller larger longer wider heavier lighter cheaper \
+                          warmer colder hotter minimum maximum min max least most remainder negative positive red blue \
+                          green yellow black white orange purple pink brown gray grey boy girl male female win lose \
+                          defeat victory head tail remaining extra additional true false yes no not only 万 亿 千 百 十 上午 \
+                          下午 早上 晚上 公元前";
 /// Characters that Chinese units and measure words are made of.
 const HAN: &str = "平方立厘毫分米千公里尺寸斤克吨升小时钟秒天日周月年岁度个只条本张把块元角颗粒头匹件套双对层组种位名人次倍辆支枝棵朵点页题户根瓶杯箱袋座间台艘架段道场轮页行列盒包碗盘";
 

@@ -86,7 +86,10 @@ mod tests {
 
     #[test]
     fn comments_belong_to_what_follows_them() {
-        let source = "//! File.\n\n/// A section\n/// of two lines.\n#[derive(Debug)]\npub struct S {\n    /// One\n    /// key.\n    #[serde(default)]\n    pub one: a::B,\n    pub two: u32,\n}\n\nimpl S {\n    /// Not a key.\n    pub fn three(&self) {}\n}\n\n/// Choice.\npub enum B {\n    /// First.\n    #[default]\n    FirstIfNone,\n}\n";
+        let source = "//! File.\n\n/// A section\n/// of two lines.\n#[derive(Debug)]\npub struct S {\n    /// \
+                      One\n    /// key.\n    #[serde(default)]\n    pub one: a::B,\n    pub two: u32,\n}\n\nimpl S \
+                      {\n    /// Not a key.\n    pub fn three(&self) {}\n}\n\n/// Choice.\npub enum B {\n    /// \
+                      First.\n    #[default]\n    FirstIfNone,\n}\n";
         let all = types(source);
         assert_eq!(all.len(), 2);
         let s = &all["S"];

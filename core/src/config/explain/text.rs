@@ -121,14 +121,14 @@ pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError
 /// Generates docs/configuration.md.
 pub fn reference() -> String {
     let mut out = String::from(
-        "# Configuration keys\n\n\
-         <!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. -->\n\n\
-         Later sources override earlier ones: the defaults, `--preset`, `--config FILE.toml`, `--recipe`, `--short-answers`, the environment variable \
-         `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, and `--set KEY=VALUE`. `quorum config` prints the result, and \
-         `quorum config --explain KEY` describes one key with its allowed values.\n\n\
-         Defaults follow the MM-UPT paper, or its code where the paper is silent. The exceptions are nucleus sampling, which is off, and \
-         `data.min_pixels`, `data.max_pixels` and `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`.\n\n\
-         Keys that are part of the run's *digest* cannot change on resume.\n",
+        "# Configuration keys\n\n<!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. \
+         -->\n\nLater sources override earlier ones: the defaults, `--preset`, `--config FILE.toml`, `--recipe`, \
+         `--short-answers`, the environment variable `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, \
+         and `--set KEY=VALUE`. `quorum config` prints the result, and `quorum config --explain KEY` describes one key \
+         with its allowed values.\n\nDefaults follow the MM-UPT paper, or its code where the paper is silent. The \
+         exceptions are nucleus sampling, which is off, and `data.min_pixels`, `data.max_pixels` and \
+         `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`.\n\nKeys that are part of \
+         the run's *digest* cannot change on resume.\n",
     );
     for section in sections() {
         let _ = writeln!(

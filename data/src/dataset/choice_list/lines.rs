@@ -10,8 +10,8 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '，'];
 
 const ID_COLUMNS: &str = "id index idx no nr number code # classid labelid categoryid classindex wnid synset mid";
 /// The most likely name first.
-const NAME_COLUMNS: &str = "displayname name names classname labelname categoryname label labels class classes category \
-                            categories answer answers choice choices description";
+const NAME_COLUMNS: &str = "displayname name names classname labelname categoryname label labels class classes \
+                            category categories answer answers choice choices description";
 const SYNONYM_COLUMNS: &str = "synonym synonyms alias aliases";
 
 fn rank(columns: &str, cell: &str) -> Option<usize> {

@@ -188,7 +188,12 @@ fn no_error_quotes_a_long_input_whole() {
 #[test]
 fn columns_that_nobody_reads_hold_anything() {
     assert_eq!(first(&open(&case("strange.parquet")).unwrap()), ("<image>q", 1, None));
-    let data = file("x.jsonl", "{\"question\": \"a\", \"image\": \"a.png\", \"score\": NaN, \"x\": 1e999, \"y\": [-Infinity]}\n{\"question\": \"b\", \"image\": \"a.png\", \"answer\": NaN}\n").unwrap();
+    let data = file(
+        "x.jsonl",
+        "{\"question\": \"a\", \"image\": \"a.png\", \"score\": NaN, \"x\": 1e999, \"y\": \
+         [-Infinity]}\n{\"question\": \"b\", \"image\": \"a.png\", \"answer\": NaN}\n",
+    )
+    .unwrap();
     assert_eq!(questions(&data), [("<image>a", 1, None)]);
     assert_eq!(data.skipped_rows()[0].reason, "column `answer` holds NaN instead of a number");
     let nan = case("nan2.jsonl");
@@ -222,7 +227,8 @@ fn tables_of_spreadsheets() {
 
 #[test]
 fn lists_and_lines_of_json() {
-    let list = "[\n {\"question\": \"a\", \"image\": \"a.png\"},\n {\"question\": \"b\",\n  \"image\": \"b.png\"},\n {\"question\": \"c\", \"image\": \"a.png\"}\n]\n";
+    let list = "[\n {\"question\": \"a\", \"image\": \"a.png\"},\n {\"question\": \"b\",\n  \"image\": \"b.png\"},\n \
+                {\"question\": \"c\", \"image\": \"a.png\"}\n]\n";
     for name in ["x.json", "x.jsonl"] {
         let data = file(name, list).unwrap();
         assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 2]);

@@ -147,7 +147,8 @@ fn splits_go_by_their_exact_names() {
 
 #[test]
 fn a_card_names_subsets_for_downloads_and_directories_alike() {
-    let card = "---\nconfigs:\n- config_name: easy\n  data_files:\n  - split: test\n    path: a*\n- config_name: hard\n  data_files: b.csv\n---\n";
+    let card = "---\nconfigs:\n- config_name: easy\n  data_files:\n  - split: test\n    path: a*\n- config_name: \
+                hard\n  data_files: b.csv\n---\n";
     let dir = tempfile::tempdir().unwrap();
     let files = ["README.md", "a.csv", "b.csv"].map(String::from);
     for (name, text) in files.iter().zip([card, "question\nA", "question\nB"]) {

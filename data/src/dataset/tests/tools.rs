@@ -18,10 +18,12 @@ pub(super) fn labels(data: &Dataset) -> Vec<&str> {
 fn every_spelling_of_a_conversation_gives_the_same_record() {
     for cell in [
         json!(
-            "[{'role': 'system', 'content': 'S'}, {'role': 'user', 'content': '<image>Q'}, {'role': 'assistant', 'content': \"it's\"}]"
+            "[{'role': 'system', 'content': 'S'}, {'role': 'user', 'content': '<image>Q'}, {'role': 'assistant', \
+             'content': \"it's\"}]"
         ),
         json!(
-            "[{'content': 'S', 'role': 'system'}\n {'content': array([{'text': None, 'type': 'image'},\n {'text': 'Q', 'type': 'text'}], dtype=object), 'role': 'user'}]"
+            "[{'content': 'S', 'role': 'system'}\n {'content': array([{'text': None, 'type': 'image'},\n {'text': \
+             'Q', 'type': 'text'}], dtype=object), 'role': 'user'}]"
         ),
         json!({"from": ["system", "human", "gpt"], "value": ["S", "Q", "A"]}),
         json!(

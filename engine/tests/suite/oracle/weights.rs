@@ -71,7 +71,8 @@ fn check_supported(config: &ModelConfig) -> Result<(), EngineError> {
         return Ok(());
     }
     Err(EngineError::Shape(format!(
-        "the candle reference cannot run this {} configuration; use a checkpoint of qwen2_5_vl or qwen2 without rope scaling, or the cpu backend",
+        "the candle reference cannot run this {} configuration; use a checkpoint of qwen2_5_vl or qwen2 without rope \
+         scaling, or the cpu backend",
         config.family.model_type
     )))
 }

@@ -18,12 +18,13 @@ pub(super) fn refuse(c: &Object) -> Result<(), ModelError> {
     };
     let way = match method.as_str() {
         "bitsandbytes" => {
-            "load it in Python, call model.dequantize(), delete quantization_config from model.config and save_pretrained(DIR), or \
-             take the checkpoint in bf16 it was made of"
+            "load it in Python, call model.dequantize(), delete quantization_config from model.config and \
+             save_pretrained(DIR), or take the checkpoint in bf16 it was made of"
         }
         _ => {
-            "take the checkpoint in bf16, f16 or f32 that it was made of (usually the same name without the ending -GPTQ, -AWQ, -FP8, -bnb-4bit, …); \
-             of quantised weights only GGUF files of text models are read, by `quorum import`"
+            "take the checkpoint in bf16, f16 or f32 that it was made of (usually the same name without the ending \
+             -GPTQ, -AWQ, -FP8, -bnb-4bit, …); of quantised weights only GGUF files of text models are read, by \
+             `quorum import`"
         }
     };
     Err(c.error(key, format!("says that the weights are quantised ({method}), which is not supported; {way}")))

@@ -125,7 +125,8 @@ fn scaling(s: &Object, max_positions: usize) -> Result<RopeScaling, ModelError> 
         Some(other) => Err(s.error(
             key,
             format!(
-                "is {other:?}, which is not supported (default, dynamic, linear, llama3 and yarn are); use another checkpoint"
+                "is {other:?}, which is not supported (default, dynamic, linear, llama3 and yarn are); use another \
+                 checkpoint"
             ),
         )),
     }

@@ -29,13 +29,15 @@ pub(super) fn refuse(c: &Object, decoder: &Decoder, num_layers: usize, max_posit
         Some(window) => Err(c.error(
             key,
             format!(
-                "lets layers attend within a sliding window of {window} tokens, which is not supported; if no prompt with its answer is longer, \
-                 set max_position_embeddings (now {max_positions}) to {window}, else use a checkpoint with full attention"
+                "lets layers attend within a sliding window of {window} tokens, which is not supported; if no prompt \
+                 with its answer is longer, set max_position_embeddings (now {max_positions}) to {window}, else use a \
+                 checkpoint with full attention"
             ),
         )),
         None => Err(c.error(
             key,
-            "names sliding layers, but use_sliding_window and sliding_window give them no window; use a checkpoint with full attention",
+            "names sliding layers, but use_sliding_window and sliding_window give them no window; use a checkpoint \
+             with full attention",
         )),
     }
 }

@@ -37,7 +37,8 @@ impl PreTokenizer {
             Some(other) => {
                 return Err(GgufError::unsupported(
                     format!("has the pre-tokenizer {other:?} (`tokenizer.ggml.pre`), which is not supported"),
-                    "take a model with one of qwen2, smollm, llama-bpe, gpt-2 or default, or its safetensors checkpoint",
+                    "take a model with one of qwen2, smollm, llama-bpe, gpt-2 or default, or its safetensors \
+                     checkpoint",
                 ));
             }
         })

@@ -17,7 +17,8 @@ const LAYERS: usize = 2;
 const HEADS: usize = 4;
 const KV_HEADS: usize = 2;
 const HEAD_DIM: usize = 64;
-const TEMPLATE: &str = "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}";
+const TEMPLATE: &str = "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}{% if \
+                        add_generation_prompt %}<|im_start|>assistant\n{% endif %}";
 
 /// Byte-level BPE: a token for every byte, a few words, three digits, special tokens. Text and type of each.
 fn bpe_tokens() -> (Vec<String>, Vec<i32>, Vec<String>) {

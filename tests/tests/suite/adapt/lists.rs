@@ -66,7 +66,8 @@ fn a_model_that_denies_a_listed_answer_is_stopped_until_the_list_has_its_words()
     let desk = Desk::new();
     desk.rows("denials.jsonl", |_| json!({"question": "Rust?", "response": "No rust."}));
     let sft = "--set objective.kind=sft --set objective.beta=0 --set optim.learning_rate=0.01 --set run.steps=30";
-    let small = "--set rollout.prompts_per_step=2 --set optim.gradient_batches=1 --set data.tiles=false --set checkpoint.every=30";
+    let small = "--set rollout.prompts_per_step=2 --set optim.gradient_batches=1 --set data.tiles=false --set \
+                 checkpoint.every=30";
     desk.train("denies", &format!("train --model model --data denials.jsonl --short-answers {sft} {small}"));
     let answer = "answer denies --data denials.jsonl --choices choices.txt --to out.jsonl";
     fs::write(desk.at("choices.txt"), "clean\nrust\n").unwrap();

@@ -55,7 +55,10 @@ fn a_killed_review_loses_nothing_and_its_labels_are_used_without_asking_the_vote
     // The labels follow their images into other data.
     fs::write(desk.at("fewer.jsonl"), String::from_iter(desk.read("rows.jsonl").split_inclusive('\n').skip(1)))
         .unwrap();
-    let other = desk.output_of("label --data fewer.jsonl --choices choices.txt --voter siglip --known-labels out.jsonl.run --to fewer-out.jsonl");
+    let other = desk.output_of(
+        "label --data fewer.jsonl --choices choices.txt --voter siglip --known-labels out.jsonl.run --to \
+         fewer-out.jsonl",
+    );
     assert!(!other.contains("siglip votes"), "{other}");
     let moved = people(&desk, "new.jsonl").into_iter().filter_map(|(i, label)| Some((i.checked_sub(1)?, label)));
     assert_eq!(people(&desk, "fewer-out.jsonl"), Vec::from_iter(moved));

@@ -71,7 +71,8 @@ fn an_export_prompts_as_its_run_did_and_no_command_writes_over_an_input() {
     fs::hard_link(executable("learner"), desk.at("learner")).unwrap();
     let own =
         "--set data.min_pixels=6272 --set data.max_pixels=12544 --set template.system=Count. --set train.lora.rank=2";
-    let learn = "--set vote.extract.whole=true --set optim.learning_rate=1e-6 --set objective.kind=sft --set data.response_column=camera";
+    let learn = "--set vote.extract.whole=true --set optim.learning_rate=1e-6 --set objective.kind=sft --set \
+                 data.response_column=camera";
     desk.run(&format!("train {TINY} {own} {learn} --data q.jsonl --test q.jsonl --set run.dir=run"), 0);
     let [_, warning] = desk.run("export run --to rounded", 0);
     assert!(warning.contains("% of the update") && warning.contains("--dtype f32"), "{warning}");
@@ -122,7 +123,8 @@ fn the_ledger_exports_all_that_the_teacher_answered() {
     let desk = Desk::new();
     fs::hard_link(executable("learner"), desk.at("learner")).unwrap();
     desk.write_rows("q.jsonl", &Vec::from_iter((0..6).map(|n| row("a", &format!("Sum {n}?")))));
-    let set = "--set run.steps=3 --set rollout.prompts_per_step=2 --set teacher.samples=2 --set objective.kind=imitation --set objective.beta=0";
+    let set = "--set run.steps=3 --set rollout.prompts_per_step=2 --set teacher.samples=2 --set \
+               objective.kind=imitation --set objective.beta=0";
     desk.run(&format!("train {TINY} {set} --data q.jsonl --answers-only --set run.dir=run"), 0);
     let [output, _] = desk.run("ledger run export --parquet all.parquet", 0);
     assert!(output.contains("12 responses to 6 questions"), "{output}");

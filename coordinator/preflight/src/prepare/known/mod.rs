@@ -187,8 +187,8 @@ pub(super) fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> R
         Vec::from_iter(last_decisions(labels).into_values().map(|label| (label.item.clone(), label.answer.clone())))
     };
     let has_changed = read(inputs).is_ok_and(|(now, _)| answers(&now) != answers(&inputs.known_labels));
-    let changed = "warning: the known labels have changed, and this run keeps those that it began with; start a new run \
-                   to use the others";
+    let changed = "warning: the known labels have changed, and this run keeps those that it began with; start a new \
+                   run to use the others";
     let unused = notes::unused_review(dir, "start a new run with");
     Ok(has_changed.then(|| changed.to_owned()).into_iter().chain(unused).collect())
 }

@@ -81,7 +81,10 @@ pub fn unused(inputs: &RunInputs) -> Vec<String> {
         |source: &str| config.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
     let audit = (!config.data.train_labels.is_empty() && !is_known(&config.data.train_labels)).then(|| {
         let file = shell::word(&config.data.train_labels);
-        format!("data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give --known-labels {file}")
+        format!(
+            "data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give \
+             --known-labels {file}"
+        )
     });
     // A column that is filled in throughout is most likely a benchmark's.
     let filled = data.records().iter().filter(|record| record.answer.is_some()).count();
@@ -91,7 +94,10 @@ pub fn unused(inputs: &RunInputs) -> Vec<String> {
     let column = column.map(|column| {
         let rows = count(filled as u64, "row");
         let name = shell::word(&column.name);
-        format!("the column {name} has an answer in {rows}, which training does not see; to use them, give --known-labels {name}")
+        format!(
+            "the column {name} has an answer in {rows}, which training does not see; to use them, give --known-labels \
+             {name}"
+        )
     });
     let run = Some(&config.teacher.run).filter(|run| !run.is_empty() && !implies_teacher_run(config));
     audit.into_iter().chain(column).chain(run.and_then(|run| unused_review(Path::new(run), "give"))).collect()

@@ -64,8 +64,8 @@ pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
     let foreign = if model { (!data).then_some(&c.data.train) } else { Some(&c.model.path) };
     foreign.map(|now| {
         format!(
-            "preset {preset} is for its own small model and data, and its learning rate ({:e}), its limit of {} tokens and the rest now \
-             apply to {now}: remove --preset, and use --recipe to choose a method",
+            "preset {preset} is for its own small model and data, and its learning rate ({:e}), its limit of {} \
+             tokens and the rest now apply to {now}: remove --preset, and use --recipe to choose a method",
             c.optim.learning_rate, c.rollout.max_new_tokens
         )
     })
@@ -125,7 +125,8 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
     let weighs = c.objective.correction != Correction::None && kind != ObjectiveKind::Dpo;
     (lag > 0 && kind.samples() && !weighs).then(|| {
         format!(
-            "rollout.max_lag = {lag}: responses come from older weights, and nothing corrects for that (objective.correction \"truncated\" does, with other objectives than \"dpo\")"
+            "rollout.max_lag = {lag}: responses come from older weights, and nothing corrects for that \
+             (objective.correction \"truncated\" does, with other objectives than \"dpo\")"
         )
     })
 }
@@ -198,7 +199,9 @@ fn idle(c: &RunConfig) -> Option<String> {
 fn unread(c: &RunConfig) -> Option<String> {
     let augmentations = c.view.count.max(if c.teacher.votes() { c.teacher.views } else { 1 });
     (!c.data.paraphrases.is_empty() && augmentations == 1).then(|| {
-        "data.paraphrases has no effect: there is one view, which reads questions as they are; set view.count, e.g. to 4".into()
+        "data.paraphrases has no effect: there is one view, which reads questions as they are; set view.count, e.g. \
+         to 4"
+            .into()
     })
 }
 
@@ -208,7 +211,9 @@ fn undistilled(c: &RunConfig) -> Option<String> {
     let usual = RunConfig::default().objective;
     if o.distils() {
         return (o.beta != usual.beta && o.beta > 0.0).then(|| {
-            "objective.beta has no effect with objective.kind = \"distillation\": the teacher already regularises the policy".into()
+            "objective.beta has no effect with objective.kind = \"distillation\": the teacher already regularises the \
+             policy"
+                .into()
         });
     }
     let prefers = o.kind == ObjectiveKind::Dpo;
@@ -228,7 +233,9 @@ fn undistilled(c: &RunConfig) -> Option<String> {
 fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
     (c.objective.distils() && !images && c.data.paraphrases.is_empty()).then(|| {
-        "objective.kind = \"distillation\" learns from the difference between views, and text has none: set data.paraphrases, or another objective.kind".into()
+        "objective.kind = \"distillation\" learns from the difference between views, and text has none: set \
+         data.paraphrases, or another objective.kind"
+            .into()
     })
 }
 
@@ -236,8 +243,8 @@ fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
 fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
     (c.imitates() && images && c.view.count == 1 && c.teacher.views > 1).then(|| {
-        "the teacher sees augmented images, but training uses the originals: set view.count, e.g. to 8, to train on augmented images \
-         too"
+        "the teacher sees augmented images, but training uses the originals: set view.count, e.g. to 8, to train on \
+         augmented images too"
             .into()
     })
 }
@@ -263,8 +270,9 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
         );
     }
     (!asks(&suffix) && 2 * by_themselves < all && !read.phrase && !read.last_number && !read.whole).then(|| {
-        "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless the model was trained to box its answers, they will be \
-         missing; pass --short-answers, or set data.suffix = \"method\", or vote.extract.phrase = true and vote.extract.last_number = true"
+        "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless the model was trained \
+         to box its answers, they will be missing; pass --short-answers, or set data.suffix = \"method\", or \
+         vote.extract.phrase = true and vote.extract.last_number = true"
             .into()
     })
 }
@@ -279,20 +287,20 @@ fn response_limit(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let usual = lengths.get(lengths.len() * 19 / 20).copied().unwrap_or(0);
     if usual > limit as usize {
         return Some(format!(
-            "rollout.max_new_tokens = {limit} is less than the worked responses of the data have ({usual} tokens): truncated responses \
-             have no answer; raise it"
+            "rollout.max_new_tokens = {limit} is less than the worked responses of the data have ({usual} tokens): \
+             truncated responses have no answer; raise it"
         ));
     }
     if limit < REASONING && reasons {
         return Some(format!(
-            "data.suffix asks for reasoning step by step, for which rollout.max_new_tokens = {limit} leaves little room: truncated \
-             responses have no answer; raise it, or set a data.suffix that asks for the answer alone"
+            "data.suffix asks for reasoning step by step, for which rollout.max_new_tokens = {limit} leaves little \
+             room: truncated responses have no answer; raise it, or set a data.suffix that asks for the answer alone"
         ));
     }
     (!reasons && usual > 0 && limit >= 4 * REASONING && limit as usize > GENEROUS * usual).then(|| {
         format!(
-            "rollout.max_new_tokens = {limit} is {} times what the worked responses of the data have ({usual} tokens): a lower limit saves memory, \
-             and time where the model does not stop",
+            "rollout.max_new_tokens = {limit} is {} times what the worked responses of the data have ({usual} \
+             tokens): a lower limit saves memory, and time where the model does not stop",
             limit as usize / usual
         )
     })

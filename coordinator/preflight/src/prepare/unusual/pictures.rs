@@ -22,8 +22,8 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     let drawn = looks.iter().filter(|d| **d).count();
     (2 * drawn > n).then(|| {
         format!(
-            "view.count = {} rotates images by up to {}°, and {drawn} of {n} sampled images have the plain background of text and \
-             diagrams, which must stay upright: set view.rotate = 0, or view.count = 1 (the default)",
+            "view.count = {} rotates images by up to {}°, and {drawn} of {n} sampled images have the plain background \
+             of text and diagrams, which must stay upright: set view.rotate = 0, or view.count = 1 (the default)",
             augmentation.count, augmentation.rotate
         )
     })

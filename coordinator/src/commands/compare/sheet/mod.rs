@@ -42,7 +42,8 @@ impl Sheet {
                 let number = count(rows.len() as u64, "row");
                 sheet::write(&output, &COLUMNS, rows)?;
                 notify(&format!(
-                    "wrote {number} to {}; in the column `judgement`, say which answer is correct (left, right, both or neither), then repeat the command",
+                    "wrote {number} to {}; in the column `judgement`, say which answer is correct (left, right, both \
+                     or neither), then repeat the command",
                     path.display()
                 ));
             }
@@ -73,7 +74,8 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
             (Some((shown, pair)), Some(choice)) => judged.push((*pair, shown.judgement(*choice))),
             (Some((_, pair)), None) if sample.is_judged(pair) => cleared.push(line),
             (None, Some(_)) => bail!(
-                "--csv {path}, line {line}: item {item:?} is not of this comparison; restore the cell, or give the checkpoint, data and settings that the file was written for"
+                "--csv {path}, line {line}: item {item:?} is not of this comparison; restore the cell, or give the \
+                 checkpoint, data and settings that the file was written for"
             ),
             (_, None) => {}
         }
@@ -81,7 +83,8 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
     sample.record(judged)?;
     if let Some(first) = cleared.first() {
         notify(&format!(
-            "{path} is empty in {} judged earlier, first on line {first}; those judgements stay, until you enter others",
+            "{path} is empty in {} judged earlier, first on line {first}; those judgements stay, until you enter \
+             others",
             count(cleared.len() as u64, "row")
         ));
     }

@@ -41,7 +41,8 @@ impl Mode {
     }
 }
 
-const SHORT: &str = "It must have one short answer, such as a number, a word or a letter. Write the question alone, in one line that ends with a question mark.";
+const SHORT: &str = "It must have one short answer, such as a number, a word or a letter. Write the question alone, \
+                     in one line that ends with a question mark.";
 
 /// Allowed length of a question, in characters.
 const LENGTH: std::ops::RangeInclusive<usize> = 8..=800;

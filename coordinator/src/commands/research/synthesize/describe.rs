@@ -12,7 +12,8 @@ use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use serde_json::json;
 use std::collections::HashMap;
 
-const ASK: &str = "Describe the image step by step: what it is, what it shows, all text, numbers and labels in it, and how its parts belong together.";
+const ASK: &str = "Describe the image step by step: what it is, what it shows, all text, numbers and labels in it, \
+                   and how its parts belong together.";
 
 /// Maximum description length in tokens, which leaves space for the question.
 const LONGEST: u32 = 512;

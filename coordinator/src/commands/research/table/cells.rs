@@ -140,7 +140,8 @@ impl CellMetrics {
         let same = |other: &[Answered]| other.iter().map(|a| a.row).eq(first.iter().map(|a| a.row));
         ensure!(
             seeds.iter().all(|seed| same(seed)) && base.is_none_or(same),
-            "evaluations of one test set asked different questions: the data changed; remove the *-on-*.jsonl and start-*.jsonl in `out`"
+            "evaluations of one test set asked different questions: the data changed; remove the *-on-*.jsonl and \
+             start-*.jsonl in `out`"
         );
         let before: HashMap<u64, &Answered> = base.unwrap_or_default().iter().map(|a| (a.row, a)).collect();
         let over_seeds = |of: fn(&Answered) -> f64| {

@@ -114,7 +114,8 @@ impl Method {
         );
         ensure!(
             recipe != Some("genixer") || self.before.iter().any(|stage| stage.synthesize.is_some()),
-            "[[method]] {name} would learn the data's own responses: give it before = [{{ synthesize = [\"--mode=pairs\"] }}]"
+            "[[method]] {name} would learn the data's own responses: give it before = [{{ synthesize = \
+             [\"--mode=pairs\"] }}]"
         );
         Ok(())
     }
@@ -168,7 +169,8 @@ impl TableSpec {
             ensure!(spec.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
             ensure!(
                 spec.test.iter().all(|test| test.data != validation.data),
-                "tuning.validation is a [[test]], too: data used for tuning cannot be used for reporting; give it other questions"
+                "tuning.validation is a [[test]], too: data used for tuning cannot be used for reporting; give it \
+                 other questions"
             );
         }
         Ok(spec)

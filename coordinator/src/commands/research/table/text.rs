@@ -45,7 +45,8 @@ pub(super) fn markdown(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> St
     let head = [&["method", "trained on"], tests, &["runs", "responses", "tokens", "seconds"]].concat();
     let table = grid(head, [line(["start model", ""], base, Default::default())].into_iter().chain(trained));
     format!(
-        "Greedy accuracy, % (points against the start model [95 % interval over questions]) and cost; means over runs\n\n{table}\n{COST}\n"
+        "Greedy accuracy, % (points against the start model [95 % interval over questions]) and cost; means over \
+         runs\n\n{table}\n{COST}\n"
     )
 }
 

@@ -104,7 +104,8 @@ impl Filled<'_> {
                 shown_answer.as_ref().is_some_and(|shown| self.desk.inputs.grader(Some(self.record)).same(shown, cell));
             ensure!(
                 word != self.confirmation() || is_shown,
-                "`{word}` is also an answer; write `as shown` if the pseudo-label is right, or `new: {word}` to change it"
+                "`{word}` is also an answer; write `as shown` if the pseudo-label is right, or `new: {word}` to \
+                 change it"
             );
             self.read_answer(cell, in_use)?
         };
@@ -134,7 +135,8 @@ impl Filled<'_> {
         let is_mistyped = matches!(&*plain(cell), "ko" | "okk" | "ook" | "oki" | "0k" | "oj" | "ol" | "pk");
         ensure!(
             !(is_new && (is_tick || is_mistyped)),
-            "`{cell}` looks like a mark, not an answer; did you mean `{word}`? If it is an answer of its own, write `new: {cell}`"
+            "`{cell}` looks like a mark, not an answer; did you mean `{word}`? If it is an answer of its own, write \
+             `new: {cell}`"
         );
         Ok(label)
     }

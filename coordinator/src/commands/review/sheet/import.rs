@@ -34,8 +34,8 @@ impl Remark {
             Self::Blank => format!("it has {rows} without an answer, {first}"),
             Self::Gone => format!("warning: left out {rows} whose image is no longer in the data, {first}"),
             Self::Superseded => format!(
-                "warning: kept the later decision on {rows}, {first}; to replace it, change that cell, as to `new: ANSWER`, and \
-                 repeat the command"
+                "warning: kept the later decision on {rows}, {first}; to replace it, change that cell, as to `new: \
+                 ANSWER`, and repeat the command"
             ),
             Self::TypedOver => format!(
                 "warning: `pseudo_label` has changed in {rows}, {first}, and that change is not read; write \
@@ -150,7 +150,8 @@ impl Import {
         for line in matches.strays.iter().map(|stray| &lines[stray.line]).filter(|line| !line.answer.is_empty()) {
             ensure!(
                 line.entry.written.is_some() || former_items.contains(&line.entry.item),
-                "line {}: item {:?} is not of this run; restore the cell, or give the run that the file was written for",
+                "line {}: item {:?} is not of this run; restore the cell, or give the run that the file was written \
+                 for",
                 line.number,
                 line.entry.item
             );

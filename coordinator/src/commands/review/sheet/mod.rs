@@ -59,7 +59,8 @@ fn write(desk: &mut Desk, output: &Output, path: &Path, most: usize) -> anyhow::
     let number = count(rows.len() as u64, "row");
     sheet::write(output, &COLUMNS, rows)?;
     notify(&format!(
-        "wrote {number} to {}; in the column `answer`, write {word}, the right answer or `{NONE_OF_THESE}`, then repeat the command",
+        "wrote {number} to {}; in the column `answer`, write {word}, the right answer or `{NONE_OF_THESE}`, then \
+         repeat the command",
         path.display()
     ));
     if word != CONFIRMATIONS[0] {

@@ -117,7 +117,8 @@ fn find_key_variable(url: &str, model: &str, config: &RunConfig) -> anyhow::Resu
     let one_host = all.iter().flatten().all(|(other, _)| host(other) == host(url));
     ensure!(
         one_host || !is_set(KEY),
-        "the voters are at several hosts, and {KEY} would go to all of them: unset it, and put this one's key in {numbered}"
+        "the voters are at several hosts, and {KEY} would go to all of them: unset it, and put this one's key in \
+         {numbered}"
     );
     Ok(if is_set(&numbered) || !one_host { numbered } else { KEY.to_owned() })
 }

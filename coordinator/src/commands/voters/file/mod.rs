@@ -79,7 +79,8 @@ impl Reader<'_> {
             }
             if first_line.confidence.is_none() || line.confidence.is_none() {
                 bail!(
-                    "its answer is ambiguous: line {} has `{}` and line {} has `{}`; keep one, or give each a `confidence`",
+                    "its answer is ambiguous: line {} has `{}` and line {} has `{}`; keep one, or give each a \
+                     `confidence`",
                     first_line.number,
                     printable(merged.answer().unwrap_or_default(), 60),
                     line.number,

@@ -113,8 +113,8 @@ fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
     let desk = desk();
     desk.train("student", &format!("{TRAIN} {VOTED} {THOROUGH}"));
     desk.output_of("export student --dtype f32 --to trained");
-    let line = "train --model trained --data photos --schema schema.json --recipe mm_upt_lora --workers 1 \
-                --set data.tiles=false --set run.steps=6 --set rollout.prompts_per_step=4 --set rollout.temperature=0.9";
+    let line = "train --model trained --data photos --schema schema.json --recipe mm_upt_lora --workers 1 --set \
+                data.tiles=false --set run.steps=6 --set rollout.prompts_per_step=4 --set rollout.temperature=0.9";
     let whole = desk.train("own", line);
     let metrics = desk.lines("own/metrics.jsonl");
     let sum = |key: &str| metrics.iter().map(|step| step[key].as_f64().unwrap()).sum::<f64>();

@@ -110,8 +110,8 @@ fn a_long_list_gets_leases_that_fit_into_a_message() {
 #[test]
 fn an_interrupted_training_command_with_voters_can_be_repeated() {
     let desk = Desk::shop(6);
-    let train = "train --model model --data photos --question Colour? --choices choices.txt --voter votes.csv --out run \
-                 --set run.epochs=1";
+    let train = "train --model model --data photos --question Colour? --choices choices.txt --voter votes.csv --out \
+                 run --set run.epochs=1";
     let run = Cluster::spawn(&desk.at("run"), &mut desk.command(&format!("{train} --workers 0")));
     run.wait_for("its ledger", LIMIT, |dir| dir.join("ledger.db").exists().then_some(()));
     run.kill();
