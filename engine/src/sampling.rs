@@ -164,7 +164,7 @@ fn least_of_nucleus(mut ranks: &mut [u64], top_p: f32) -> u64 {
             least = middle;
         } else {
             ranks = heavier;
-            budget = budget - weight;
+            budget -= weight;
         }
     }
     least

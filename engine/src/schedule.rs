@@ -67,7 +67,7 @@ fn cut(lengths: impl Iterator<Item = usize>, limit: usize) -> Vec<Range<usize>> 
         match parts.last_mut() {
             Some(part) if rows + n <= limit => {
                 part.end = i + 1;
-                rows = rows + n;
+                rows += n;
             }
             _ => {
                 parts.push(i..i + 1);

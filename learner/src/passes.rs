@@ -21,7 +21,7 @@ fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
         let (pass, tokens) = open.entry(s.view).or_default();
         let n = s.tokens.len();
         if *tokens > 0 && tokens.saturating_add(n) > limit {
-            *pass = *pass + 1;
+            *pass += 1;
             *tokens = 0;
         }
         *tokens += n;

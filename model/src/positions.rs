@@ -44,8 +44,8 @@ pub fn rope_positions(
     while i < ids.len() {
         if Some(ids[i]) != image_token {
             axes.iter_mut().for_each(|axis| axis.push(base));
-            base = base + 1;
-            i = i + 1;
+            base += 1;
+            i += 1;
             continue;
         }
         let &[t, h, w] = grids.next().ok_or_else(mismatch)?;
@@ -60,8 +60,8 @@ pub fn rope_positions(
             let at = [cell / (h * w), cell / w % h, cell % w];
             axes.iter_mut().zip(at).for_each(|(axis, c)| axis.push(base + c as i32));
         }
-        base = base + t.max(h).max(w) as i32;
-        i = i + cells;
+        base += t.max(h).max(w) as i32;
+        i += cells;
     }
     if grids.next().is_some() {
         return Err(mismatch());

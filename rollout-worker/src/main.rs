@@ -40,7 +40,7 @@ fn speed([rows, inner, columns, milliseconds]: [u16; 4], threads: usize) -> f64 
     let mut products = -1.0;
     let mut seconds = 0.0;
     quorum_engine::trial::multiply(shape, threads, || {
-        products = products + 1.0;
+        products += 1.0;
         seconds = began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
         products == 0.0 || 1000.0 * seconds < f64::from(milliseconds)
     });

@@ -116,7 +116,7 @@ unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, length
     while !rest.is_empty() {
         let (sector, more) = rest.split_at(rest.len().min((SECTOR - at % SECTOR) as usize));
         world(|w| w.unsynced.push(Unsynced { path: path.clone(), offset: at, before: sector.to_vec() }));
-        at = at + sector.len() as u64;
+        at += sector.len() as u64;
         rest = more;
     }
     // SAFETY: SQLite's arguments, handed on.

@@ -178,7 +178,7 @@ impl<'a> Proposals<'a> {
             for (rank, (name, p)) in ballot.answers.iter().enumerate() {
                 let Some(read) = grader.read(name) else { continue };
                 let (_, support, leads) = found.entry((read.key, question(record))).or_insert((name, 0.0, false));
-                *support = *support + p;
+                *support += p;
                 *leads = *leads || rank == 0;
             }
         }

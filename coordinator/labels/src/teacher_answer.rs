@@ -218,7 +218,7 @@ fn usual<'a>(among: impl Iterator<Item = &'a Completion>) -> Option<&'a Completi
     let mut given: BTreeMap<&[u32], (usize, f64, &Completion)> = BTreeMap::new();
     for completion in among {
         let (count, sure, _) = given.entry(&completion.tokens).or_insert((0, f64::MIN, completion));
-        *count = *count + 1;
+        *count += 1;
         *sure = sure.max(completion.mean_logprob());
     }
     let best = given.into_values().rev().max_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));

@@ -104,8 +104,8 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
             reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)),
             (pairs.len(), stand)
         );
-        clear = clear + pairs.len();
-        retained = retained + stand;
+        clear += pairs.len();
+        retained += stand;
     }
     assert!((1..clear).contains(&retained), "some stand, and some do not: {retained} of {clear}");
 }

@@ -104,7 +104,7 @@ impl Copies {
         };
         let around = home.dir.join(inside.next.to_string());
         inside.home = Some(home);
-        inside.next = inside.next + 1;
+        inside.next += 1;
         // Dropping this removes the directory if writing fails.
         let copy = Arc::new(Copy { dir: around.join(digest), around });
         fs::create_dir_all(&copy.around).with_context(|| copy.around.display().to_string())?;

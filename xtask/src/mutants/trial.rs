@@ -72,8 +72,8 @@ impl Record<'_> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         for scope in scopes(mutant) {
             let (seen, tried) = counts.entry(scope).or_default();
-            *seen = *seen + f64::from(saw);
-            *tried = *tried + 1.0;
+            *seen += f64::from(saw);
+            *tried += 1.0;
         }
     }
 

@@ -72,7 +72,7 @@ impl Actor {
         let tally = &mut self.observed.tally;
         tally.samples = recovery.samples;
         tally.quarantined = recovery.quarantined;
-        tally.rewinds = tally.rewinds + 1;
+        tally.rewinds += 1;
         self.evaluations = recovery.evaluations;
         self.given_up = GivenUp::new(recovery.bad_rows);
         self.sound = None;

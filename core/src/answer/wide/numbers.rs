@@ -54,7 +54,7 @@ fn number(words: &[&str]) -> Option<(u64, usize)> {
     for (i, word) in words.iter().enumerate() {
         let next = match (*word, current) {
             ("hundred", Some(n @ 1..=99)) => Some(n * 100),
-            ("thousand", Some(n @ 1..=999)) if total % 1_000_000 == 0 => {
+            ("thousand", Some(n @ 1..=999)) if total.is_multiple_of(1_000_000) => {
                 total += n * 1_000;
                 Some(0)
             }

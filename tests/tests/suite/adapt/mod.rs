@@ -165,8 +165,8 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
         let (all, selected) = of_answer.entry(teacher_answer.answer().unwrap().into()).or_default();
-        *all = *all + 1;
-        *selected = *selected + usize::from(teacher_answer.is_trained_on());
+        *all += 1;
+        *selected += usize::from(teacher_answer.is_trained_on());
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
     for (name, set) in [

@@ -122,8 +122,8 @@ impl Parquet {
                 if sink(Row { number, line: None, cells: Ok(cells), reread: Some(reread) }).is_break() {
                     return Ok(());
                 }
-                number = number + 1;
-                rows = rows + 1;
+                number += 1;
+                rows += 1;
             }
             let promised = group.metadata().num_rows();
             if i64::try_from(rows) != Ok(promised) {
