@@ -25,6 +25,7 @@ pub mod pool;
 pub mod preference;
 pub mod probe;
 pub mod reward;
+pub mod rules;
 pub mod seed;
 pub mod shell;
 pub mod spelling;

@@ -6,6 +6,7 @@ mod cluster;
 pub use cluster::Cluster;
 
 use crate::answer::{ExtractRule, Grader, Notation, RULES, closes_thought, extract_by};
+use crate::rules::VoteRules;
 use crate::types::{Completion, Finish};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -73,6 +74,11 @@ pub struct VoteRule {
 }
 
 impl VoteRule {
+    /// What this version of the rules does.
+    pub fn behaviours(&self) -> VoteRules {
+        VoteRules::new(self.rules)
+    }
+
     /// The final answer of a response.
     pub fn answer(&self, text: &str) -> Option<String> {
         extract_by(text, &self.extract, self.rules).filter(|_| !self.open_thought || closes_thought(text))

@@ -188,7 +188,7 @@ impl Checkpoint {
     /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder.
     /// Runs of earlier `data.rules` go on without it.
     pub fn configured(self, config: &RunConfig) -> Result<Self, ModelError> {
-        if let Some(dir) = self.dir.as_deref().filter(|_| config.data.rules >= 3)
+        if let Some(dir) = self.dir.as_deref().filter(|_| config.data.behaviours().refuses_inner_adapters)
             && let Some(inner) = hints::inner_adapters(dir).iter().find(|inner| !hints::is_checkpoint(inner))
         {
             return Err(ModelError::io(dir, "open the model", std::io::Error::other(hints::unapplied(inner))));

@@ -52,8 +52,8 @@ impl Subject {
         if let Some(run_dir) = &self.run_dir {
             let mut config = of_run(run_dir, &self.request)?;
             // A list that is given now is read, and put to the model, by today's rules.
-            if self.choices.is_some() && config.data.rules == 2 && !self.sets("data.rules=") {
-                config.data.rules = DataSection::default().rules;
+            if self.choices.is_some() && !self.sets("data.rules=") {
+                config.data.upgrade_rules();
             }
             return Ok(config);
         }

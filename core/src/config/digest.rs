@@ -6,6 +6,7 @@ use super::{
     RunConfig, SentinelSection, TeacherSection,
 };
 use crate::objective::Correction;
+use crate::rules;
 
 /// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts
 /// and user commands.
@@ -20,8 +21,7 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.image_root = String::new();
     // Covered by the content hash of the data.
     c.data.answer_lists = false;
-    // Stored tables and comparisons stay valid under version 3. A resumed run keeps its own version.
-    c.data.rules = c.data.rules.min(2);
+    c.data.rules = rules::data::version_in_digest(c.data.rules);
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
     // So are the known labels.
@@ -42,11 +42,7 @@ pub fn digest(config: &RunConfig) -> String {
         path.clear();
     }
     c.learner.threads = 0;
-    let has_other_steps = c.pool.neighbours > 0 || c.teacher.has_voters() || c.teacher.has_known_labels();
-    if c.pool.prior == 0.0 && !(has_other_steps && c.pool.guards_steps()) {
-        // The first two versions of the rules differ only in the prior correction.
-        c.pool.rules = 1;
-    }
+    c.pool.rules = rules::pool::version_in_digest(&c);
     if c.rollout.max_lag == 0 {
         // If the log-probs agree there is nothing to correct, and otherwise the run is not bitwise reproducible anyway.
         c.objective.correction = Correction::None;

@@ -4,6 +4,7 @@ use super::error::ConfigError;
 use super::{AnswerForm, MOST_LAG, ObjectiveKind, RunConfig};
 use crate::advantage::Baseline;
 use crate::reward::RewardSource;
+use crate::rules;
 
 /// Records the message as an error if the condition is false.
 pub(super) type Need<'a> = dyn FnMut(bool, &str) + 'a;
@@ -98,8 +99,8 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
         c.vote.min_votes <= c.rollout.group_size || !c.objective.kind.samples(),
         "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
-    need((1..=3).contains(&c.data.rules), "data.rules must be 1, 2 or 3");
-    need((1..=crate::answer::RULES).contains(&c.vote.rules), "vote.rules must be 1 or 2");
+    need(rules::data::is_known(c.data.rules), "data.rules must be 1, 2 or 3");
+    need(rules::vote::is_known(c.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&c.vote.min_answered),
         "vote.min_answered must lie in 0..1: the share of a group's samples that must have an answer; 0 switches it \
@@ -461,7 +462,7 @@ fn data(c: &RunConfig, need: &mut Need) {
     );
     need(
         c.data.answer_form != AnswerForm::Letter
-            || c.data.rules >= 2
+            || c.data.behaviours().prompts
             || c.data.template.replace("{question}", "").contains('{'),
         "data.answer_form = \"letter\" needs a data.template that shows the choices, e.g. \"{question}\\n{choices}\"",
     );

@@ -4,6 +4,7 @@ use super::RunConfig;
 use super::validate::Need;
 use crate::fusion::voter::{Voter, extra_body};
 use crate::reward::RewardSource;
+use crate::rules;
 use std::collections::HashMap;
 
 /// More neighbours than this would average over most of a small pool, and enlarge every row of the ledger.
@@ -16,7 +17,7 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     let pool = &c.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
-    need(matches!(pool.rules, 1..=3), "pool.rules must be 1, 2 or 3");
+    need(rules::pool::is_known(pool.rules), "pool.rules must be 1, 2 or 3");
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || c.teacher.votes(),
@@ -62,14 +63,14 @@ fn voters(c: &RunConfig, need: &mut Need) {
     }
     need(t.every == 0, "voters answer once, before the first step: set teacher.every=0");
     need(t.views == 1, "voters see each image as it is: set teacher.views=1");
-    need(c.vote.rules >= 2, "teacher.voters (--voter) needs vote.rules = 2");
+    need(c.vote.behaviours().resolves_choices, "teacher.voters (--voter) needs vote.rules = 2");
     need(!c.vote.by_program(), "vote.extract_command cannot read the responses of voters: remove it, or --voter");
 }
 
 pub(super) fn choices(c: &RunConfig, need: &mut Need) {
     let lists = &c.data.choices;
     need(lists.len() != 1, "data.choices (--choices) has one answer, but needs two or more: write one answer a line");
-    need(lists.is_empty() || c.vote.rules >= 2, "data.choices (--choices) needs vote.rules = 2");
+    need(lists.is_empty() || c.vote.behaviours().resolves_choices, "data.choices (--choices) needs vote.rules = 2");
     need(
         c.data.choice_ids.is_empty() || c.data.choice_ids.len() == lists.len(),
         "data.choice_ids needs one id for each answer of data.choices, or none",

@@ -10,13 +10,13 @@ use super::kinds::is_video;
 use super::name::{folded, quoted};
 use super::notes::Note;
 use super::picture::{self, ImageCell};
-use super::rules::Rules;
 use super::{Skipped, choices, markup};
 use crate::fault::Fault;
 use crate::prompt::{IMAGE_PLACEHOLDER, number_images, place_images};
 use crate::record::{ImageBytes, Record, without_images};
 use crate::template::{QUESTION, Shown};
 use quorum_core::answer::Label;
+use quorum_core::rules::DataRules;
 use std::path::Path;
 
 /// A `solution` longer than this many words is a worked solution, not a label.
@@ -39,7 +39,7 @@ pub(super) struct Builder<'a> {
     pub borrowed: Option<&'a Vec<ImageBytes>>,
     pub chosen: &'a Chosen,
     pub loader: &'a Loader<'a>,
-    pub rules: Rules,
+    pub rules: DataRules,
     pub decimal_comma: bool,
 }
 

@@ -2,10 +2,10 @@
 
 use super::literal;
 use super::name::{Step, head, quoted, steps};
-use super::rules::Rules;
 use crate::fault::Fault;
 use crate::template::Shown;
 use bytes::Bytes;
+use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -116,7 +116,7 @@ impl Cell {
     }
 
     /// As [`Cell::parsed`]. Version 1 of the rules parses only JSON that begins with `start`.
-    pub fn parsed_by(&self, rules: Rules, start: &str) -> Cow<'_, Cell> {
+    pub fn parsed_by(&self, rules: DataRules, start: &str) -> Cow<'_, Cell> {
         if rules.prompts {
             return self.parsed();
         }

@@ -4,9 +4,9 @@
 use super::cells::{Cell, wrong};
 use super::markup;
 use super::name::quoted;
-use super::rules::Rules;
 use crate::fault::Fault;
 use crate::prompt::IMAGE_PLACEHOLDER;
+use quorum_core::rules::DataRules;
 
 const ROLE: [&str; 2] = ["role", "from"];
 const CONTENT: [&str; 3] = ["content", "value", "text"];
@@ -45,7 +45,7 @@ pub(super) fn turn(role: &str, content: Cell) -> Cell {
 }
 
 /// The turns of a cell that is a conversation.
-fn turns(cell: &Cell, rules: Rules) -> Option<Vec<Cell>> {
+fn turns(cell: &Cell, rules: DataRules) -> Option<Vec<Cell>> {
     let items = cell.items();
     let all = |is: fn(&Cell) -> bool| !items.is_empty() && items.iter().all(is);
     if all(is_turn) {
@@ -80,7 +80,7 @@ fn resembles_turns(text: &str) -> bool {
 }
 
 /// The text of a cell, or the assistant's turn if it is a conversation.
-pub(super) fn answered(column: &str, cell: &Cell, rules: Rules) -> Result<Option<String>, Fault> {
+pub(super) fn answered(column: &str, cell: &Cell, rules: DataRules) -> Result<Option<String>, Fault> {
     let Some(mut turns) = turns(&cell.parsed_by(rules, "[{"), rules) else { return cell.text(column) };
     if rules.prompts {
         // A completion may consist of the assistant's turn alone.
@@ -91,7 +91,7 @@ pub(super) fn answered(column: &str, cell: &Cell, rules: Rules) -> Result<Option
 
 impl Conversation {
     /// The conversation in a question's cell. Plain text is one turn of the user.
-    pub fn of(column: &str, cell: &Cell, rules: Rules) -> Result<Self, Fault> {
+    pub fn of(column: &str, cell: &Cell, rules: DataRules) -> Result<Self, Fault> {
         let mut this = match turns(&cell.parsed_by(rules, "[{"), rules) {
             Some(turns) => Self::read(column, &turns, rules)?,
             // As a question it would show the assistant's answer to the model.
@@ -113,7 +113,7 @@ impl Conversation {
     }
 
     /// Fails on a role or part that we cannot show, no turn of the user, or a question that follows an answer.
-    fn read(column: &str, list: &[Cell], rules: Rules) -> Result<Self, Fault> {
+    fn read(column: &str, list: &[Cell], rules: DataRules) -> Result<Self, Fault> {
         let mut this = Self::default();
         let mut roles_seen: Vec<Role> = Vec::new();
         for turn in list {
@@ -160,7 +160,7 @@ fn append(to: &mut String, paragraph: &str) {
 }
 
 /// The text of a turn's content, `<image>` where a part is one.
-fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: Rules) -> Result<String, Fault> {
+fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
     let parts = match content {
         Cell::Null => &[],
         Cell::List(parts) => parts.as_slice(),
@@ -175,7 +175,7 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: Rules) -> R
     parts.iter().map(text).collect()
 }
 
-fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: Rules) -> Result<String, Fault> {
+fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
     let part_text = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
     let implied =
         || ["image", "image_url", "video", "audio"].into_iter().find(|key| rules.prompts && part.any(&[key]).is_some());
@@ -197,7 +197,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn read(value: Value) -> Result<Conversation, Fault> {
-        Conversation::of("messages", &value.into(), Rules::of(2))
+        Conversation::of("messages", &value.into(), DataRules::new(2))
     }
 
     #[test]
@@ -235,7 +235,7 @@ mod tests {
             assert!(reason.contains(part) && reason.contains("`messages`"), "{reason}");
         }
         for other in [json!([]), json!(["a"]), json!([{"path": "a.png"}]), json!([{"role": "user"}])] {
-            assert!(turns(&other.clone().into(), Rules::of(2)).is_none(), "{other}");
+            assert!(turns(&other.clone().into(), DataRules::new(2)).is_none(), "{other}");
         }
     }
 }

@@ -36,7 +36,6 @@ mod options;
 mod picture;
 mod reading;
 mod repeats;
-mod rules;
 mod select;
 mod skipped;
 mod sniff;

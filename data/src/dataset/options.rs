@@ -1,10 +1,10 @@
 //! How a data set is read: the settings of `[data]` as this crate needs them.
 
 use super::ChoiceList;
-use super::rules::Rules;
 use crate::decode::Limits;
 use crate::record::Columns;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
+use quorum_core::rules::DataRules;
 use std::path::PathBuf;
 
 /// How thoroughly images are looked at on opening.
@@ -46,8 +46,8 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
-    pub(super) fn rules(&self) -> Rules {
-        Rules::of(self.rules)
+    pub(super) fn rules(&self) -> DataRules {
+        DataRules::new(self.rules)
     }
 
     /// Longest row of a text file: its text, and its images in base64.

@@ -2,13 +2,13 @@
 
 use super::cells::{Cell, wrong};
 use super::name::quoted;
-use super::rules::Rules;
 use super::{kinds, markup};
 use crate::fault::Fault;
 use crate::record::ImageBytes;
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use quorum_core::rules::DataRules;
 
 /// Text that is longer and all of base64's letters is no path.
 const LONGEST_PATH: usize = 4096;
@@ -47,7 +47,7 @@ impl ImageCell {
 }
 
 /// The images of a cell; `None` if it is empty, which an empty list is not.
-pub(super) fn images(column: &str, cell: &Cell, rules: Rules) -> Result<Option<Vec<ImageCell>>, Fault> {
+pub(super) fn images(column: &str, cell: &Cell, rules: DataRules) -> Result<Option<Vec<ImageCell>>, Fault> {
     if *cell == Cell::Null || rules.prompts && !matches!(cell, Cell::List(_)) && cell.is_missing() {
         return Ok(None);
     }
@@ -55,7 +55,7 @@ pub(super) fn images(column: &str, cell: &Cell, rules: Rules) -> Result<Option<V
     collect(column, &cell.parsed_by(rules, "[\""), rules, &mut found).map(|()| Some(found))
 }
 
-fn collect(column: &str, cell: &Cell, rules: Rules, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
+fn collect(column: &str, cell: &Cell, rules: DataRules, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
     let other = || wrong(column, "must hold a path, an image in base64, {\"path\": …}, or a list of these");
     let parsed = rules.prompts.then(|| cell.parsed());
     match parsed.as_deref().unwrap_or(cell) {

@@ -3,10 +3,10 @@
 use super::OpenOptions;
 use super::card::{CARD, Card, Config};
 use super::kinds::{Kind, is_description, kind_of, nothing_in};
-use super::rules::Rules;
 use super::source::Input;
 use super::splits::{meant, one_split, stem, whole};
 use crate::error::DataError;
+use quorum_core::rules::DataRules;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -62,7 +62,7 @@ pub(super) fn select(
     mut files: Vec<Input>,
     card: &Card,
     (subset, split): (Option<&str>, Option<&str>),
-    rules: Rules,
+    rules: DataRules,
 ) -> Result<Vec<Input>, DataError> {
     files.sort_by(|a, b| a.path.cmp(&b.path));
     if let Some(config) = card.config(subset) {

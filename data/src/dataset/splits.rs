@@ -1,10 +1,10 @@
 //! Infers splits and subsets from file and directory names. Nothing here touches the disk.
 
 use super::kinds::Kind;
-use super::rules::Rules;
 use super::source::Input;
 use super::split_folders::split_of_each;
 use crate::error::DataError;
+use quorum_core::rules::DataRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Component, Path};
@@ -33,7 +33,7 @@ pub(super) fn one_split(
     dir: &Path,
     files: Vec<Input>,
     requested: Option<&str>,
-    rules: Rules,
+    rules: DataRules,
 ) -> Result<Vec<Input>, DataError> {
     let mut splits = by_split(dir, &files, rules);
     // Files of no split have only their own names.
@@ -81,7 +81,7 @@ pub(super) fn meant<'a>(requested: &str, names: impl Iterator<Item = &'a String>
 }
 
 /// `a_train.csv` and `b_train.csv` are parts of `train`, but beside `test.csv`, `test_hard.csv` is a split of its own.
-fn by_split(dir: &Path, files: &[Input], rules: Rules) -> BTreeMap<String, Vec<Input>> {
+fn by_split(dir: &Path, files: &[Input], rules: DataRules) -> BTreeMap<String, Vec<Input>> {
     let by_siblings = |file: &Input| rules.folders && file.kind == Kind::Image;
     let folders = split_of_each(&files.iter().filter(|f| by_siblings(f)).map(|file| parents(dir, file)).collect());
     let named = Vec::from_iter(files.iter().map(|file| match by_siblings(file) {
@@ -103,7 +103,7 @@ fn by_split(dir: &Path, files: &[Input], rules: Rules) -> BTreeMap<String, Vec<I
 
 /// Returns the name that identifies a file's split, if any, and whether `datasets` wrote it (then the whole name is the
 /// split).
-fn name_of<'a>(dir: &Path, file: &'a Input, rules: Rules) -> (&'a str, bool) {
+fn name_of<'a>(dir: &Path, file: &'a Input, rules: DataRules) -> (&'a str, bool) {
     let stem = if file.kind == Kind::Image { "" } else { stem(file) };
     let parents = parents(dir, file);
     let folder = parents.iter().rev().copied().find(|name| split_word(name).is_some());

@@ -3,10 +3,10 @@
 use super::account::LeftOut;
 use super::kinds::{is_unsupported_image, kind_of};
 use super::picture;
-use super::rules::Rules;
 use super::source::Input;
 use super::stored::read_file;
 use crate::error::DataError;
+use quorum_core::rules::DataRules;
 use std::collections::HashSet;
 use std::fs::{self, DirEntry};
 use std::io;
@@ -52,13 +52,13 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub fn of(dir: &Path, rules: Rules) -> Result<Self, DataError> {
+    pub fn of(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
         let mut walk = Self::default();
         walk.enter(dir, DEPTH, rules).map_err(|e| DataError::io(dir, e))?;
         Ok(walk)
     }
 
-    fn enter(&mut self, dir: &Path, depth: usize, rules: Rules) -> io::Result<()> {
+    fn enter(&mut self, dir: &Path, depth: usize, rules: DataRules) -> io::Result<()> {
         if !self.seen.insert(dir.canonicalize()?) {
             self.rest.push((dir.to_owned(), LeftOut::FolderLink));
             return Ok(());

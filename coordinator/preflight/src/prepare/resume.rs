@@ -108,9 +108,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     // A run that began before labels could be lists keeps its records.
     now.data.answer_lists &= then.data.answer_lists;
     // A run also keeps the rules that it began with, and what it took from its chat template.
-    now.data.rules = if now.data.rules < 2 { now.data.rules } else { then.data.rules };
-    now.vote.rules = now.vote.rules.min(then.vote.rules);
-    now.pool.rules = now.pool.rules.min(then.pool.rules);
+    quorum_core::rules::keep_stored_versions(&mut now, &then);
     now.vote.open_thought = then.vote.open_thought;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);

@@ -122,8 +122,9 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
     let config = &inputs.config;
     let grader = inputs.grader(inputs.training_record(row));
     let mut vote = vote::vote_with(&answers(&teacher_answer.vote), &config.vote, &grader);
+    let has_units = config.vote.behaviours().reads_prose;
     // A cluster's example may lack the unit that its other answers had.
-    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && config.vote.rules >= 2) {
+    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && has_units) {
         cluster
             .unit
             .extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));

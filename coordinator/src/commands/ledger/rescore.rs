@@ -230,7 +230,8 @@ fn rescore_group(
         return Ok(imitated(books, rule, entry, label));
     }
     // Without the data, only the recorded clusters know a question's choices.
-    let readable = reads_anew || rule.vote.rules < 2 || books.inputs.training_record(entry.row).is_some();
+    let readable =
+        reads_anew || !rule.vote.behaviours().resolves_choices || books.inputs.training_record(entry.row).is_some();
     let vote = match &entry.responses {
         Some(responses) if readable && !rule.vote.by_program() => {
             vote::vote_with(&vote::answers(responses, &rule.vote, rule.rollout.truncated), &rule.vote, &grader)

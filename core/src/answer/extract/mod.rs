@@ -6,6 +6,7 @@ mod phrase;
 
 use super::pattern::pattern;
 use super::{RULES, prose};
+use crate::rules::VoteRules;
 use serde::{Deserialize, Serialize};
 
 const THOUGHTS: [(&str, &str); 2] = [("<think>", "</think>"), ("<thinking>", "</thinking>")];
@@ -31,8 +32,9 @@ pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
 
 /// Like [`extract`], with the given version of the rules (`vote.rules`).
 pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> {
+    let rules = VoteRules::new(rules);
     let text = without_thoughts(text);
-    let repaired = (rules >= 2).then(|| with_usual_marks(text));
+    let repaired = rules.repairs_marks.then(|| with_usual_marks(text));
     let text = repaired.as_deref().unwrap_or(text);
     let (text, tagged) = match tag(text) {
         Some(inner) => (inner, true),
@@ -63,8 +65,8 @@ fn with_usual_marks(text: &str) -> String {
 }
 
 /// Returns the last number, or the whole date or telephone number if it is the end of one.
-fn last_number(text: &str, rules: u32) -> Option<String> {
-    let is_last = |found: &regex::Match| rules >= 2 && number::last(&text[found.end()..]).is_none();
+fn last_number(text: &str, rules: VoteRules) -> Option<String> {
+    let is_last = |found: &regex::Match| rules.keeps_dates_whole && number::last(&text[found.end()..]).is_none();
     let date = prose::digit_groups().find_iter(text).last().filter(is_last);
     date.map(|found| found.as_str()).or_else(|| number::last(text)).map(str::to_owned)
 }

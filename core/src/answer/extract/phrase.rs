@@ -1,6 +1,7 @@
 //! Answers introduced by a phrase: "the answer is", "**Answer:**", "答案是".
 
 use crate::answer::pattern::pattern;
+use crate::rules::VoteRules;
 
 /// An answer, and the byte offset of the phrase that introduces it.
 pub(super) struct Found {
@@ -65,20 +66,20 @@ const ENDS: &[&str] = &[
 const MOST_TRIED: usize = 8;
 
 /// Finds the answer that a phrase introduces, using the given version of the rules.
-pub(super) fn find(text: &str, rules: u32) -> Option<Found> {
+pub(super) fn find(text: &str, rules: VoteRules) -> Option<Found> {
     let marked = after_mark(text, rules);
-    if rules < 2 {
+    if !rules.finds_unmarked_answers {
         return marked;
     }
-    field(text).or(marked).or_else(|| named_option(text))
+    field(text, rules).or(marked).or_else(|| named_option(text))
 }
 
 /// The value of `"answer"` in JSON, or what follows the heading 【答案】.
-fn field(text: &str) -> Option<Found> {
+fn field(text: &str, rules: VoteRules) -> Option<Found> {
     let name = pattern!(r#"(?i:"(?:final[_ ])?answer")\s*:|【(?:正确|参考)?答案】"#).find_iter(text).last()?;
     let after = &text[name.end()..];
     let answer = match name.as_str().ends_with(':') {
-        false => announced(after.split('【').next()?, 2)?.to_owned(),
+        false => announced(after.split('【').next()?, rules)?.to_owned(),
         true => match serde_json::Deserializer::from_str(after).into_iter().next()?.ok()? {
             serde_json::Value::Null => return None,
             serde_json::Value::String(answer) => answer,
@@ -100,7 +101,7 @@ fn named_option(text: &str) -> Option<Found> {
 }
 
 /// Returns the answer after the last phrase that is followed by one.
-fn after_mark(text: &str, rules: u32) -> Option<Found> {
+fn after_mark(text: &str, rules: VoteRules) -> Option<Found> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
     for mark in MARKS {
@@ -115,7 +116,7 @@ fn after_mark(text: &str, rules: u32) -> Option<Found> {
 }
 
 /// Returns the answer at the start of the text after a phrase, from the same line or the next non-empty one.
-fn announced(after: &str, rules: u32) -> Option<&str> {
+fn announced(after: &str, rules: VoteRules) -> Option<&str> {
     const MARKUP: &[char] = &[':', '：', ' ', '*', '_', '#', '\t', '`', '>'];
     let mut line = "";
     for l in after.lines().take(4) {
@@ -139,7 +140,7 @@ fn announced(after: &str, rules: u32) -> Option<&str> {
     end = end.min(sentence_end(line, rules));
     let answer = line.get(..end)?.trim_matches(|c| matches!(c, '*' | '_' | '`' | ' '));
     // At this point `**B**. Paris` has only its closing asterisks left.
-    let answer = if rules >= 2 && pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) {
+    let answer = if rules.ends_at_bold_letter && pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) {
         answer.split("**").next()?
     } else {
         answer
@@ -165,9 +166,9 @@ fn formula(line: &str) -> Option<&str> {
 }
 
 /// Byte offset of the end of the first sentence: a full stop followed by a space and a capital letter.
-fn sentence_end(line: &str, rules: u32) -> usize {
+fn sentence_end(line: &str, rules: VoteRules) -> usize {
     for (i, _) in line.match_indices(". ") {
-        if rules >= 2 && is_abbreviation(&line[..i], &line[i + 2..]) {
+        if rules.skips_abbreviations && is_abbreviation(&line[..i], &line[i + 2..]) {
             continue;
         }
         let letter = line[..i].chars().next_back().is_some_and(|c| c.is_ascii_uppercase());

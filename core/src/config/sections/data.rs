@@ -110,11 +110,6 @@ pub struct DataSection {
 }
 
 impl DataSection {
-    /// Whether choices are put to the model in natural words, and checked against its own responses.
-    pub fn speaks_choices(&self) -> bool {
-        self.rules >= 3
-    }
-
     /// For each of these choices, the names that are scored. The first is the one that is taught.
     pub fn spoken(&self, choices: &[Vec<String>]) -> Vec<Vec<String>> {
         if self.speaks_choices() {
@@ -165,7 +160,7 @@ impl Default for DataSection {
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,
-            rules: 3,
+            rules: crate::rules::data::NEWEST,
         }
     }
 }

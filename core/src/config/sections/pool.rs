@@ -22,7 +22,7 @@ pub struct PoolSection {
 
 impl Default for PoolSection {
     fn default() -> Self {
-        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: 3 }
+        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: crate::rules::pool::NEWEST }
     }
 }
 
@@ -30,30 +30,5 @@ impl PoolSection {
     /// Whether any step is on.
     pub fn is_on(&self) -> bool {
         *self != Self { rules: self.rules, ..Self::default() }
-    }
-
-    /// Whether the prior correction of scores has a floor, and applies only if alike rows then agree more.
-    pub(crate) fn checks_prior(&self) -> bool {
-        self.rules >= 2
-    }
-
-    /// Whether the prior correction and similar images spare sure rows and rare answers.
-    pub(crate) fn guards_steps(&self) -> bool {
-        self.rules >= 3
-    }
-
-    /// Whether fusion looks for constant, partial, coarse and copied voters.
-    pub fn guards_fusion(&self) -> bool {
-        self.rules >= 3
-    }
-
-    /// Whether a label is spelled as it was given for its own row, rather than as most rows spell it.
-    pub fn keeps_spellings(&self) -> bool {
-        self.rules >= 3
-    }
-
-    /// Whether known labels may be corrections, rather than a fair sample of the rows.
-    pub fn expects_corrections(&self) -> bool {
-        self.rules >= 3
     }
 }

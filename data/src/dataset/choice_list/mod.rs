@@ -10,8 +10,8 @@ mod tests;
 use super::classes::{class_folders, without_unsorted};
 use super::formats::{TextFile, workbook_as_csv};
 use super::kinds::{Kind, kind_of};
-use super::rules::Rules;
 use crate::error::DataError;
+use quorum_core::rules::DataRules;
 use std::collections::{HashMap, HashSet};
 use std::io::Read;
 use std::path::Path;
@@ -158,7 +158,7 @@ fn text(path: &Path) -> Result<String, String> {
     if kind_of(path) == Some(Kind::Sheet) {
         return workbook_as_csv(path).map_err(why);
     }
-    let file = TextFile::open(path, Rules::of(2)).map_err(why)?;
+    let file = TextFile::open(path, DataRules::for_choice_lists()).map_err(why)?;
     let mut text = String::new();
     let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
     let text = text.trim_start_matches('\u{feff}');

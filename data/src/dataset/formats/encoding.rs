@@ -1,10 +1,10 @@
 //! A text file as UTF-8. One in UTF-16 or Windows-1252 is converted into a temporary file, so that its rows can be
 //! found again by offset.
 
-use crate::dataset::rules::Rules;
 use crate::error::DataError;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::DecodeReaderBytesBuilder;
+use quorum_core::rules::DataRules;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
@@ -29,7 +29,7 @@ impl Read for At {
 }
 
 impl TextFile {
-    pub fn open(path: &Path, rules: Rules) -> Result<Arc<Self>, DataError> {
+    pub fn open(path: &Path, rules: DataRules) -> Result<Arc<Self>, DataError> {
         let io = |e| DataError::io(path, e);
         let mut this = Self { path: path.to_path_buf(), converted: None, note: None };
         let mut reader = this.reader(0).map_err(io)?;

@@ -8,10 +8,10 @@ use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::dataset::kinds::{is_image, is_video};
 use crate::dataset::name::quoted;
-use crate::dataset::rules::Rules;
 use crate::dataset::walk::is_system_folder;
 use crate::error::DataError;
 use crate::fault::Fault;
+use quorum_core::rules::DataRules;
 use quorum_core::text::count;
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
@@ -77,7 +77,7 @@ fn check(file: &File) -> Result<(), Box<dyn Error>> {
 }
 
 /// The samples of an archive, and notes on the files that are left out or joined.
-fn index(path: &Path, rules: Rules) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
+fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
     let mut files = Vec::new();
     let mut ranges = HashMap::new();
     let mut left_out = Vec::new();

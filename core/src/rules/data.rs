@@ -1,0 +1,87 @@
+//! The versions of `data.rules`: how files and choices are read.
+
+use crate::config::DataSection;
+
+pub(crate) const NEWEST: u32 = 3;
+
+/// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
+/// no run can have begun with it.
+#[derive(Debug, Clone, Copy)]
+pub struct DataRules {
+    /// Directories: splits go by their exact names or by the card, every format counts, and so does the hub's shared
+    /// store of blobs.
+    pub layouts: bool,
+    /// Text files: other encodings, titles, empty rows, stray quote marks, and rows as long as their images need.
+    pub dialects: bool,
+    /// Columns: names in any case, keys that first appear late in a file, and roles inferred from names and content.
+    pub columns: bool,
+    /// Prompts: Python literals, system messages, rendered templates, options, video, and rows without an image.
+    pub prompts: bool,
+    /// Labels: class names, lists, tags, decimal commas and option letters.
+    pub labels: bool,
+    /// Folders and archives: classes named like splits, thumbnails, links, COCO files, dotted names, and images in a
+    /// folder beside their table.
+    pub folders: bool,
+    /// Rows: a broken image column is not replaced, a fixed question needs an image, blank lines and stray spaces do
+    /// not count, and options go on past Z.
+    pub rows: bool,
+    /// A model is refused if a sub-folder holds an adapter that would not be applied.
+    pub refuses_inner_adapters: bool,
+}
+
+impl DataRules {
+    /// The behaviours of this value of `data.rules`.
+    pub fn new(version: u32) -> Self {
+        Self {
+            layouts: version >= 2,
+            dialects: version >= 2,
+            columns: version >= 2,
+            prompts: version >= 2,
+            labels: version >= 2,
+            folders: version >= 3,
+            rows: version >= 3,
+            refuses_inner_adapters: version >= 3,
+        }
+    }
+
+    /// How a list of choices is read as text, whatever the run's version.
+    pub fn for_choice_lists() -> Self {
+        Self::new(2)
+    }
+}
+
+impl DataSection {
+    /// What this version of the rules does.
+    pub fn behaviours(&self) -> DataRules {
+        DataRules::new(self.rules)
+    }
+
+    /// Whether choices are put to the model in natural words, and checked against its own responses.
+    pub fn speaks_choices(&self) -> bool {
+        self.rules >= 3
+    }
+
+    /// Moves to the newest version, unless that would change the configuration's digest.
+    pub fn upgrade_rules(&mut self) {
+        if has_newest_digest(self.rules) {
+            self.rules = NEWEST;
+        }
+    }
+}
+
+pub(crate) fn is_known(version: u32) -> bool {
+    (1..=NEWEST).contains(&version)
+}
+
+/// Version 3 has the digest of version 2, so that stored tables and comparisons stay valid under it.
+pub(crate) fn version_in_digest(version: u32) -> u32 {
+    version.min(2)
+}
+
+pub(super) fn version_to_resume(requested: u32, stored: u32) -> u32 {
+    if has_newest_digest(requested) { stored } else { requested }
+}
+
+fn has_newest_digest(version: u32) -> bool {
+    version_in_digest(version) == version_in_digest(NEWEST)
+}
