@@ -2,6 +2,7 @@
 //! π_old and ρ = π_old / π_sampler, of a token or as the geometric mean over the response, the loss is the mean of −w ·
 //! min(r·A, clip(r, 0.875, 1.25)·A), for CISPO of −min(r, 1.25) · A · log π.
 
+use itertools::Itertools;
 use quorum_core::objective::Clipping::{Ratio, Weight};
 use quorum_core::objective::RatioLevel::{Sequence as Whole, Token};
 use quorum_core::objective::{Aggregation, Correction, GrpoRule, Sequence, grpo};
@@ -26,7 +27,7 @@ fn corrected_losses_are_those_of_the_formulas() {
         let aggregation = Aggregation::Token;
         let plain = GrpoRule { epsilon_low, epsilon_high, aggregation, beta: 0.0, ..GrpoRule::default() };
         let rule = GrpoRule { clip, ratio, correction, importance_cap, importance_floor, ..plain };
-        for (advantage, expected) in [1.0, -1.0].into_iter().zip(losses) {
+        for (advantage, expected) in [1.0, -1.0].into_iter().zip_eq(losses) {
             let sampler = Some(&sampler[..]);
             let sequence = Sequence { logp: &logp, old: &old, reference: None, sampler, teacher: None, advantage };
             let found = grpo(&sequence, &rule, 4.0).unwrap().total();

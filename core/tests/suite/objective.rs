@@ -1,5 +1,6 @@
 //! The clipped objective and the advantages against losses and gradients that other trainers computed on raw arrays.
 
+use itertools::Itertools;
 use quorum_core::advantage::{AdvantageRule, Baseline, advantages};
 use quorum_core::config::ObjectiveSection;
 use quorum_core::objective::{
@@ -166,7 +167,7 @@ fn a_teacher_praises_and_blames_each_token() {
     let s =
         Sequence { logp: &logp, old: &logp, reference: None, sampler: None, teacher: Some(&teacher), advantage: 7.0 };
     let out = grpo(&s, &rule, 4.0).unwrap();
-    for (got, want) in out.grad.iter().zip([-0.173_286_8, 0.173_286_8, 1.25]) {
+    for (got, want) in out.grad.iter().zip_eq([-0.173_286_8, 0.173_286_8, 1.25]) {
         assert!((got - want).abs() < 1e-6, "{got} is not {want}");
     }
     let short = Sequence { teacher: Some(&teacher[..2]), ..s };
@@ -179,7 +180,7 @@ fn an_entropy_bonus_pulls_sure_tokens_down_and_unlikely_ones_up() {
     let rule = GrpoRule { beta: 0.0, entropy_bonus: 0.01, aggregation: Aggregation::Token, ..GrpoRule::default() };
     let s = Sequence { logp: &logp, old: &logp, reference: None, sampler: None, teacher: None, advantage: 0.0 };
     let out = grpo(&s, &rule, 1.0).unwrap();
-    for (got, want) in out.grad.iter().zip([0.009, 0.0, -0.02]) {
+    for (got, want) in out.grad.iter().zip_eq([0.009, 0.0, -0.02]) {
         assert!((got - want).abs() < 1e-6, "{got} is not {want}");
     }
     assert!((out.policy - 0.01 * -4.1).abs() < 1e-7, "{}", out.policy);
@@ -245,7 +246,7 @@ fn advantages_agree_with_other_trainers() {
             let got = advantages(&rewards, &AdvantageRule { baseline, epsilon });
             assert!(got.iter().sum::<f32>().abs() < 1e-5, "INV-6: {got:?}");
             let Some(want) = group[column].as_array() else { continue };
-            for (g, w) in got.iter().zip(want) {
+            for (g, w) in got.iter().zip_eq(want) {
                 // The reference trainers subtract in single precision; a group of one has no leave-one-out mean.
                 let w = w.as_f64().unwrap_or(0.0);
                 assert!((f64::from(*g) - w).abs() < 2e-5 * w.abs().max(1.0), "{column} of {rewards:?}: {got:?}");

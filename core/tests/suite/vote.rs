@@ -1,5 +1,6 @@
 //! Tests votes and rewards, and that neither depends on the order of the samples.
 
+use itertools::Itertools;
 use proptest::prelude::*;
 use quorum_core::config::Truncated;
 use quorum_core::reward::{Pool, RewardSource, bounded, rewards};
@@ -133,7 +134,7 @@ fn label_free_rewards_follow_their_formulas() {
     };
     let close = |got: Vec<f32>, expected: &[f32]| {
         assert_eq!(got.len(), expected.len());
-        assert!(got.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{got:?}, not {expected:?}");
+        assert!(got.iter().zip_eq(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{got:?}, not {expected:?}");
     };
     // Certainty e^-2 thrice against one e^-0.5: 0.406 < 0.607.
     let doubted: [(&str, &[f32]); 4] = [("1", &[-2.0]), ("1", &[-2.0]), ("1", &[-3.0, -1.0]), ("2", &[-0.5])];
@@ -205,7 +206,7 @@ fn novelty_orders_each_band() {
     // Novelty in the majority is 5/18, 5/18, 1 and 13/18; of the others 2/3 and 1.
     let expected = [0.5, 0.5, 1.0, 0.5 + 4.0 / 13.0, -1.0, -0.5];
     let rewarded = rewards(RewardSource::Novelty, &pool, &mut |_| 0.0);
-    assert!(rewarded.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{rewarded:?}");
+    assert!(rewarded.iter().zip_eq(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{rewarded:?}");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 use crate::candle_support;
 use crate::oracle;
+use itertools::Itertools;
 
 use candle_support::{Rng, device, fixture::Fixture, max_abs_diff, pack, policy, random_completions, random_factors};
 use candle_support::{random_prompt, random_weights, small_text, small_vl, worst_tensor};
@@ -44,7 +45,7 @@ fn check(what: &str, config: &ModelConfig, layout: &Arc<Layout>, params: &[f32],
 
     let mut expected = vec![0.0f32; layout.total()];
     let mut worst_score = 0.0f32;
-    for ((case, pack), scores) in cases.iter().zip(&packs).zip(&scores) {
+    for ((case, pack), scores) in cases.iter().zip_eq(&packs).zip_eq(&scores) {
         let reference = candle.score(pack, policy).unwrap();
         for (found, expected) in [(&scores.logprobs, &reference.logprobs), (&scores.entropy, &reference.entropy)] {
             assert_eq!(found.len(), expected.len());

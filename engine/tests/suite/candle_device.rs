@@ -3,6 +3,7 @@
 
 use crate::candle_support;
 use crate::common;
+use itertools::Itertools;
 
 use candle_support::{device, max_abs_diff, worst_tensor};
 use common::{ADAPTED, FAMILIES, Model, fixture, loaded, lora, model_of, objective, with_projector};
@@ -127,7 +128,7 @@ fn stages_of_every_tower_agree() {
         let stages = |t: &VisionTrace| {
             [vec![t.patch_embed.clone(), t.out.clone()], t.blocks.clone(), t.deepstack.clone()].concat()
         };
-        for (stage, (f, e)) in stages(&found).iter().zip(stages(&expected)).enumerate() {
+        for (stage, (f, e)) in stages(&found).iter().zip_eq(stages(&expected)).enumerate() {
             let worst = max_abs_diff(f, &e);
             assert!(worst <= SCORE, "{name}: stage {stage} is {worst} off");
         }
@@ -170,7 +171,7 @@ fn samples_are_those_of_the_cpu_backend() {
             let sample = |e: &Engine| e.generate(&m.weights, &groups, &|| false).unwrap();
             let found = sample(&candle);
             let expected = sample(&cpu);
-            for (f, e) in found.iter().flatten().zip(expected.iter().flatten()) {
+            for (f, e) in found.iter().flatten().zip_eq(expected.iter().flatten()) {
                 assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "temperature {temperature}");
                 let worst = max_abs_diff(&f.logprobs, &e.logprobs);
                 assert!(worst <= SCORE, "a log-prob is {worst} nats off");
@@ -187,7 +188,7 @@ fn training_forward_recomputes_the_sampled_log_probs() {
     let candle = engine(Device::CandleCpu, &m, &TrainSection::default(), 1);
     let (groups, samples) = sampled(&m, &candle, &m.weights);
     let scores = candle.score(&m.weights, &m.packs(&groups, &samples), &m.policy()).unwrap();
-    for (s, score) in samples.iter().flatten().zip(scores.iter().flat_map(|s| &s.logprobs)) {
+    for (s, score) in samples.iter().flatten().zip_eq(scores.iter().flat_map(|s| &s.logprobs)) {
         assert!(max_abs_diff(&s.logprobs, score) <= 1e-4);
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::candle_support;
 use crate::common;
+use itertools::Itertools;
 
 use candle_support::{max_abs_diff, worst_tensor};
 use common::{ADAPTED, FAMILIES, Model, loaded, lora, model_of, objective, with_projector};
@@ -46,7 +47,7 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
     let found = many.generate(&params, &groups, &|| false).unwrap();
     let samples = one.generate(&params, &groups, &|| false);
     let samples = samples.unwrap();
-    for (f, e) in found.iter().flatten().zip(samples.iter().flatten()) {
+    for (f, e) in found.iter().flatten().zip_eq(samples.iter().flatten()) {
         assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "{what}");
         assert!(max_abs_diff(&f.logprobs, &e.logprobs) <= SCORE, "{what}");
     }

@@ -2,6 +2,7 @@
 //! for bit.
 
 use crate::common;
+use itertools::Itertools;
 
 use common::{Model, bits, model, model_of, model_sized};
 use quorum_core::types::Finish;
@@ -51,9 +52,9 @@ fn samples_depend_on_nothing_else(m: &Model) {
     let mut backwards = m.generate(2, &reversed);
     backwards.reverse();
     assert_eq!(backwards, together);
-    for (g, want) in groups.iter().zip(&together) {
+    for (g, want) in groups.iter().zip_eq(&together) {
         assert_eq!(&m.generate(1, std::slice::from_ref(g))[0], want, "a group alone");
-        for (key, want) in g.samples.iter().zip(want) {
+        for (key, want) in g.samples.iter().zip_eq(want) {
             let alone = GenRequest { samples: vec![*key], ..g.clone() };
             assert_eq!(&m.generate(1, &[alone])[0][0], want, "a row alone");
         }
@@ -111,7 +112,7 @@ fn scores_depend_on_nothing_else(m: &Model) {
     let samples = m.generate(2, &groups);
     let packs = m.packs(&groups, &samples);
     let together = m.engine(2).score(&m.weights, &packs, &m.policy()).unwrap();
-    for (pack, want) in packs.iter().zip(&together) {
+    for (pack, want) in packs.iter().zip_eq(&together) {
         let alone = m.engine(1).score(&m.weights, std::slice::from_ref(pack), &m.policy()).unwrap();
         assert_eq!(&alone[0], want);
         for (c, &tokens) in pack.completions.iter().enumerate() {
@@ -149,7 +150,7 @@ fn responses_that_begin_alike_are_sampled_as_they_are_alone() {
         let together = m.generate(threads, &groups);
         let beginnings = |n| together[0].iter().map(|s| s.tokens.get(..n)).collect::<HashSet<_>>().len();
         assert!(beginnings(1) < beginnings(4) && beginnings(4) < beginnings(12));
-        for (g, want) in groups.iter().zip(&together) {
+        for (g, want) in groups.iter().zip_eq(&together) {
             let alone = g.samples.iter().map(|key| GenRequest { samples: vec![*key], ..g.clone() });
             assert_eq!(&m.generate(1, &alone.collect::<Vec<_>>()).concat(), want);
         }

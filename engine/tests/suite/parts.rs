@@ -2,6 +2,7 @@
 //! and every bit of the forward pass is the same in rollout, scoring and training.
 
 use crate::common;
+use itertools::Itertools;
 
 use common::{ADAPTED, Model, adapters, bits, frozen, loaded, lora, model_of, objective, with_projector};
 use quorum_core::config::{Precision, TrainSection};
@@ -93,7 +94,7 @@ fn rollout_logprobs_are_those_of_training_with_adapters() {
         assert_eq!(bits(scores.iter().flat_map(|s| &s.logprobs)), sampled, "{family}");
         assert_eq!(gradient(e, &params, &m, &packs).1, scores);
         let alone = engine(&m, &m.weights, &lora(5, &ADAPTED), bf16, 1);
-        for (g, want) in groups.iter().zip(&samples) {
+        for (g, want) in groups.iter().zip_eq(&samples) {
             assert_eq!(&alone.generate(&params, std::slice::from_ref(g), &|| false).unwrap()[0], want);
         }
     }

@@ -2,6 +2,7 @@
 //! same step, to a tolerance.
 
 use crate::learning;
+use itertools::Itertools;
 
 use learning::{head, learn_on, sample, sample_on, training};
 use quorum_learner::collective::OneRank;
@@ -23,10 +24,11 @@ fn a_candle_worker_samples_the_same_groups() {
     let config = training();
     let groups = |device| sample_on(device, &config).into_iter().map(|i| i.group.unwrap()).collect::<Vec<_>>();
     let expected = groups("cpu");
-    for (found, expected) in DEVICES.into_iter().flat_map(groups).zip(expected.iter().cycle()) {
-        for (f, e) in found.completions.iter().zip(&expected.completions) {
+    assert!(expected.iter().any(|group| !group.completions.is_empty()));
+    for (found, expected) in DEVICES.into_iter().flat_map(|device| groups(device).into_iter().zip_eq(&expected)) {
+        for (f, e) in found.completions.iter().zip_eq(&expected.completions) {
             assert_eq!((&f.tokens, f.sample, f.view), (&e.tokens, e.sample, e.view));
-            assert!(f.logprobs.iter().zip(&e.logprobs).all(|(a, b)| (a - b).abs() < 1e-4));
+            assert!(f.logprobs.iter().zip_eq(&e.logprobs).all(|(a, b)| (a - b).abs() < 1e-4));
         }
         assert_eq!(found.vote_json, expected.vote_json);
     }

@@ -1,6 +1,7 @@
 //! Compares the tokens and log-probs of whole leases with an independent Python implementation (`tests/golden/make_golden.py`) of the model,
 //! policy, sampler and RNG. This shows that a lease's seed, task kind, step, prompt and sampling settings all reach the sampler.
 
+use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::{RunConfig, Truncated};
 use quorum_engine::Engine;
@@ -69,11 +70,11 @@ fn every_lease_draws_what_another_implementation_draws() {
     let leases = golden["leases"].as_array().unwrap();
     let work: Vec<LeasedPrompt> = leases.iter().enumerate().map(|(i, l)| work(&golden, l, i as u32)).collect();
     let mut kinds = Vec::new();
-    for (lease, group) in leases.iter().zip(answers(RunConfig::default(), &work)) {
+    for (lease, group) in leases.iter().zip_eq(answers(RunConfig::default(), &work)) {
         let what = format!("{} of step {}, row {}", lease["purpose"], lease["step"], lease["row"]);
-        for (completion, expected) in group.completions.iter().zip(lease["answers"].as_array().unwrap()) {
+        for (completion, expected) in group.completions.iter().zip_eq(lease["answers"].as_array().unwrap()) {
             assert_eq!(serde_json::json!(completion.tokens), expected["tokens"], "{what}");
-            for (got, want) in completion.logprobs.iter().zip(expected["logprobs"].as_array().unwrap()) {
+            for (got, want) in completion.logprobs.iter().zip_eq(expected["logprobs"].as_array().unwrap()) {
                 let want = want.as_f64().unwrap();
                 assert!((f64::from(*got) - want).abs() < 2e-4, "{what}: log-prob {got}, Python has {want}");
             }

@@ -1,6 +1,7 @@
 //! Tests of `rollout.reward = "judge"` and `"self_certainty"`. They use the bundled model, which sometimes outputs a
 //! boxed number as long as the responses are too short to confuse it.
 
+use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::load;
 use quorum_data::{Dataset, OpenOptions};
@@ -64,7 +65,8 @@ fn a_judgement_depends_on_its_response_alone() {
     let texts = |g: &v1::GroupMsg| g.completions.iter().map(|c| c.text.clone()).collect::<Vec<_>>();
     assert_eq!(texts(&once[0]), texts(&together[0]), "judging changes no response");
     let harsh = groups(v1::Purpose::Train, &[3], &["judge.points=36", "judge.samples=1"]);
-    for (of_18, of_36) in judged(&once[0]).into_iter().zip(judged(&harsh[0])) {
+    assert!(judged(&once[0]).iter().any(Option::is_some));
+    for (of_18, of_36) in judged(&once[0]).into_iter().zip_eq(judged(&harsh[0])) {
         assert!(of_18.is_none_or(|points| of_36 == Some(points / 2.0)), "{of_18:?}, {of_36:?}");
     }
 }

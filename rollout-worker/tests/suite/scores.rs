@@ -1,5 +1,6 @@
 //! Scores of given answers and features of images, against the model's plain logits and image tokens.
 
+use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_engine::Engine;
 use quorum_model::Checkpoint;
@@ -40,13 +41,13 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
 
     let vocabulary = model.config.text.vocab_size;
     let forbidden = model.processor.forbidden_tokens();
-    for (leased, answer) in work.iter().zip(answers) {
+    for (leased, answer) in work.iter().zip_eq(answers) {
         let Generated::Group(group) = answer else { panic!("{answer:?}") };
         assert_eq!(group.scores.len(), leased.grant.candidates.len());
         assert_eq!(group.completions.len(), usize::from(group.scores.is_empty()), "what is scored is not sampled");
         let image = quorum_data::decode(&leased.images[0], &Default::default()).unwrap();
         let prompt = model.processor.encode_prompt(QUESTION, &[image]).unwrap();
-        for (tokens, score) in candidates.iter().zip(&group.scores) {
+        for (tokens, score) in candidates.iter().zip_eq(&group.scores) {
             let mut longer = prompt.clone();
             let mut want = 0.0;
             for &token in tokens {

@@ -1,6 +1,7 @@
 //! Checks the statistics that losses report against directly computed values, and tests small conversions.
 
 use crate::edges::config;
+use itertools::Itertools;
 use quorum_core::advantage::AdvantageRule;
 use quorum_core::config::Precision;
 use quorum_core::objective::{Aggregation, Clipping, Correction, GrpoRule, Sequence, Stats, grpo};
@@ -8,7 +9,7 @@ use quorum_core::preference::{DpoRule, Judged, dpo};
 use quorum_core::{digest, judge};
 
 fn near(found: &[f64], expected: &[f64]) {
-    assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-5), "{found:?}, not {expected:?}");
+    assert!(found.iter().zip_eq(expected).all(|(a, b)| (a - b).abs() < 1e-5), "{found:?}, not {expected:?}");
 }
 
 /// Log-probs with the given ratios to the old log-probs of `sequence`.

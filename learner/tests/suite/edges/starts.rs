@@ -3,6 +3,7 @@
 use crate::edges::{config, group, steps};
 use crate::learning::support::{Fake, checkpoint, freeze};
 use crate::learning::{Outcome, fake, learn, learn_from, learn_together, threads::Threads};
+use itertools::Itertools;
 use quorum_learner::LearnerError;
 use quorum_learner::collective::{Collective, OneRank};
 use quorum_proto::v1;
@@ -64,7 +65,7 @@ fn a_moving_average_is_published_beside_the_policy_in_messages_that_fit() {
     let inside = outcome.fake.inside();
     let start = checkpoint().load_weights().unwrap();
     let expected = start.iter().zip(&inside.weights[&1]).map(|(old, new)| 0.75 * old + 0.25 * new);
-    assert!(expected.zip(&inside.teachers[&1]).all(|(a, b)| (a - b).abs() < 1e-6));
+    assert!(expected.zip_eq(&inside.teachers[&1]).all(|(a, b)| (a - b).abs() < 1e-6));
 }
 
 #[test]

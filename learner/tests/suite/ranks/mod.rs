@@ -2,6 +2,7 @@
 
 #![allow(dead_code)]
 
+use itertools::Itertools;
 use quorum_core::config::Reduction;
 use quorum_engine::{AdamW, Engine, Pack, PackScores, PolicyDist, StepStats, Trainer};
 use quorum_learner::collective::{Collective, OneRank, shares};
@@ -154,14 +155,14 @@ pub fn check(outcome: &Outcome, one: &Outcome, world: usize, reduction: Reductio
     match reduction {
         Reduction::Fixed => {
             let bits = |x: &[f32]| x.iter().map(|x| x.to_bits()).collect::<Vec<_>>();
-            for (ours, theirs) in outcome.gradients.iter().zip(&one.gradients) {
+            for (ours, theirs) in outcome.gradients.iter().zip_eq(&one.gradients) {
                 assert!(ours == theirs, "{what}: gradients differ");
             }
             assert!(bits(&outcome.weights) == bits(&one.weights), "{what}: weights differ");
             assert_eq!(outcome.stats, one.stats, "{what}");
         }
         Reduction::Fast => {
-            for (ours, theirs) in outcome.gradients.iter().zip(&one.gradients) {
+            for (ours, theirs) in outcome.gradients.iter().zip_eq(&one.gradients) {
                 let apart = distance(ours, theirs);
                 assert!(apart <= 1e-6, "{what}: the gradient is {apart:e} off");
             }

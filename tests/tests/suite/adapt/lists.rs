@@ -1,6 +1,7 @@
 //! Lists of answers and class folders as people have them, through whole commands.
 
 use super::{ADAPT, Desk, ROWS};
+use itertools::Itertools;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -19,7 +20,7 @@ fn the_model_gets_natural_words_and_outputs_keep_names_and_ids() {
     for expected in [shown, "only 0 of 16 free responses", "gives the choices only"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
-    for (plain, own) in desk.lines("plain.txt.jsonl").iter().zip(desk.lines("classes.csv.jsonl")) {
+    for (plain, own) in desk.lines("plain.txt.jsonl").iter().zip_eq(desk.lines("classes.csv.jsonl")) {
         let at = ["dark red", "dark green", "blue"].iter().position(|name| plain["answer"] == *name).unwrap();
         assert!(
             own["answer"] == ["dark_red", "dark_green", "blue"][at] && own["answer_id"] == ["7", "8", "9"][at],

@@ -1,6 +1,7 @@
 //! `--voter` and `quorum label` with local models, files and earlier runs.
 
 use super::{Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
+use itertools::Itertools;
 use quorum_coordinator::ledger::Browser;
 use quorum_core::vote::VoteRecord;
 use quorum_tests::{executable, stdout};
@@ -107,7 +108,7 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     assert_eq!(entries(), before);
     desk.output_of(&format!("answer --model trained {DATA} --to trained.jsonl"));
     assert_eq!(desk.column("run.jsonl", "answer"), colours());
-    for (a, b) in desk.column("run.jsonl", "probability").iter().zip(desk.column("trained.jsonl", "probability")) {
+    for (a, b) in desk.column("run.jsonl", "probability").iter().zip_eq(desk.column("trained.jsonl", "probability")) {
         assert!((a.as_f64().unwrap() - b.as_f64().unwrap()).abs() < 1e-3, "{a} against {b}");
     }
     desk.output_of("report run --to report.html");
@@ -189,7 +190,7 @@ fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
         "run",
         "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
     );
-    for (teacher_answer, colour) in teacher_answers(&desk.at("run"), "pool").values().zip(colours()) {
+    for (teacher_answer, colour) in teacher_answers(&desk.at("run"), "pool").values().zip_eq(colours()) {
         assert!(
             teacher_answer.is_trained_on()
                 && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour),

@@ -2,6 +2,7 @@
 
 use crate::compatibility::{assert_preserved, fixtures, leaves};
 use crate::review_page::Page;
+use itertools::Itertools;
 use quorum_tests::{coordinator, copy_dir, repository, stdout};
 use std::fs;
 use std::path::PathBuf;
@@ -52,7 +53,7 @@ impl Folder {
     /// New columns may follow the released ones, and processors round differently.
     fn assert_same_cells(&self, released: &str, now: &str) {
         assert_eq!(self.table(released).len(), self.table(now).len());
-        for (then, now) in self.table(released).iter().zip(self.table(now)) {
+        for (then, now) in self.table(released).iter().zip_eq(self.table(now)) {
             for (column, cell) in then.iter().enumerate().filter(|(column, cell)| now[*column] != **cell) {
                 let is_near = || (cell.parse::<f64>().unwrap() - now[column].parse::<f64>().unwrap()).abs() < 1e-4;
                 assert!(column == CONFIDENCE && is_near(), "{then:?}\n{now:?}");
