@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ConfigsArgs {
     /// Root of the repository.
     #[arg(long, default_value = ".")]
     root: PathBuf,
 }
 
 /// Loads all TOML files under assets/ and configs/; fails with every fault at once.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &ConfigsArgs) -> Result<()> {
     let mut files = Vec::new();
     for folder in ["assets", "configs"] {
         collect(&args.root.join(folder), &mut files)?;
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_wrong_key_anywhere_is_found_and_named() {
         let dir = tempfile::tempdir().unwrap();
-        let args = Args { root: dir.path().to_path_buf() };
+        let args = ConfigsArgs { root: dir.path().to_path_buf() };
         assert!(run(&args).unwrap_err().to_string().contains("no TOML file"));
         fs::create_dir_all(dir.path().join("configs/deep")).unwrap();
         fs::write(dir.path().join("configs/good.toml"), "[run]\nsteps = 3\n").unwrap();

@@ -23,21 +23,21 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Make the bundled data set from the four MNIST files (docs/data.md says how to get them).
-    BundleData(bundle::Args),
+    BundleData(bundle::BundleArgs),
     /// Make the data sets of docs/results.md from the bundled images.
-    Miniature(bundle::miniature::Args),
+    Miniature(bundle::miniature::MiniatureArgs),
     /// Parse every TOML file under assets/ and configs/ as a run configuration.
-    CheckConfigs(configs::Args),
+    CheckConfigs(configs::ConfigsArgs),
     /// Write docs/configuration.md from the comments of the configuration; with --check compare.
-    ConfigDocs(reference::Args),
+    ConfigDocs(reference::ReferenceArgs),
     /// Compare dashboards, alerts, runbook and docs/metrics.md with the metrics that there are.
-    CheckMetrics(metrics::Args),
+    CheckMetrics(metrics::MetricsArgs),
     /// Try mutants of cargo-mutants, all in one build.
-    Mutants(mutants::Args),
+    Mutants(mutants::MutantsArgs),
     /// Train a byte-level BPE tokenizer with Qwen's special tokens.
-    TrainTokenizer(tokenizer::Args),
+    TrainTokenizer(tokenizer::TokenizerArgs),
     /// Write a randomly initialised Qwen2.5-VL checkpoint directory.
-    NewModel(model::Args),
+    NewModel(model::ModelArgs),
 }
 
 fn main() -> Result<()> {

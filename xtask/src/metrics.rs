@@ -29,7 +29,7 @@ const ON_NO_DASHBOARD: &[(&str, &str)] = &[
 ];
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct MetricsArgs {
     /// Root of the repository.
     #[arg(long, default_value = ".")]
     root: PathBuf,
@@ -39,13 +39,13 @@ pub struct Args {
 }
 
 /// Checks everything; fails with every fault at once.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &MetricsArgs) -> Result<()> {
     let used = dashboards(&args.root)?;
     if args.write {
         fs::write(args.root.join(TABLE), table(&used))?;
     }
-    let mut faults = of_dashboards(&used);
-    faults.extend(of_alerts(&args.root)?);
+    let mut faults = check_dashboards(&used);
+    faults.extend(check_alerts(&args.root)?);
     if read(&args.root.join(TABLE)).unwrap_or_default() != table(&used) {
         faults.push(format!("{TABLE} is not the table of core/src/metric.rs; {REWRITE}"));
     }
@@ -122,7 +122,7 @@ fn metric_of(series: &str) -> Option<&'static Declared> {
     })
 }
 
-fn of_dashboards(used: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+fn check_dashboards(used: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let mut faults = Vec::new();
     for (title, names) in used {
         let unknown = names.iter().filter(|n| metric_of(n).is_none());
@@ -142,7 +142,7 @@ fn of_dashboards(used: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     faults
 }
 
-fn of_alerts(root: &Path) -> Result<Vec<String>> {
+fn check_alerts(root: &Path) -> Result<Vec<String>> {
     let rules = read(&root.join(ALERTS))?;
     let tests = read(&root.join(ALERT_TESTS))?;
     let runbook = read(&root.join(RUNBOOK))?;
@@ -217,18 +217,18 @@ mod tests {
 
     #[test]
     fn dashboards_alerts_and_table_name_what_there_is() {
-        run(&Args { root: repository(), write: false }).unwrap();
+        run(&MetricsArgs { root: repository(), write: false }).unwrap();
     }
 
     #[test]
     fn a_wrong_or_missing_name_is_found() {
         let mut used = dashboards(&repository()).unwrap();
         used.insert("Wrong".into(), ["quorum_learner_stepp".into(), "quorum_reward_value".into()].into());
-        let faults = of_dashboards(&used);
+        let faults = check_dashboards(&used);
         assert!(faults.iter().any(|f| f.contains("quorum_learner_stepp") && f.contains("Wrong")), "{faults:?}");
         assert!(faults.iter().any(|f| f.contains("quorum_reward_value,")), "a histogram has no series of its own name");
         used.retain(|title, _| title == "Wrong");
-        assert!(of_dashboards(&used).contains(&"quorum_learner_step is on no dashboard".to_owned()));
+        assert!(check_dashboards(&used).contains(&"quorum_learner_step is on no dashboard".to_owned()));
     }
 
     #[test]
@@ -239,11 +239,11 @@ mod tests {
             fs::create_dir_all(to.parent().unwrap()).unwrap();
             fs::copy(repository().join(file), to).unwrap();
         }
-        assert!(of_alerts(root.path()).unwrap().is_empty());
+        assert!(check_alerts(root.path()).unwrap().is_empty());
         let mut rules = read(&root.path().join(ALERTS)).unwrap();
         rules.push_str("      - alert: NewOne\n        expr: quorum_nothing > 0\n");
         fs::write(root.path().join(ALERTS), rules).unwrap();
-        let faults = of_alerts(root.path()).unwrap().join("\n");
+        let faults = check_alerts(root.path()).unwrap().join("\n");
         for expected in ["quorum_nothing", "\"NewOne fires\"", "\"NewOne is silent\"", "runbook.md does not say"] {
             assert!(faults.contains(expected), "{expected}: {faults}");
         }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const PIXELS: u64 = 56 * 56;
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ModelArgs {
     /// Directory made by train-tokenizer.
     #[arg(long)]
     tokenizer: PathBuf,
@@ -51,7 +51,7 @@ pub struct Shape {
 }
 
 /// Writes the checkpoint and prints its size.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &ModelArgs) -> Result<()> {
     let files = side_files(&args.tokenizer, &args.shape)?;
     let checkpoint = Checkpoint::from_files(&files)?;
     let weights = random_weights(&checkpoint.config, args.seed);
@@ -70,7 +70,7 @@ fn side_files(tokenizer: &Path, shape: &Shape) -> Result<BTreeMap<String, Vec<u8
         files.insert(name.to_string(), bytes);
     }
     let parsed: Value = serde_json::from_slice(&files["tokenizer.json"]).context("tokenizer.json")?;
-    let ids = Ids::of(&parsed)?;
+    let ids = Ids::from_tokenizer(&parsed)?;
     let mut put = |name: &str, value: Value| files.insert(name.to_string(), format!("{value:#}\n").into_bytes());
     put("config.json", config(shape, &ids)?);
     put("generation_config.json", generation_config(&ids)?);
@@ -86,7 +86,7 @@ struct Ids {
 }
 
 impl Ids {
-    fn of(tokenizer: &Value) -> Result<Self> {
+    fn from_tokenizer(tokenizer: &Value) -> Result<Self> {
         let added =
             tokenizer.get("added_tokens").and_then(Value::as_array).context("tokenizer.json has no added_tokens")?;
         let special: BTreeMap<String, u64> = added
@@ -169,10 +169,10 @@ mod tests {
         let text = dir.path().join("text.txt");
         fs::write(&text, "What is the sum of the two digits?\n".repeat(9)).unwrap();
         let tokenizer = dir.path().join("tokenizer");
-        crate::tokenizer::run(&crate::tokenizer::Args::new(vec![text], 300, tokenizer.clone())).unwrap();
+        crate::tokenizer::run(&crate::tokenizer::TokenizerArgs::new(vec![text], 300, tokenizer.clone())).unwrap();
         let out = dir.path().join("model");
         let shape = Defaults::parse_from(["x", "--layers", "2", "--hidden", "64"]).shape;
-        run(&Args { tokenizer, out: out.clone(), seed: 3, shape }).unwrap();
+        run(&ModelArgs { tokenizer, out: out.clone(), seed: 3, shape }).unwrap();
         let checkpoint = Checkpoint::open(&out).unwrap();
         assert_eq!(checkpoint.load_weights().unwrap(), random_weights(&checkpoint.config, 3));
         let prompt =

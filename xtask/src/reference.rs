@@ -6,7 +6,7 @@ use std::path::PathBuf;
 const FILE: &str = "docs/configuration.md";
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ReferenceArgs {
     /// Root of the repository.
     #[arg(long, default_value = ".")]
     root: PathBuf,
@@ -16,7 +16,7 @@ pub struct Args {
 }
 
 /// Writes the document, or checks that it matches the current doc comments.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &ReferenceArgs) -> Result<()> {
     let path = args.root.join(FILE);
     let text = quorum_core::config::reference();
     if !args.check {
@@ -36,13 +36,13 @@ mod tests {
     #[test]
     fn the_document_is_what_the_configuration_says() {
         let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-        run(&Args { root, check: true }).unwrap();
+        run(&ReferenceArgs { root, check: true }).unwrap();
     }
 
     #[test]
     fn a_document_of_another_time_is_noticed() {
         let dir = tempfile::tempdir().unwrap();
-        let args = |check| Args { root: dir.path().to_path_buf(), check };
+        let args = |check| ReferenceArgs { root: dir.path().to_path_buf(), check };
         std::fs::create_dir(dir.path().join("docs")).unwrap();
         run(&args(false)).unwrap();
         run(&args(true)).unwrap();

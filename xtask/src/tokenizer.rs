@@ -35,7 +35,7 @@ const SPLIT: &str =
     r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct TokenizerArgs {
     /// Data sets (.parquet, .jsonl: questions and responses) and plain text files.
     #[arg(long, required = true, num_args = 1..)]
     text: Vec<PathBuf>,
@@ -48,14 +48,14 @@ pub struct Args {
 }
 
 #[cfg(test)]
-impl Args {
+impl TokenizerArgs {
     pub fn new(text: Vec<PathBuf>, vocab: usize, out: PathBuf) -> Self {
         Self { text, vocab, out }
     }
 }
 
 /// Trains and writes tokenizer.json, vocab.json, merges.txt and tokenizer_config.json.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &TokenizerArgs) -> Result<()> {
     let mut texts = Vec::new();
     for path in &args.text {
         texts.extend(read_texts(path)?);

@@ -45,9 +45,9 @@ fn any_number_of_workers_in_any_order_ends_the_same() {
     let a = end_state(one.path());
     let b = end_state(three.path());
     assert_eq!(a, b);
-    assert_eq!(a.0.lines().count(), 4);
-    assert!(a.0.lines().all(|l| l.contains("\"reward_mean\"") && l.contains("\"loss\"")), "{}", a.0);
-    assert_eq!((a.1.lines().count(), a.2.lines().count()), (fake::TEST, fake::TEST));
+    assert_eq!(a.metrics.lines().count(), 4);
+    assert!(a.metrics.lines().all(|l| l.contains("\"reward_mean\"") && l.contains("\"loss\"")), "{}", a.metrics);
+    assert_eq!((a.eval_before.lines().count(), a.eval_after.lines().count()), (fake::TEST, fake::TEST));
     let h = history(one.path());
     assert_eq!((h.samples, h.evals.len()), (4 * 4 * 3, 2 * 3 * fake::TEST));
     assert!(h.seconds > 0.0);
@@ -156,7 +156,11 @@ fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
         teacher_answers(2)
     );
     let other = reference(&[0]);
-    assert_ne!(end_state(whole.path()).0, end_state(other.path()).0, "its vote is paid by, not the groups'");
+    assert_ne!(
+        end_state(whole.path()).metrics,
+        end_state(other.path()).metrics,
+        "its vote is paid by, not the groups'"
+    );
 }
 
 #[test]

@@ -92,13 +92,24 @@ fn end_state(dir: &Path) -> (Vec<(String, String)>, Vec<EvalRow>) {
     (history.steps.into_iter().map(|step| (step.digest, step.metrics)).collect(), history.evals)
 }
 
-/// (step, version) of the ledger's groups, and how many there are of each.
-fn sampled(dir: &Path) -> Vec<(u64, u64, u64)> {
+/// How many of a step's groups one version sampled.
+#[derive(Debug, Clone, PartialEq)]
+struct GroupCount {
+    step: u64,
+    version: u64,
+    groups: u64,
+}
+
+fn count_groups(dir: &Path) -> Vec<GroupCount> {
     let ledger = rusqlite::Connection::open(dir.join("run/ledger.db")).unwrap();
     let sql = "SELECT step, version, COUNT(*) FROM groups GROUP BY step, version ORDER BY step, version";
     let mut rows = ledger.prepare(sql).unwrap();
     let number = |row: &rusqlite::Row<'_>, i| row.get::<_, i64>(i).map(i64::unsigned_abs);
-    let all = rows.query_map([], |row| Ok((number(row, 0)?, number(row, 1)?, number(row, 2)?))).unwrap();
+    let all = rows
+        .query_map([], |row| {
+            Ok(GroupCount { step: number(row, 0)?, version: number(row, 1)?, groups: number(row, 2)? })
+        })
+        .unwrap();
     all.map(Result::unwrap).collect()
 }
 
@@ -117,15 +128,16 @@ fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
         let reference = tempfile::tempdir().unwrap();
         runtime.block_on(run(reference.path(), &set, &mut random, &mut drawn, 0));
         // INV-1 and INV-3: every prompt is sampled once, from the version that the configuration specifies.
-        let expected: Vec<_> = (0..STEPS).map(|step| (step, step.saturating_sub(lag), 4)).collect();
-        assert_eq!(sampled(reference.path()), expected);
+        let expected: Vec<_> =
+            (0..STEPS).map(|step| GroupCount { step, version: step.saturating_sub(lag), groups: 4 }).collect();
+        assert_eq!(count_groups(reference.path()), expected);
         let mut kills = 0;
         let target = all.div_ceil(3);
         while kills < target {
             let dir = tempfile::tempdir().unwrap();
             kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, target - kills));
             assert!(end_state(dir.path()) == end_state(reference.path()), "lag {lag}, seed {seed}, {kills} kills");
-            assert_eq!((sampled(dir.path()), history(dir.path()).samples), (expected.clone(), STEPS * 4 * 3));
+            assert_eq!((count_groups(dir.path()), history(dir.path()).samples), (expected.clone(), STEPS * 4 * 3));
         }
     }
 }

@@ -84,7 +84,7 @@ async fn weights_that_find_no_room_pause_the_run() {
     let dir = tempfile::tempdir().unwrap();
     let run_dir = format!("run.dir={}", dir.path().join("run").display());
     let inputs = inputs_of(dir.path(), &[&run_dir, "cluster.heartbeat_seconds=5"], LARGE);
-    let c = Coordinator::of(dir.path(), inputs, Arc::new(()));
+    let c = Coordinator::with_inputs(dir.path(), inputs, Arc::new(()));
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.total = LARGE;
     let error = learner.publish().await.unwrap_err();

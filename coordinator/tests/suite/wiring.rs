@@ -20,7 +20,7 @@ use quorum_proto::v1::SubmitOutcome;
 use std::time::Duration;
 use tonic::Code;
 
-fn of(set: &[&str]) -> (tempfile::TempDir, RunInputs) {
+fn make_inputs(set: &[&str]) -> (tempfile::TempDir, RunInputs) {
     let dir = tempfile::tempdir().unwrap();
     let run_inputs = inputs(dir.path(), set);
     (dir, run_inputs)
@@ -36,7 +36,7 @@ fn check(run_inputs: &RunInputs, task: Task, version: u64, group: Group) -> Resu
 fn every_purpose_samples_as_configured() {
     let keys = ["rollout.temperature=0.6", "rollout.top_p=0.9", "rollout.top_k=7", "rollout.group_size=5"];
     let eval = ["eval.temperature=0.8", "eval.cool_temperature=0.2", "eval.samples=4"];
-    let (_dir, m) = of(&[&keys[..], &eval[..]].concat());
+    let (_dir, m) = make_inputs(&[&keys[..], &eval[..]].concat());
     let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 6 };
     let train = Sampling { temperature: 0.6, top_p: 0.9, top_k: 7, max_new_tokens: 6 };
     assert_eq!(TaskKind::Train.sampling(&m.config), train);
@@ -46,7 +46,7 @@ fn every_purpose_samples_as_configured() {
     assert_eq!(TaskKind::Train.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1), (4, 0)]);
     assert_eq!(TaskKind::EvalGreedy.samples(&m.config), [(0, 0)]);
     assert_eq!(TaskKind::EvalSampled.samples(&m.config), [(0, 0), (1, 0), (2, 0), (3, 0)]);
-    let (_dir, m) = of(&["eval.max_new_tokens=40"]);
+    let (_dir, m) = make_inputs(&["eval.max_new_tokens=40"]);
     let longest = |p: quorum_core::TaskKind| p.sampling(&m.config).max_new_tokens;
     assert_eq!([longest(TaskKind::Train), longest(TaskKind::EvalGreedy), longest(TaskKind::EvalCool)], [6, 40, 40]);
 }
@@ -78,7 +78,7 @@ fn group(m: &RunInputs, answers: [&str; 3], rule: &VoteRule) -> Group {
 }
 
 fn outcome_and_rewards(set: &[&str], answers: [&str; 3]) -> (Outcome, Vec<f32>) {
-    let (_dir, m) = of(set);
+    let (_dir, m) = make_inputs(set);
     let group = group(&m, answers, &m.config.vote);
     match check(&m, FIRST, 0, group).unwrap() {
         Checked::Train(group) => (group.vote.outcome, group.rewards),
@@ -107,7 +107,7 @@ fn the_coordinator_pays_by_its_own_vote() {
     assert_eq!(outcome_and_rewards(&["vote.band_low=0"], ["5", "4", ""]).0, Outcome::Tie);
     let angles = |notation| outcome_and_rewards(&["vote.band_low=0", notation], ["60°", "60", "5"]).0;
     assert_eq!([angles("vote.notation=wide"), angles("vote.notation=common")], [Outcome::Used, Outcome::Tie]);
-    let (_dir, m) = of(&["eval.questions=2", "vote.extract.phrase=true"]);
+    let (_dir, m) = make_inputs(&["eval.questions=2", "vote.extract.phrase=true"]);
     assert_eq!(m.questions(), 2);
     assert_eq!(answer::extract("The answer is 7.", &m.config.vote.extract).as_deref(), Some("7"));
 }
@@ -115,7 +115,8 @@ fn the_coordinator_pays_by_its_own_vote() {
 #[test]
 fn a_teacher_is_asked_as_configured_and_pays() {
     let teacher = ["teacher.samples=4", "teacher.every=2", "teacher.temperature=0.4", "teacher.views=2"];
-    let (_dir, m) = of(&[&teacher[..], &["teacher.view_strength=0.5", "view.rotate=8", "view.shift=0.04"]].concat());
+    let (_dir, m) =
+        make_inputs(&[&teacher[..], &["teacher.view_strength=0.5", "view.rotate=8", "view.shift=0.04"]].concat());
     let plain = Sampling { temperature: 0.4, top_p: 1.0, top_k: 0, max_new_tokens: 6 };
     assert_eq!(TaskKind::Teach.sampling(&m.config), plain);
     assert_eq!(TaskKind::Teach.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1)]);
@@ -166,7 +167,7 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
         "view.count=2",
         "rollout.group_size=2",
     ];
-    let (_dir, m) = of(&keys);
+    let (_dir, m) = make_inputs(&keys);
     let task = Task { purpose: TaskKind::Teach, ..FIRST };
     let row = m.record(task).unwrap().row;
     let answered = |m: &RunInputs, answers: [&str; 3]| {
@@ -188,7 +189,7 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
     assert!(response.text.contains('4') && group.rewards == [1.0], "{response:?}");
     m.teacher.add(0, row, answered(&m, ["4", "5", "6"]));
     assert!(imitated().rewards.is_empty(), "what the teacher does not agree on is not learned");
-    let (_dir, grpo) = of(&["teacher.samples=3", "teacher.views=2"]);
+    let (_dir, grpo) = make_inputs(&["teacher.samples=3", "teacher.views=2"]);
     assert!(answered(&grpo, ["4", "4", "4"]).response.is_none(), "responses are kept for imitation alone");
 }
 
@@ -204,7 +205,7 @@ fn truncated_responses_are_paid_as_configured() {
 
 #[test]
 fn a_vote_that_does_not_follow_from_the_texts_is_refused() {
-    let (_dir, m) = of(&[]);
+    let (_dir, m) = make_inputs(&[]);
     let mut other = group(&m, ["4", "4", "5"], &m.config.vote);
     other.vote = vote::vote(&[Some("5".into()), None, None], &m.config.vote);
     assert!(check(&m, FIRST, 0, other).unwrap_err().to_string().contains("recount"));
@@ -214,7 +215,7 @@ fn a_vote_that_does_not_follow_from_the_texts_is_refused() {
 fn no_prompt_comes_twice_in_a_step() {
     // Ten questions, four a step: every other step straddles two epochs.
     for seed in 0..8 {
-        let (_dir, m) = of(&[&format!("run.seed={seed}"), "rollout.repeats=false"]);
+        let (_dir, m) = make_inputs(&[&format!("run.seed={seed}"), "rollout.repeats=false"]);
         for step in 0..5 {
             let row = |prompt_index| m.record(Task { step, slot: prompt_index, ..FIRST }).unwrap().row;
             let mut rows: Vec<u64> = (0..4).map(row).collect();
@@ -351,7 +352,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
     assert_eq!(end_state(run(1, true).path()), end_state(one.path()));
 
     let ledger = Browser::new(&one.path().join("run/ledger.db"));
-    let metrics = end_state(one.path()).0;
+    let metrics = end_state(one.path()).metrics;
     let mut all = 0;
     for (step, line) in metrics.lines().enumerate() {
         let groups = ledger.whole_groups(step as u64).unwrap();
@@ -368,7 +369,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
 
 #[test]
 fn images_are_blanked_for_those_who_must_not_see() {
-    let (_dir, m) = of(&["rollout.blind_share=1"]);
+    let (_dir, m) = make_inputs(&["rollout.blind_share=1"]);
     let of = |kind| m.prompt(Task { purpose: kind, step: 0, slot: 0 }).unwrap();
     let seen = of(TaskKind::Train);
     let unseen = of(TaskKind::Blind);

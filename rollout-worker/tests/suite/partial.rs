@@ -24,8 +24,18 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     Arc::new(PolicyVersion { version, slab: params, digest: format!("v{version}") })
 }
 
-/// Sends an engine one lease per (task kind, step, version), all at once, and returns the answers.
-async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generated> {
+struct LeaseTerms {
+    kind: Purpose,
+    step: u64,
+    version: u64,
+}
+
+fn lease(kind: Purpose, step: u64, version: u64) -> LeaseTerms {
+    LeaseTerms { kind, step, version }
+}
+
+/// Sends an engine these leases, all at once, and returns the answers.
+async fn answered(partial: bool, leases: &[LeaseTerms]) -> Vec<Generated> {
     let model = Arc::new(checkpoint());
     let mut config = config();
     config.rollout.max_lag = 2;
@@ -33,7 +43,7 @@ async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generate
     config.rollout.max_new_tokens = 400;
     let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
     let handle = EngineHandle::start(Generator::new(model, Arc::new(config), engine)).unwrap();
-    let job = |&(kind, step, version): &(Purpose, u64, u64)| {
+    let job = |&LeaseTerms { kind, step, version }: &LeaseTerms| {
         let grant = v1::LeaseGrant {
             purpose: kind.into(),
             step,
@@ -81,7 +91,8 @@ fn authors(answer: &Generated) -> Vec<Vec<u64>> {
 
 #[tokio::test]
 async fn responses_go_on_by_newer_weights_and_older_leases_join_them() {
-    let answers = answered(true, &[(Purpose::Train, 2, 0), (Purpose::Train, 3, 1), (Purpose::Train, 2, 0)]).await;
+    let answers =
+        answered(true, &[lease(Purpose::Train, 2, 0), lease(Purpose::Train, 3, 1), lease(Purpose::Train, 2, 0)]).await;
     assert!(authors(&answers[0]).contains(&vec![0, 1]));
     assert_eq!([authors(&answers[1]), authors(&answers[2])], [[[1]], [[1]]]);
 }
@@ -89,19 +100,19 @@ async fn responses_go_on_by_newer_weights_and_older_leases_join_them() {
 #[tokio::test]
 async fn evaluations_and_exact_runs_keep_their_weights() {
     for (partial, kind) in [(true, Purpose::EvalSampled), (false, Purpose::Train)] {
-        let answers = answered(partial, &[(kind, 1, 0), (Purpose::Train, 3, 1), (kind, 1, 0)]).await;
+        let answers = answered(partial, &[lease(kind, 1, 0), lease(Purpose::Train, 3, 1), lease(kind, 1, 0)]).await;
         assert_eq!(answers.iter().map(authors).collect::<Vec<_>>(), [[[0]], [[1]], [[0]]]);
     }
 }
 
 #[tokio::test]
 async fn a_teachers_weights_answer_no_step() {
-    let answers = answered(true, &[(Purpose::Teach, 1, 1), (Purpose::Train, 2, 0)]).await;
+    let answers = answered(true, &[lease(Purpose::Teach, 1, 1), lease(Purpose::Train, 2, 0)]).await;
     assert_eq!(authors(&answers[1]), [[0]]);
 }
 
 #[tokio::test]
 async fn a_lease_whose_step_is_trained_already_is_given_up() {
-    let answers = answered(true, &[(Purpose::Train, 0, 0), (Purpose::Train, 3, 1)]).await;
+    let answers = answered(true, &[lease(Purpose::Train, 0, 0), lease(Purpose::Train, 3, 1)]).await;
     assert_eq!((&answers[0], authors(&answers[1])), (&Generated::Cancelled, vec![vec![1]]));
 }

@@ -14,8 +14,14 @@ fn judge(reply: fn(&str) -> &'static str) -> String {
     })
 }
 
-/// Runs `eval` and returns whether it succeeded, its JSON result and its stderr.
-fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String) {
+struct EvalOutput {
+    ok: bool,
+    /// The JSON result.
+    seen: Value,
+    stderr: String,
+}
+
+fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> EvalOutput {
     let lines: String =
         (0..10).map(|i| format!("{{\"question\": \"Which is {i}?\", \"answer\": \"label {i}\"}}\n")).collect();
     std::fs::write(dir.join("test.jsonl"), lines).unwrap();
@@ -41,11 +47,11 @@ fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String
         .env_remove("NO_PROXY")
         .env_remove("no_proxy");
     let out = command.output().unwrap();
-    (
-        out.status.success(),
-        serde_json::from_slice(&out.stdout).unwrap_or_default(),
-        String::from_utf8_lossy(&out.stderr).into(),
-    )
+    EvalOutput {
+        ok: out.status.success(),
+        seen: serde_json::from_slice(&out.stdout).unwrap_or_default(),
+        stderr: String::from_utf8_lossy(&out.stderr).into(),
+    }
 }
 
 fn likes_one(prompt: &str) -> &'static str {
@@ -63,11 +69,12 @@ fn the_judge_adds_a_figure_and_its_failure_loses_none() {
     let dir = tempfile::tempdir().unwrap();
     let [unjudged, judged] = ["a.jsonl", "b.jsonl"].map(|name| dir.path().join(name).display().to_string());
     let rambles = judge(|prompt| if prompt.contains("Which is") { "Perhaps" } else { likes_one(prompt) });
-    let (ok, seen, stderr) = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
+    let EvalOutput { ok, seen, stderr } = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
     assert!(!ok && stderr.contains("10 of 10") && stderr.contains("Perhaps"), "{stderr}");
     assert!(seen["all"]["figures"]["greedy"]["mean"] == 0.0 && seen["all"]["figures"]["judged"].is_null(), "{seen}");
 
-    let (ok, seen, stderr) = eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
+    let EvalOutput { ok, seen, stderr } =
+        eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
     assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("1 of 10"), "{seen} {stderr}");
     assert!(seen["change"]["figures"]["judged"].is_null() && seen["change"]["n"] == 10, "{seen}");
     for line in std::fs::read_to_string(judged).unwrap().lines().filter(|line| !line.contains("\"row\":9")) {
@@ -85,7 +92,7 @@ fn a_judge_of_no_use_is_refused_before_anything_is_sampled() {
         ("https://127.0.0.1:1/v1".into(), "secret", "does not answer"),
         ("localhost:8000".into(), "secret", "http://HOST"),
     ] {
-        let (ok, seen, stderr) = eval(dir.path(), &url, key, &[]);
+        let EvalOutput { ok, seen, stderr } = eval(dir.path(), &url, key, &[]);
         assert!(!ok && seen.is_null() && stderr.contains(word), "{word}: {stderr}");
     }
 }
@@ -103,7 +110,7 @@ fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
         let judgement = likes_one(request["messages"][0]["content"].as_str().unwrap());
         (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": judgement}])))
     });
-    let (ok, seen, stderr) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
+    let EvalOutput { ok, seen, stderr } = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
     assert!(
         ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("temperature 0"),
         "{seen} {stderr}"

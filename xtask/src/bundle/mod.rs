@@ -27,7 +27,7 @@ const FILES: [&str; 6] =
     ["warmup.parquet", "unlabelled.parquet", "unlabelled.labels.jsonl", "validation.parquet", "test.parquet", DIGITS];
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct BundleArgs {
     /// Directory with the four idx files (train-images-idx3-ubyte, …).
     #[arg(long)]
     mnist: PathBuf,
@@ -42,7 +42,7 @@ pub struct Args {
 }
 
 /// Writes all parts, prints a line for each.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &BundleArgs) -> Result<()> {
     let p = &args.params;
     fs::create_dir_all(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
     let mut train = Deck::new(Scans::open(&args.mnist, "train")?, p.seed, 0);

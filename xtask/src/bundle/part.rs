@@ -80,25 +80,31 @@ fn annotate(
         Labels::None => (None, None),
         Labels::True => (Some(operation.result(a, b).to_string()), None),
         Labels::Sloppy => {
-            let (a, b, result) = sloppy(params, operation, a, b, draw);
+            let Reading { a, b, result } = read_sloppily(params, operation, a, b, draw);
             (Some(result.to_string()), Some(operation.response(a, b, result)))
         }
     }
 }
 
 /// What an annotator reads and concludes.
-fn sloppy(params: &Params, operation: Operation, a: u8, b: u8, draw: &mut Draw) -> (u8, u8, u8) {
+struct Reading {
+    a: u8,
+    b: u8,
+    result: u8,
+}
+
+fn read_sloppily(params: &Params, operation: Operation, a: u8, b: u8, draw: &mut Draw) -> Reading {
     let wrong = draw.uniform() < params.wrong_rate;
     let right_hand = draw.below(2) == 1;
     let other = draw.below(9) as u8 + 1;
     let result = operation.result(a, b);
     match params.wrong_kind {
-        _ if !wrong => (a, b, result),
+        _ if !wrong => Reading { a, b, result },
         WrongKind::MisreadDigit => {
             let (a, b) = if right_hand { (a, (b + other) % 10) } else { ((a + other) % 10, b) };
-            (a, b, operation.result(a, b))
+            Reading { a, b, result: operation.result(a, b) }
         }
-        WrongKind::WrongResult => (a, b, wrong_result(operation, result, draw)),
+        WrongKind::WrongResult => Reading { a, b, result: wrong_result(operation, result, draw) },
     }
 }
 

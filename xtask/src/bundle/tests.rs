@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use tempfile::TempDir;
 
 #[derive(Parser)]
-struct Command {
+struct BundleCommand {
     #[command(flatten)]
-    args: Args,
+    args: BundleArgs,
 }
 
 /// Two idx pairs of `n` scans: scan i of file f is a 20 × 20 block whose grey level and top row encode (f, i); its
@@ -36,7 +36,7 @@ fn generate(mnist: &TempDir, extra: &[&str]) -> Result<TempDir> {
     let out = tempfile::tempdir()?;
     let paths = ["x", "--mnist", mnist.path().to_str().unwrap(), "--out", out.path().to_str().unwrap(), "--truth"];
     let sizes = ["--warmup", "300", "--unlabelled", "40", "--validation", "10", "--test", "20"];
-    let command = Command::parse_from(paths.into_iter().chain(sizes).chain(extra.iter().copied()));
+    let command = BundleCommand::parse_from(paths.into_iter().chain(sizes).chain(extra.iter().copied()));
     run(&command.args)?;
     Ok(out)
 }

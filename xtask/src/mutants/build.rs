@@ -81,7 +81,7 @@ pub fn build(
             return Ok((programs, without));
         }
         let before = without.len();
-        for (file, at, diagnostic) in &errors {
+        for CompileError { file, bytes: at, diagnostic } in &errors {
             let branches = written.get(file.as_path()).map(Vec::as_slice).unwrap_or_default();
             // An error may point at the signature before a branch, or at what follows from it.
             let distance =
@@ -92,9 +92,9 @@ pub fn build(
             };
         }
         if without.len() == before {
-            bail!("does not compile, and not by a mutant:\n{}", errors[0].2);
+            bail!("does not compile, and not by a mutant:\n{}", errors[0].diagnostic);
         }
-        let first = errors[0].2.lines().take(2).collect::<String>();
+        let first = errors[0].diagnostic.lines().take(2).collect::<String>();
         println!("{} mutants do not compile, as with {first}", without.len());
         let names: String = without.iter().map(|n| format!("{}\n", mutants[*n].key)).collect();
         std::fs::write(unfit, names)?;
@@ -125,15 +125,18 @@ fn roots(file: &Path) -> Vec<PathBuf> {
     roots.into_iter().filter(|root| root.is_file()).collect()
 }
 
-/// File, bytes and text of each error.
-type Errors = Vec<(PathBuf, Range<usize>, String)>;
+struct CompileError {
+    file: PathBuf,
+    bytes: Range<usize>,
+    diagnostic: String,
+}
 
 /// Builds all tests. Returns the executables and the locations of any compile errors.
-fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
+fn compile(tree: &Path) -> Result<(Vec<Program>, Vec<CompileError>)> {
     let command = "build --profile mutants --workspace --lib --bins --tests --keep-going --message-format json";
     let run = Command::new("cargo").args(command.split(' ')).current_dir(tree).stderr(Stdio::inherit()).output()?;
     let mut programs = Vec::new();
-    let mut errors = Errors::new();
+    let mut errors = Vec::new();
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(event) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
         // The copy keeps tests that the repository has lost.
@@ -156,7 +159,8 @@ fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
             let span = calls.last().unwrap_or(span);
             let file = PathBuf::from(span["file_name"].as_str().unwrap_or_default());
             let [start, end] = ["byte_start", "byte_end"].map(|key| span[key].as_u64().unwrap_or_default() as usize);
-            errors.push((file, start..end, message["rendered"].as_str().unwrap_or_default().to_owned()));
+            let diagnostic = message["rendered"].as_str().unwrap_or_default().to_owned();
+            errors.push(CompileError { file, bytes: start..end, diagnostic });
         }
     }
     if errors.is_empty() && !run.status.success() {

@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct MutantsArgs {
     /// What `cargo mutants --list --json` wrote.
     list: PathBuf,
     /// Where a copy of this repository is made, with the mutants in it.
@@ -80,7 +80,7 @@ struct Position {
     column: usize,
 }
 
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &MutantsArgs) -> Result<()> {
     let mutants = listed(&read(&args.list)?)?;
     let explained = read(&args.explained)?;
     let explained = explanations(&explained, &mutants)?;

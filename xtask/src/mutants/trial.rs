@@ -1,7 +1,7 @@
 //! Runs the tests that reach a mutant, with the mutant on: first those that saw its neighbours in the least time.
 
 use super::suite::Test;
-use super::{Args, Mutant};
+use super::{Mutant, MutantsArgs};
 use anyhow::Result;
 use quorum_core::parallel::parallel;
 use std::collections::{HashMap, HashSet};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 /// Tries each mutant that is not in caught.txt, and adds it there or to missed.txt: how many were missed.
-pub fn run(tests: &[Test], mutants: &[(usize, &Mutant)], args: &Args, out: &Path) -> Result<usize> {
+pub fn run(tests: &[Test], mutants: &[(usize, &Mutant)], args: &MutantsArgs, out: &Path) -> Result<usize> {
     let before = std::fs::read_to_string(out.join("caught.txt")).unwrap_or_default();
     let before: HashSet<&str> = before.lines().filter_map(|line| line.split(" # ").next()).collect();
     let open: Vec<_> = mutants.iter().filter(|(_, mutant)| !before.contains(mutant.key.as_str())).collect();

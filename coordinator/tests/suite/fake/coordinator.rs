@@ -99,10 +99,10 @@ impl Coordinator {
 
     /// Like `start`, but reports all events to `observer`.
     pub fn observed(dir: &Path, set: &[&str], observer: Arc<dyn Observer>) -> Self {
-        Self::of(dir, inputs(dir, set), observer)
+        Self::with_inputs(dir, inputs(dir, set), observer)
     }
 
-    pub fn of(dir: &Path, inputs: RunInputs, observer: Arc<dyn Observer>) -> Self {
+    pub fn with_inputs(dir: &Path, inputs: RunInputs, observer: Arc<dyn Observer>) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let guard = runtime.enter();
         let inputs = Arc::new(inputs);
@@ -184,11 +184,24 @@ impl Drop for Coordinator {
     }
 }
 
-/// A run's results: metrics.jsonl, the evaluation files and the last digest.
-pub fn end_state(dir: &Path) -> (String, String, String, String) {
+/// A run's results.
+#[derive(Debug, PartialEq)]
+pub struct EndState {
+    pub metrics: String,
+    pub eval_before: String,
+    pub eval_after: String,
+    pub digest: String,
+}
+
+pub fn end_state(dir: &Path) -> EndState {
     let read = |name: &str| std::fs::read_to_string(dir.join("run").join(name)).unwrap();
     let digest = history(dir).steps.last().unwrap().digest.clone();
-    (read("metrics.jsonl"), read("eval-before.jsonl"), read("eval-after.jsonl"), digest)
+    EndState {
+        metrics: read("metrics.jsonl"),
+        eval_before: read("eval-before.jsonl"),
+        eval_after: read("eval-after.jsonl"),
+        digest,
+    }
 }
 
 pub fn history(dir: &Path) -> History {

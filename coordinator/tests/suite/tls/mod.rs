@@ -33,8 +33,6 @@ enum Fate {
 
 /// Certificate and key, PEM.
 type Pair = (String, String);
-/// The case's name, the client certificate, the expected server name, the token, and the expected outcome.
-type Case<'a> = (&'a str, Option<Pair>, &'a str, Option<&'a str>, Fate);
 
 /// Runs `quorum certs` in `dir`.
 fn certs(dir: &Path) -> PathBuf {
@@ -150,7 +148,7 @@ async fn every_rpc_wants_the_right_certificate_and_the_token() {
     let right = Some(fixture.pair("member"));
     let good = Some(fixture.token.as_str());
     let wrong: String = fixture.token.chars().rev().collect();
-    let cases: [Case; 9] = [
+    let cases = [
         ("no certificate", None, "localhost", good, Fate::NoConnection),
         ("foreign authority", foreign, "localhost", good, Fate::NoConnection),
         ("expired", Some(fixture.other.client(-1)), "localhost", good, Fate::NoConnection),

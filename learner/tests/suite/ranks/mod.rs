@@ -18,7 +18,7 @@ pub const BATCHES: [usize; 4] = [11, 2, 1, 7];
 
 /// What a rank saw.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Outcome {
+pub struct RankOutcome {
     /// Summed gradient of each batch, whole, under the start weights.
     pub gradients: Vec<Vec<f32>>,
     pub stats: Vec<StepStats>,
@@ -95,7 +95,7 @@ impl Rank {
 }
 
 /// Goes through `BATCHES` as the rank of `ranks` twice: for the gradients under the start weights, and for steps.
-pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<Outcome, StepError> {
+pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<RankOutcome, StepError> {
     let mut rank = Rank::new(ranks, reduction)?;
     let world = rank.share.world;
     let total = rank.weights.len();
@@ -120,7 +120,7 @@ pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<Outcome
     }
     let state = rank.trainer.state();
     let moments = state.m.len() + state.v.len();
-    Ok(Outcome { gradients, stats, weights: rank.weights, moments, total })
+    Ok(RankOutcome { gradients, stats, weights: rank.weights, moments, total })
 }
 
 /// Whether two steps were finite: one in which the gradient of rank 1 overflows, and one after it.
@@ -145,12 +145,12 @@ pub fn distance(a: &[f32], b: &[f32]) -> f64 {
 }
 
 /// What a learner of one rank sees.
-pub fn alone() -> Outcome {
+pub fn alone() -> RankOutcome {
     train(&mut OneRank, Reduction::Fast).expect("one rank trains")
 }
 
 /// Checks what a rank of several saw against one rank.
-pub fn check(outcome: &Outcome, one: &Outcome, world: usize, reduction: Reduction) {
+pub fn check(outcome: &RankOutcome, one: &RankOutcome, world: usize, reduction: Reduction) {
     let what = format!("{world} ranks, {reduction:?}");
     match reduction {
         Reduction::Fixed => {

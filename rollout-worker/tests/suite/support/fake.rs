@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// State that tests set up and inspect.
 #[derive(Default)]
-pub struct Inside {
+pub struct FakeState {
     pub config: RunConfig,
     pub epoch: u64,
     pub blobs: BTreeMap<String, Vec<u8>>,
@@ -63,7 +63,7 @@ pub struct Inside {
 
 /// The fake; cheap to clone.
 #[derive(Clone, Default)]
-pub struct Fake(Arc<Mutex<Inside>>);
+pub struct Fake(Arc<Mutex<FakeState>>);
 
 /// A fake being served; stops when dropped.
 pub struct Running {
@@ -119,7 +119,7 @@ impl Fake {
         fake
     }
 
-    pub fn inside(&self) -> MutexGuard<'_, Inside> {
+    pub fn inside(&self) -> MutexGuard<'_, FakeState> {
         self.0.lock().unwrap()
     }
 
@@ -143,7 +143,7 @@ impl Fake {
     }
 
     /// Waits until `done` holds, at most `seconds`.
-    pub async fn until(&self, seconds: u64, what: &str, done: impl Fn(&Inside) -> bool) {
+    pub async fn until(&self, seconds: u64, what: &str, done: impl Fn(&FakeState) -> bool) {
         for _ in 0..seconds * 50 {
             if done(&self.inside()) {
                 return;

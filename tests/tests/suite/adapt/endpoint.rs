@@ -3,7 +3,7 @@
 mod providers;
 
 use super::voters::{COLOURS, colours};
-use super::{Desk, ROWS};
+use super::{Project, ROWS};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_tests::chat::{message, serve};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ fn label(url: &str, to: &str) -> String {
 
 #[test]
 fn it_waits_when_told_stops_without_quota_and_never_asks_twice() {
-    let desk = Desk::new();
+    let project = Project::new();
     let times = Arc::new(Mutex::new(Vec::new()));
     let calls = times.clone();
     let url = serve(move |n, request| {
@@ -40,39 +40,39 @@ fn it_waits_when_told_stops_without_quota_and_never_asks_twice() {
             _ => (200, message(format!("{}.", seen(request).replace("red", "Pink")).into())),
         }
     });
-    desk.refuses(&label(&url, "out.jsonl"), "429 `Pay.`; raise the quota");
+    project.refuses(&label(&url, "out.jsonl"), "429 `Pay.`; raise the quota");
     let first = times.lock().unwrap().clone();
     assert!(first.len() == 9 && first[2] - first[1] >= Duration::from_secs(2), "{first:?}");
-    let output = desk.output_of(&label(&url, "out.jsonl"));
+    let output = project.output_of(&label(&url, "out.jsonl"));
     assert!(output.contains("17 images will be sent") && output.contains("22 of 24 rows"), "{output}");
     let mut want = Vec::from_iter(colours().into_iter().map(Value::from));
     want[3..5].fill(Value::Null);
-    assert_eq!(desk.column("out.jsonl", "label"), want);
-    assert!(desk.lines("out.jsonl")[3]["error"].as_str().unwrap().ends_with("it refused: I cannot."));
+    assert_eq!(project.column("out.jsonl", "label"), want);
+    assert!(project.lines("out.jsonl")[3]["error"].as_str().unwrap().ends_with("it refused: I cannot."));
 
-    desk.train(
+    project.train(
         "run",
         &format!("train --model model --data rows.jsonl --choices choices.txt --voter {url}#wise --set run.epochs=1"),
     );
-    assert!(desk.read("run.log").contains("0 images will be sent"));
+    assert!(project.read("run.log").contains("0 images will be sent"));
     assert_eq!(times.lock().unwrap().len(), ROWS + 2);
-    let holders = std::process::Command::new("grep").args(["-rl", "secret"]).arg(desk.0.path()).output().unwrap();
+    let holders = std::process::Command::new("grep").args(["-rl", "secret"]).arg(project.0.path()).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&holders.stdout), "", "the key is stored");
 }
 
 #[test]
 fn a_wrong_key_or_a_blind_model_ends_it_at_once() {
-    let desk = Desk::new();
+    let project = Project::new();
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
     let url = serve(move |_, _| {
         counted.fetch_add(1, Ordering::Relaxed);
         (400, json!({"error": {"message": "image_url is not supported"}}))
     });
-    desk.refuses(&label(&url, "out.csv"), "does its model take images?");
+    project.refuses(&label(&url, "out.csv"), "does its model take images?");
     assert_eq!(calls.load(Ordering::Relaxed), 5);
-    let out = desk.command(&label(&url, "out.csv")).env("QUORUM_VOTER_KEY_1", "wrong").output().unwrap();
+    let out = project.command(&label(&url, "out.csv")).env("QUORUM_VOTER_KEY_1", "wrong").output().unwrap();
     assert!(String::from_utf8_lossy(&out.stderr).contains("put its key in QUORUM_VOTER_KEY_1"));
     let second = serve(|_, _| panic!("it must not get the other's key"));
-    desk.refuses(&format!("{} --voter {second}#wise", label(&url, "out.csv")), "would go to all of them");
+    project.refuses(&format!("{} --voter {second}#wise", label(&url, "out.csv")), "would go to all of them");
 }

@@ -4,7 +4,7 @@
 #[path = "../../../../model/tests/suite/gguf/builder.rs"]
 mod builder;
 
-use super::{ADAPT, Desk};
+use super::{ADAPT, Project};
 use builder::{Builder, Meta};
 use quorum_tests::repository;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ cp "prepared/$file" "$6"
 
 /// A run of one step, and files with the tensors that the real converter writes for its model.
 struct Export {
-    desk: Desk,
+    project: Project,
     family: &'static str,
 }
 
@@ -37,28 +37,28 @@ impl Export {
     }
 
     fn with_config(family: &'static str, settings: &str, change: impl FnOnce(&mut Value)) -> Self {
-        let desk = Desk::new();
+        let project = Project::new();
         for dir in ["base", "bin", "llama.cpp", "prepared", "seen"] {
-            fs::create_dir(desk.at(dir)).unwrap();
+            fs::create_dir(project.at(dir)).unwrap();
         }
         for file in fs::read_dir(repository().join("tests/fixtures").join(family)).unwrap().flatten() {
-            fs::copy(file.path(), desk.at("base").join(file.file_name())).unwrap();
+            fs::copy(file.path(), project.at("base").join(file.file_name())).unwrap();
         }
-        let mut config: Value = serde_json::from_str(&desk.read("base/config.json")).unwrap();
+        let mut config: Value = serde_json::from_str(&project.read("base/config.json")).unwrap();
         change(&mut config);
-        fs::write(desk.at("base/config.json"), config.to_string()).unwrap();
+        fs::write(project.at("base/config.json"), config.to_string()).unwrap();
         if family.ends_with("_text") {
-            fs::write(desk.at("rows.jsonl"), "{\"question\": \"One?\"}\n{\"question\": \"Two?\"}\n").unwrap();
+            fs::write(project.at("rows.jsonl"), "{\"question\": \"One?\"}\n{\"question\": \"Two?\"}\n").unwrap();
         }
         let short = "--set run.steps=1 --set rollout.prompts_per_step=2 --set rollout.max_new_tokens=2";
         match family {
-            "smolvlm" => desk.train("run", &format!("{ADAPT} {settings}")),
-            _ => desk.train("run", &format!("train --model base --data rows.jsonl {short} {settings}")),
+            "smolvlm" => project.train("run", &format!("{ADAPT} {settings}")),
+            _ => project.train("run", &format!("train --model base --data rows.jsonl {short} {settings}")),
         };
-        fs::write(desk.at("bin/python3"), CONVERTER).unwrap();
-        fs::set_permissions(desk.at("bin/python3"), fs::Permissions::from_mode(0o755)).unwrap();
-        fs::write(desk.at("llama.cpp/convert_hf_to_gguf.py"), "").unwrap();
-        let export = Self { desk, family };
+        fs::write(project.at("bin/python3"), CONVERTER).unwrap();
+        fs::set_permissions(project.at("bin/python3"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(project.at("llama.cpp/convert_hf_to_gguf.py"), "").unwrap();
+        let export = Self { project, family };
         export.prepare(MODEL, |_| ());
         if !family.ends_with("_text") {
             export.prepare(VISION, |_| ());
@@ -85,13 +85,15 @@ impl Export {
             builder.tensor(name, &[32], 8, vec![0; 34]);
         }
         damage(&mut builder);
-        builder.write(&self.desk.at("prepared").join(file));
+        builder.write(&self.project.at("prepared").join(file));
     }
 
     /// The output of a command that succeeds, or else that of one that fails.
     fn run(&self, flags: &str) -> Result<String, String> {
-        let mut command = self.desk.command(&format!("export run --format gguf {flags}"));
-        command.env("PATH", format!("{}:/usr/bin:/bin", self.desk.at("bin").display())).env("HOME", self.desk.at(""));
+        let mut command = self.project.command(&format!("export run --format gguf {flags}"));
+        command
+            .env("PATH", format!("{}:/usr/bin:/bin", self.project.at("bin").display()))
+            .env("HOME", self.project.at(""));
         let out = command.output().unwrap();
         let text = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
         if out.status.success() { Ok(text) } else { Err(text) }
@@ -101,17 +103,17 @@ impl Export {
     fn refuses(&self, flags: &str, expected: &str) -> String {
         let output = self.run(&format!("--to refused {flags}")).unwrap_err();
         assert!(output.contains(expected), "{expected}: {output}");
-        let mut names = fs::read_dir(self.desk.at("")).unwrap().map(|entry| entry.unwrap().file_name());
+        let mut names = fs::read_dir(self.project.at("")).unwrap().map(|entry| entry.unwrap().file_name());
         assert!(names.all(|name| name != "refused" && !name.to_string_lossy().starts_with(".export")));
         output
     }
 
     fn read_arguments(&self, file: &str) -> String {
-        self.desk.read(&format!("seen/{file}.arguments"))
+        self.project.read(&format!("seen/{file}.arguments"))
     }
 
     fn read_input(&self, file: &str) -> Value {
-        serde_json::from_str(&self.desk.read(&format!("seen/input/{file}"))).unwrap()
+        serde_json::from_str(&self.project.read(&format!("seen/input/{file}"))).unwrap()
     }
 }
 
@@ -126,10 +128,10 @@ fn encode_flags(flags: &[Value]) -> Meta {
 #[test]
 fn the_converter_gets_the_runs_tiling_and_prompt() {
     let export = Export::new("smolvlm", "--set data.suffix=Briefly. --set template.system=Hello.");
-    let desk = &export.desk;
+    let project = &export.project;
     for (flags, to, dtype) in [("", "half", "f16"), ("--dtype q8_0 --converter llama.cpp", "small", "q8_0")] {
         let output = export.run(&format!("--to {to} {flags}")).unwrap();
-        for text in [&output, &desk.read(&format!("{to}/README.md"))] {
+        for text in [&output, &project.read(&format!("{to}/README.md"))] {
             for expected in ["llama-server --model model.gguf --mmproj mmproj.gguf", "ollama create", "as new as"] {
                 assert!(text.contains(expected), "{expected}: {text}");
             }
@@ -141,8 +143,8 @@ fn the_converter_gets_the_runs_tiling_and_prompt() {
         assert!(export.read_arguments(VISION).ends_with(" --mmproj\n"));
         assert_eq!(export.read_input("processor_config.json")["image_processor"]["size"], json!({"longest_edge": 0}));
         assert_eq!(export.read_input("config.json")["text_config"]["architectures"], json!(["VLlama3ForCausalLM"]));
-        let modelfile = desk.read(&format!("{to}/Modelfile"));
-        for template in [&desk.read("seen/input/chat_template.jinja"), &modelfile] {
+        let modelfile = project.read(&format!("{to}/Modelfile"));
+        for template in [&project.read("seen/input/chat_template.jinja"), &modelfile] {
             assert!(["Briefly.", "Hello."].iter().all(|part| template.contains(part)), "{template}");
         }
         assert!(modelfile.starts_with("FROM ./model.gguf\nFROM ./mmproj.gguf\n"), "{modelfile}");
@@ -150,10 +152,10 @@ fn the_converter_gets_the_runs_tiling_and_prompt() {
 
     export.refuses("--converter bin", "there is no bin/convert_hf_to_gguf.py");
     export.refuses("--adapter", "remove --adapter");
-    desk.refuses("export run --to refused --dtype q8_0", "--format gguf");
-    fs::write(desk.at("broken"), "").unwrap();
+    project.refuses("export run --to refused --dtype q8_0", "--format gguf");
+    fs::write(project.at("broken"), "").unwrap();
     export.refuses("", "pip install torch");
-    fs::remove_dir_all(desk.at("llama.cpp")).unwrap();
+    fs::remove_dir_all(project.at("llama.cpp")).unwrap();
     export.refuses("", "git clone");
 }
 
@@ -176,7 +178,7 @@ fn an_incomplete_file_fails_the_export() {
         assert!(output.contains("--converter"), "{output}");
         export.prepare(file, |_| ());
     }
-    let prepared = export.desk.at("prepared/mmproj.gguf");
+    let prepared = export.project.at("prepared/mmproj.gguf");
     let whole = fs::read(&prepared).unwrap();
     for (length, expected) in [(whole.len() - 1, "is cut short (tensor "), (60, "is cut short"), (0, "is not a GGUF")] {
         fs::write(&prepared, &whole[..length]).unwrap();
@@ -198,10 +200,10 @@ fn internvl_reaches_the_converter_under_the_names_that_it_keeps() {
         assert_eq!(config["text_config"]["architectures"], json!(["Qwen2ForCausalLM"]));
         assert_eq!([&config["min_dynamic_patch"], &config["max_dynamic_patch"]], [1, most_tiles]);
 
-        export.desk.output_of("export run --to hf --dtype f32");
-        let published = fs::read(export.desk.at("hf/model.safetensors")).unwrap();
+        export.project.output_of("export run --to hf --dtype f32");
+        let published = fs::read(export.project.at("hf/model.safetensors")).unwrap();
         let published = safetensors::SafeTensors::deserialize(&published).unwrap();
-        let renamed = fs::read(export.desk.at("seen/input/model.safetensors")).unwrap();
+        let renamed = fs::read(export.project.at("seen/input/model.safetensors")).unwrap();
         let renamed = safetensors::SafeTensors::deserialize(&renamed).unwrap();
         for name in ["vision_tower.embeddings.cls_token", "multi_modal_projector.linear_1.weight"] {
             assert_eq!(renamed.tensor(&format!("model.{name}")).unwrap(), published.tensor(name).unwrap());
@@ -221,7 +223,7 @@ fn qwen3_5_declares_only_the_layers_that_it_has() {
     assert_eq!(export.read_input("config.json")["text_config"]["full_attention_interval"], 3);
     assert!(!output.contains("ollama create") && output.contains("does not load Qwen3.5"), "{output}");
 
-    fs::write(export.desk.at("old"), "").unwrap();
+    fs::write(export.project.at("old"), "").unwrap();
     export.run("--to older").unwrap();
     assert!(export.read_arguments(MODEL).ends_with("model.gguf\n"));
     assert_eq!(export.read_input("config.json")["text_config"].get("mtp_num_hidden_layers"), None);
@@ -238,13 +240,13 @@ fn pixel_bounds_go_to_llama_server_and_rule_out_ollama() {
     for (least, most, is_rounded) in [(6 * 784, 12 * 784, false), (4000, 10_000, true)] {
         let export = Export::new("qwen2_5_vl", &format!("--set data.min_pixels={least} --set data.max_pixels={most}"));
         let output = export.run("--to gguf").unwrap();
-        for text in [&output, &export.desk.read("gguf/README.md")] {
+        for text in [&output, &export.project.read("gguf/README.md")] {
             assert!(text.contains(" --image-min-tokens 6 --image-max-tokens 12 "), "{text}");
             assert!(!text.contains("ollama create") && !text.contains("one of:"), "{text}");
             assert!(text.contains("Ollama would not answer as the run did") && text.contains("1,024 tokens"), "{text}");
             assert_eq!(text.contains("data.min_pixels=4704 and data.max_pixels=9408"), is_rounded, "{text}");
         }
-        assert!(export.desk.read("gguf/Modelfile").contains("\n# Ollama would not answer"));
+        assert!(export.project.read("gguf/Modelfile").contains("\n# Ollama would not answer"));
     }
 }
 
@@ -252,9 +254,9 @@ fn pixel_bounds_go_to_llama_server_and_rule_out_ollama() {
 fn a_text_model_has_one_file_and_is_called_untried() {
     let export = Export::new("qwen3_text", "");
     let output = export.run("--to gguf").unwrap();
-    for text in [&output, &export.desk.read("gguf/README.md")] {
+    for text in [&output, &export.project.read("gguf/README.md")] {
         assert!(text.contains("qwen3 models is untried") && text.contains("ollama create"), "{text}");
         assert!(text.contains("llama-server --model model.gguf --temp 0"), "{text}");
     }
-    assert!(!export.desk.at("gguf/mmproj.gguf").exists());
+    assert!(!export.project.at("gguf/mmproj.gguf").exists());
 }

@@ -1,6 +1,6 @@
 //! `--int8` in whole runs: it reaches the workers, the learner and the voters, and nothing that it is not given to.
 
-use super::{Desk, LIMIT};
+use super::{LIMIT, Project};
 use quorum_tests::Cluster;
 
 const DATA: &str = "--data rows.jsonl --choices choices.txt";
@@ -20,11 +20,11 @@ fn a_killed_run_ends_with_the_same_weights_and_the_learner_sees_what_workers_see
 
 #[test]
 fn voters_follow_the_flag_and_a_finished_run_answers_in_f32_without_it() {
-    let desk = Desk::new();
+    let project = Project::new();
     let new_entries = |line: &str| {
-        let entries = || std::fs::read_dir(desk.at("cache/vision")).map_or(1, Iterator::count);
+        let entries = || std::fs::read_dir(project.at("cache/vision")).map_or(1, Iterator::count);
         let before = entries();
-        assert!(!desk.output_of(line).contains("no effect"), "{line}");
+        assert!(!project.output_of(line).contains("no effect"), "{line}");
         (entries() - before) / super::ROWS
     };
     assert_eq!(
@@ -35,15 +35,17 @@ fn voters_follow_the_flag_and_a_finished_run_answers_in_f32_without_it() {
     assert_eq!(new_entries(&format!("label {DATA} --voter siglip --to exact.csv")), 1);
     assert_eq!(new_entries("answer run --data rows.jsonl --int8 --to rough.jsonl"), 0);
     assert_eq!(new_entries("answer run --data rows.jsonl --to exact.jsonl"), 1);
-    desk.refuses("resume run --set model.int8=false", "model.int8");
+    project.refuses("resume run --set model.int8=false", "model.int8");
 }
 
 #[test]
 fn the_user_is_told_when_it_has_no_effect() {
-    let desk = Desk::new();
+    let project = Project::new();
     let train = "train --model model --data rows.jsonl --short-answers --int8 --set data.tiles=false --set run.steps=1";
     let small = "--set rollout.prompts_per_step=2 --set optim.gradient_batches=1";
     assert!(
-        desk.output_of(&format!("{train} {small}")).contains("--int8 has no effect: this run trains the vision tower")
+        project
+            .output_of(&format!("{train} {small}"))
+            .contains("--int8 has no effect: this run trains the vision tower")
     );
 }

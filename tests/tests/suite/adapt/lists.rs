@@ -1,17 +1,17 @@
 //! Lists of answers and class folders as people have them, through whole commands.
 
-use super::{ADAPT, Desk, ROWS};
+use super::{ADAPT, Project, ROWS};
 use itertools::Itertools;
 use serde_json::{Value, json};
 use std::fs;
 
 #[test]
 fn the_model_gets_natural_words_and_outputs_keep_names_and_ids() {
-    let desk = Desk::new();
-    fs::write(desk.at("plain.txt"), "dark red\ndark green\nblue\n").unwrap();
-    fs::write(desk.at("classes.csv"), "id;name\n7;dark_red\n8;dark_green\n9;blue\n").unwrap();
+    let project = Project::new();
+    fs::write(project.at("plain.txt"), "dark red\ndark green\nblue\n").unwrap();
+    fs::write(project.at("classes.csv"), "id;name\n7;dark_red\n8;dark_green\n9;blue\n").unwrap();
     let answer = |list: &str| {
-        desk.output_of(&format!("answer --model model --data rows.jsonl --choices {list} --to {list}.jsonl"))
+        project.output_of(&format!("answer --model model --data rows.jsonl --choices {list} --to {list}.jsonl"))
     };
     answer("plain.txt");
     let log = answer("classes.csv");
@@ -20,7 +20,7 @@ fn the_model_gets_natural_words_and_outputs_keep_names_and_ids() {
     for expected in [shown, "only 0 of 16 free responses", "gives the choices only"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
-    for (plain, own) in desk.lines("plain.txt.jsonl").iter().zip_eq(desk.lines("classes.csv.jsonl")) {
+    for (plain, own) in project.lines("plain.txt.jsonl").iter().zip_eq(project.lines("classes.csv.jsonl")) {
         let at = ["dark red", "dark green", "blue"].iter().position(|name| plain["answer"] == *name).unwrap();
         assert!(
             own["answer"] == ["dark_red", "dark_green", "blue"][at] && own["answer_id"] == ["7", "8", "9"][at],
@@ -28,62 +28,62 @@ fn the_model_gets_natural_words_and_outputs_keep_names_and_ids() {
         );
         assert_eq!(own["response"], plain["response"]);
     }
-    desk.output_of("label --voter siglip --data rows.jsonl --choices classes.csv --to labels.jsonl");
+    project.output_of("label --voter siglip --data rows.jsonl --choices classes.csv --to labels.jsonl");
     let pairs = [("dark_red", "7"), ("dark_green", "8"), ("blue", "9")];
     let is_listed = |row: &Value| pairs.iter().any(|(name, id)| row["label"] == *name && row["label_id"] == *id);
-    assert!(desk.lines("labels.jsonl").iter().all(is_listed));
+    assert!(project.lines("labels.jsonl").iter().all(is_listed));
 }
 
 #[test]
 fn class_folders_label_an_evaluation_and_never_the_training() {
-    let desk = Desk::new();
+    let project = Project::new();
     // Folders named after the model's own answers, so that some of its answers are right.
-    desk.output_of("answer --model model --data rows.jsonl --choices choices.txt --to own.jsonl");
-    for (i, row) in desk.lines("own.jsonl").iter().enumerate() {
-        let folder = desk.at("photos").join(if i == 0 { "amber" } else { row["answer"].as_str().unwrap() });
+    project.output_of("answer --model model --data rows.jsonl --choices choices.txt --to own.jsonl");
+    for (i, row) in project.lines("own.jsonl").iter().enumerate() {
+        let folder = project.at("photos").join(if i == 0 { "amber" } else { row["answer"].as_str().unwrap() });
         fs::create_dir_all(&folder).unwrap();
-        fs::copy(desk.at(&format!("{i}.png")), folder.join(format!("{i}.png"))).unwrap();
+        fs::copy(project.at(&format!("{i}.png")), folder.join(format!("{i}.png"))).unwrap();
     }
     let train = "train --model model --data photos --question Colour? --recipe adapt --choices photos";
-    desk.train("run", train);
+    project.train("run", train);
     let shown = |set: &str| {
         let line = format!("data show --model model --{set} photos --question Colour? --json --limit 1");
-        desk.json(&line)["labels"].to_string()
+        project.json(&line)["labels"].to_string()
     };
     assert_eq!([shown("data"), shown("test")], ["[]", r#"["amber"]"#]);
-    let seen = desk.json("eval --model model --test photos --question Colour? --choices choices.txt --json");
-    desk.output_of("answer --model model --data photos --question Colour? --choices choices.txt --to out.jsonl");
+    let seen = project.json("eval --model model --test photos --question Colour? --choices choices.txt --json");
+    project.output_of("answer --model model --data photos --question Colour? --choices choices.txt --to out.jsonl");
     let is_right = |row: &&Value| row["id"].as_str().unwrap().starts_with(row["answer"].as_str().unwrap());
-    let right = desk.lines("out.jsonl").iter().filter(is_right).count();
+    let right = project.lines("out.jsonl").iter().filter(is_right).count();
     assert!(right > 0 && seen["all"]["figures"]["greedy"]["mean"] == right as f64 / ROWS as f64, "{right} {seen}");
-    assert!(desk.json("compare run --data photos --by-labels --json")["start_accuracy"].is_object());
-    desk.output_of("export run --adapter --to adapter");
-    let adapter: Value = serde_json::from_str(&desk.read("adapter/adapter_config.json")).unwrap();
+    assert!(project.json("compare run --data photos --by-labels --json")["start_accuracy"].is_object());
+    project.output_of("export run --adapter --to adapter");
+    let adapter: Value = serde_json::from_str(&project.read("adapter/adapter_config.json")).unwrap();
     assert_eq!(adapter["base_model_name_or_path"], "model");
 }
 
 #[test]
 fn a_model_that_denies_a_listed_answer_is_stopped_until_the_list_has_its_words() {
-    let desk = Desk::new();
-    desk.rows("denials.jsonl", |_| json!({"question": "Rust?", "response": "No rust."}));
+    let project = Project::new();
+    project.rows("denials.jsonl", |_| json!({"question": "Rust?", "response": "No rust."}));
     let sft = "--set objective.kind=sft --set objective.beta=0 --set optim.learning_rate=0.01 --set run.steps=30";
     let small = "--set rollout.prompts_per_step=2 --set optim.gradient_batches=1 --set data.tiles=false --set \
                  checkpoint.every=30";
-    desk.train("denies", &format!("train --model model --data denials.jsonl --short-answers {sft} {small}"));
+    project.train("denies", &format!("train --model model --data denials.jsonl --short-answers {sft} {small}"));
     let answer = "answer denies --data denials.jsonl --choices choices.txt --to out.jsonl";
-    fs::write(desk.at("choices.txt"), "clean\nrust\n").unwrap();
-    desk.refuses(answer, r#"deny a listed answer, such as "No rust.""#);
-    fs::write(desk.at("choices.txt"), "clean, no rust\nrust\n").unwrap();
-    desk.output_of(answer);
-    assert!(desk.lines("out.jsonl").iter().all(|row| row["answer"] == "clean"));
+    fs::write(project.at("choices.txt"), "clean\nrust\n").unwrap();
+    project.refuses(answer, r#"deny a listed answer, such as "No rust.""#);
+    fs::write(project.at("choices.txt"), "clean, no rust\nrust\n").unwrap();
+    project.output_of(answer);
+    assert!(project.lines("out.jsonl").iter().all(|row| row["answer"] == "clean"));
 }
 
 #[test]
 fn a_run_of_earlier_rules_resumes_with_the_list_that_it_had() {
-    let desk = Desk::new();
-    fs::write(desk.at("choices.txt"), "0 red\n1 green\n2 blue\n").unwrap();
+    let project = Project::new();
+    fs::write(project.at("choices.txt"), "0 red\n1 green\n2 blue\n").unwrap();
     let then = r#"--set data.rules=2 --set data.choices=[["0\u0020red"],["1\u0020green"],["2\u0020blue"]] --set data.choice_ids=[]"#;
-    let whole = desk.train("whole", &format!("{ADAPT} {then}"));
-    desk.output_of(&format!("{ADAPT} {then} --answers-only --set run.dir=begun"));
-    assert_eq!(desk.train("begun", &format!("{ADAPT} --set eval.enabled=false")), whole);
+    let whole = project.train("whole", &format!("{ADAPT} {then}"));
+    project.output_of(&format!("{ADAPT} {then} --answers-only --set run.dir=begun"));
+    assert_eq!(project.train("begun", &format!("{ADAPT} --set eval.enabled=false")), whole);
 }

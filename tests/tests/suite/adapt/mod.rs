@@ -31,22 +31,22 @@ const SETTINGS: &str =
     "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0;cluster.prompts_per_lease=2;checkpoint.every=2";
 
 /// Plain images of three colours in `rows.jsonl`, all labelled with a synonym of the first choice.
-struct Desk(tempfile::TempDir);
+struct Project(tempfile::TempDir);
 
-impl Desk {
+impl Project {
     fn new() -> Self {
-        let desk = Self(tempfile::tempdir().unwrap());
-        std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), desk.at("model")).unwrap();
+        let project = Self(tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), project.at("model")).unwrap();
         for (name, fixture) in [("siglip", "siglip"), ("clip", "clip"), ("other", "internvl")] {
-            std::os::unix::fs::symlink(repository().join("tests/fixtures").join(fixture), desk.at(name)).unwrap();
+            std::os::unix::fs::symlink(repository().join("tests/fixtures").join(fixture), project.at(name)).unwrap();
         }
-        fs::write(desk.at("choices.txt"), "red, pink\ngreen\nblue\n").unwrap();
+        fs::write(project.at("choices.txt"), "red, pink\ngreen\nblue\n").unwrap();
         for i in 0..ROWS {
             let colour = std::array::from_fn(|channel| if channel == i % 3 { 250 } else { 2 * i as u8 });
-            image::RgbImage::from_pixel(32, 32, image::Rgb(colour)).save(desk.at(&format!("{i}.png"))).unwrap();
+            image::RgbImage::from_pixel(32, 32, image::Rgb(colour)).save(project.at(&format!("{i}.png"))).unwrap();
         }
-        desk.rows("rows.jsonl", |_| json!({"question": "Colour?", "answer": "pink"}));
-        desk
+        project.rows("rows.jsonl", |_| json!({"question": "Colour?", "answer": "pink"}));
+        project
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -121,22 +121,22 @@ fn pseudo_labels(run: &Path) -> Vec<Option<String>> {
 
 #[test]
 fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
-    let desk = Desk::new();
-    let whole = desk.train("whole", ADAPT);
-    let log = desk.read("whole.log");
+    let project = Project::new();
+    let whole = project.train("whole", ADAPT);
+    let log = project.read("whole.log");
     for expected in ["a few words and looks at each image as a whole", "answers in the form", "of 24 kept"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
     for kind in ["spell", "teach", "pool"] {
-        let run = desk.start("killed", &format!("{ADAPT} --workers 2"));
+        let run = project.start("killed", &format!("{ADAPT} --workers 2"));
         run.wait_for(kind, LIMIT, |dir| (!teacher_answers(dir, kind).is_empty()).then_some(()));
         run.kill();
-        assert!(!desk.at("killed/report.json").exists(), "the run had ended before it was killed in `{kind}`");
+        assert!(!project.at("killed/report.json").exists(), "the run had ended before it was killed in `{kind}`");
     }
-    assert_eq!(desk.train("killed", ADAPT), whole);
-    assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
+    assert_eq!(project.train("killed", ADAPT), whole);
+    assert_eq!(teacher_answers(&project.at("killed"), "pool"), teacher_answers(&project.at("whole"), "pool"));
 
-    for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
+    for teacher_answer in teacher_answers(&project.at("whole"), "pool").values() {
         let name = teacher_answer.answer().unwrap();
         let response = teacher_answer.response.as_ref().unwrap();
         assert!(
@@ -144,26 +144,26 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
             "{teacher_answer:?}"
         );
     }
-    let shown = stdout(&mut desk.command("ledger whole show 1 0"));
+    let shown = stdout(&mut project.command("ledger whole show 1 0"));
     assert!(shown.contains("pseudo-label: ") && shown.contains("neighbour: row "), "{shown}");
-    assert!(stdout(&mut desk.command("ledger whole rescore")).contains("every reward matches"));
+    assert!(stdout(&mut project.command("ledger whole rescore")).contains("every reward matches"));
     for list in ["red\ngreen\n", "red, crimson\ngreen\nblue\n"] {
-        fs::write(desk.at("choices.txt"), list).unwrap();
-        desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "different: --choices");
-        desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
+        fs::write(project.at("choices.txt"), list).unwrap();
+        project.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "different: --choices");
+        project.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
     }
 }
 
 #[test]
 fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
-    let desk = Desk::new();
+    let project = Project::new();
     // The correction does not help this model, so only the first rules apply it.
     let adapt = format!("{ADAPT} --set pool.rules=1");
-    let whole = desk.train("whole", &adapt);
+    let whole = project.train("whole", &adapt);
     let again = format!("{adapt} --set teacher.run=whole");
-    assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
+    assert_eq!(project.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
-    for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
+    for teacher_answer in teacher_answers(&project.at("whole"), "pool").values() {
         let (all, selected) = of_answer.entry(teacher_answer.answer().unwrap().into()).or_default();
         *all += 1;
         *selected += usize::from(teacher_answer.is_trained_on());
@@ -175,26 +175,26 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         ("rules", "pool.rules=2"),
         ("neighbours", "pool.neighbours=1"),
     ] {
-        assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
-        let was = pseudo_labels(&desk.at("whole"));
-        let now = pseudo_labels(&desk.at(name));
-        let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
+        assert_ne!(project.train(name, &format!("{again} --set {set}")), whole, "{set}");
+        let was = pseudo_labels(&project.at("whole"));
+        let now = pseudo_labels(&project.at(name));
+        let rescored = &project.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
         assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
         assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
     }
-    assert!(desk.read("rules.log").contains("the prior correction is off for 24 rows"));
-    assert_eq!(pseudo_labels(&desk.at("rules")), pseudo_labels(&desk.at("prior")));
+    assert!(project.read("rules.log").contains("the prior correction is off for 24 rows"));
+    assert_eq!(pseudo_labels(&project.at("rules")), pseudo_labels(&project.at("prior")));
 }
 
 #[test]
 fn answer_and_eval_give_only_the_choices() {
-    let desk = Desk::new();
+    let project = Project::new();
     let model = "--model model --set data.tiles=false";
     stdout(
-        &mut desk
+        &mut project
             .command(&format!("answer {model} --choices choices.txt --data rows.jsonl --samples 4 --to out.jsonl")),
     );
-    let rows = desk.lines("out.jsonl");
+    let rows = project.lines("out.jsonl");
     for row in &rows {
         let all: BTreeMap<String, f64> = serde_json::from_value(row["probabilities"].clone()).unwrap();
         assert_eq!(Vec::from_iter(all.keys()), ["blue", "green", "red"]);
@@ -205,38 +205,38 @@ fn answer_and_eval_give_only_the_choices() {
     assert_ne!(rows[0]["probability"], rows[1]["probability"], "the image counts");
 
     // Every label is a synonym of the answer that the model gives.
-    fs::write(desk.at("choices.txt"), "red, red-ish\ngreen, green-ish\nblue, blue-ish\n").unwrap();
-    stdout(&mut desk.command(&format!("answer {model} --choices choices.txt --data rows.jsonl --to ish.jsonl")));
-    let rows = desk.lines("ish.jsonl");
-    desk.rows(
+    fs::write(project.at("choices.txt"), "red, red-ish\ngreen, green-ish\nblue, blue-ish\n").unwrap();
+    stdout(&mut project.command(&format!("answer {model} --choices choices.txt --data rows.jsonl --to ish.jsonl")));
+    let rows = project.lines("ish.jsonl");
+    project.rows(
         "test.jsonl",
         |i| json!({"question": "Colour?", "answer": format!("{}-ish", rows[i]["answer"].as_str().unwrap())}),
     );
     let eval = format!("eval {model} --short-answers --test test.jsonl --set eval.samples=2");
     let right = |flags: &str, to: &str| {
-        stdout(&mut desk.command(&format!("{eval} {flags} --to {to}")));
-        desk.lines(to).iter().filter(|row| row["greedy"] == true).count()
+        stdout(&mut project.command(&format!("{eval} {flags} --to {to}")));
+        project.lines(to).iter().filter(|row| row["greedy"] == true).count()
     };
     assert_eq!((right("--choices choices.txt", "a.jsonl"), right("", "b.jsonl")), (ROWS, 0));
 
-    desk.refuses(&format!("{eval} --set eval.scores=true"), "no options to score");
-    desk.refuses(&format!("{eval} --choices none.txt"), "one answer a line");
-    fs::write(desk.at("choices.txt"), "apple\npear, Apples\n").unwrap();
-    desk.refuses(ADAPT, "`apple` of answer 1 and `Apples` of answer 2");
-    fs::write(desk.at("choices.txt"), format!("apple\n{}\n", "long ".repeat(20))).unwrap();
-    desk.refuses(ADAPT, "--set rollout.max_new_tokens=");
+    project.refuses(&format!("{eval} --set eval.scores=true"), "no options to score");
+    project.refuses(&format!("{eval} --choices none.txt"), "one answer a line");
+    fs::write(project.at("choices.txt"), "apple\npear, Apples\n").unwrap();
+    project.refuses(ADAPT, "`apple` of answer 1 and `Apples` of answer 2");
+    fs::write(project.at("choices.txt"), format!("apple\n{}\n", "long ".repeat(20))).unwrap();
+    project.refuses(ADAPT, "--set rollout.max_new_tokens=");
 }
 
 #[test]
 fn own_options_are_scored_and_the_pool_turns_itself_off_where_questions_do_not_recur() {
-    let desk = Desk::new();
-    desk.rows("rows.jsonl", |i| json!({"question": format!("Chart {i}?"), "choices": ["up", "down"]}));
-    desk.train("run", "train --model model --data rows.jsonl --recipe adapt");
-    let log = desk.read("run.log");
+    let project = Project::new();
+    project.rows("rows.jsonl", |i| json!({"question": format!("Chart {i}?"), "choices": ["up", "down"]}));
+    project.train("run", "train --model model --data rows.jsonl --recipe adapt");
+    let log = project.read("run.log");
     assert!(log.contains("selection are off for 24 rows: fewer than 20 rows have their question"), "{log}");
     let own =
-        teacher_answers(&desk.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
-    let labels = pseudo_labels(&desk.at("run"));
+        teacher_answers(&project.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
+    let labels = pseudo_labels(&project.at("run"));
     assert_eq!(labels, Vec::from_iter(own));
     assert!(labels.iter().flatten().all(|letter| letter == "A" || letter == "B"), "{labels:?}");
 }

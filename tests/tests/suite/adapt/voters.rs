@@ -1,6 +1,6 @@
 //! `--voter` and `quorum label` with local models, files and earlier runs.
 
-use super::{Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
+use super::{LIMIT, Project, ROWS, pseudo_labels, teacher_answers};
 use itertools::Itertools;
 use quorum_coordinator::ledger::Browser;
 use quorum_core::vote::VoteRecord;
@@ -13,7 +13,7 @@ pub const COLOURS: [&str; 3] = ["red", "green", "blue"];
 const DATA: &str = "--data rows.jsonl --choices choices.txt";
 const TRAIN: &str = "train --model model --data rows.jsonl --choices choices.txt --set run.epochs=1";
 
-impl Desk {
+impl Project {
     /// `truth.csv`, whose answers are the images' colours.
     fn truth(&self) {
         let lines = (0..ROWS).rev().map(|i| format!("photos/{i}.png,{}.\n", COLOURS[i % 3].to_uppercase()));
@@ -31,48 +31,48 @@ pub fn colours() -> Vec<&'static str> {
 
 #[test]
 fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
-    let desk = Desk::new();
+    let project = Project::new();
     let train = format!("{TRAIN} --voter siglip --voter other");
-    let whole = desk.train("whole", &train);
-    let log = desk.read("whole.log");
+    let whole = project.train("whole", &train);
+    let log = project.read("whole.log");
     for expected in ["recipe ensemble expects", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
-    fs::remove_dir_all(desk.at("cache")).unwrap();
+    fs::remove_dir_all(project.at("cache")).unwrap();
     // The start model, the other VLM, the contrastive model, and the run itself.
     for (part, kind) in
         [("voters/voter-1", "greedy"), ("voters/voter-3", "greedy"), ("voters/voter-2", "greedy"), ("", "pool")]
     {
-        let run = desk.start("killed", &format!("{train} --workers 2"));
+        let run = project.start("killed", &format!("{train} --workers 2"));
         let reached =
             |dir: &std::path::Path| !teacher_answers(dir, "pool").is_empty() || answered(&dir.join(part), kind);
         run.wait_for(part, LIMIT, |dir| reached(dir).then_some(()));
         run.kill();
     }
-    desk.output_of("resume killed");
-    assert_eq!(quorum_tests::report(&desk.at("killed"))["weights_sha256"], whole);
-    assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
-    assert!(!desk.at("killed/voters").exists());
-    desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "different: --voter");
+    project.output_of("resume killed");
+    assert_eq!(quorum_tests::report(&project.at("killed"))["weights_sha256"], whole);
+    assert_eq!(teacher_answers(&project.at("killed"), "pool"), teacher_answers(&project.at("whole"), "pool"));
+    assert!(!project.at("killed/voters").exists());
+    project.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "different: --voter");
 
     // Every setting affects the weights, and no voter is queried again unless necessary.
     let again = format!("{train} --set teacher.run=whole");
-    assert_eq!(desk.train("again", &again), whole);
-    assert!(!desk.read("again.log").contains(" votes"));
+    assert_eq!(project.train("again", &again), whole);
+    assert!(!project.read("again.log").contains(" votes"));
     let weighted = format!("{again} --voter-weight siglip=1 --set pool.prior=0 --set pool.neighbours=0");
-    let by_siglip = desk.train("weight", &weighted);
+    let by_siglip = project.train("weight", &weighted);
     let own =
-        teacher_answers(&desk.at("whole"), "teach").into_values().map(|l| l.ballots[1].answer().map(str::to_owned));
-    assert_eq!(pseudo_labels(&desk.at("weight")), Vec::from_iter(own));
+        teacher_answers(&project.at("whole"), "teach").into_values().map(|l| l.ballots[1].answer().map(str::to_owned));
+    assert_eq!(pseudo_labels(&project.at("weight")), Vec::from_iter(own));
     for (name, set) in [("rank", "train.lora.projector_rank=0"), ("alpha", "train.lora.projector_alpha=7")] {
-        assert_ne!(desk.train(name, &format!("{weighted} --set {set}")), by_siglip, "{set}");
+        assert_ne!(project.train(name, &format!("{weighted} --set {set}")), by_siglip, "{set}");
     }
-    desk.output_of(&format!("{again} --set teacher.caption={{}}? --answers-only --set run.dir=caption"));
+    project.output_of(&format!("{again} --set teacher.caption={{}}? --answers-only --set run.dir=caption"));
     let ballots = |run: &str, voter: usize| {
-        Vec::from_iter(teacher_answers(&desk.at(run), "teach").into_values().map(|l| l.ballots[voter].clone()))
+        Vec::from_iter(teacher_answers(&project.at(run), "teach").into_values().map(|l| l.ballots[voter].clone()))
     };
     assert!(ballots("caption", 1) != ballots("whole", 1) && ballots("caption", 2) == ballots("whole", 2));
-    assert!(desk.output_of("ledger whole rescore").contains("every reward matches"));
+    assert!(project.output_of("ledger whole rescore").contains("every reward matches"));
 }
 
 fn answered(run: &std::path::Path, kind: &str) -> bool {
@@ -82,46 +82,48 @@ fn answered(run: &std::path::Path, kind: &str) -> bool {
 
 #[test]
 fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
-    let desk = Desk::new();
-    desk.truth();
+    let project = Project::new();
+    project.truth();
     let train = format!("{TRAIN} --voter truth.csv --voter-weight truth=0.9");
-    desk.train("run", &format!("{train} --set run.epochs=30 --set optim.learning_rate=2e-3"));
-    assert_eq!(Vec::from_iter(pseudo_labels(&desk.at("run")).into_iter().flatten()), colours());
+    project.train("run", &format!("{train} --set run.epochs=30 --set optim.learning_rate=2e-3"));
+    assert_eq!(Vec::from_iter(pseudo_labels(&project.at("run")).into_iter().flatten()), colours());
     let changed = |share: &str| {
-        !desk
+        !project
             .output_of(&format!("ledger run rescore --set teacher.weights=['truth={share}']"))
             .contains("\n0 rows would")
     };
     assert!(changed("0") && !changed("1"));
-    desk.output_of("export run --to trained --dtype f32");
-    let card = desk.read("trained/README.md");
+    project.output_of("export run --to trained --dtype f32");
+    let card = project.read("trained/README.md");
     for expected in
         ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"]
     {
         assert!(card.replace('\\', "").contains(expected), "{expected}: {card}");
     }
-    assert!(!card.contains(desk.0.path().to_str().unwrap()), "{card}");
+    assert!(!card.contains(project.0.path().to_str().unwrap()), "{card}");
     // The run's own checkpoint answers through the vision tower's cache, and its export gives the same answers.
-    let entries = || fs::read_dir(desk.at("cache/vision")).unwrap().count();
+    let entries = || fs::read_dir(project.at("cache/vision")).unwrap().count();
     let before = entries();
-    desk.output_of(&format!("answer run {DATA} --to run.jsonl"));
+    project.output_of(&format!("answer run {DATA} --to run.jsonl"));
     assert_eq!(entries(), before);
-    desk.output_of(&format!("answer --model trained {DATA} --to trained.jsonl"));
-    assert_eq!(desk.column("run.jsonl", "answer"), colours());
-    for (a, b) in desk.column("run.jsonl", "probability").iter().zip_eq(desk.column("trained.jsonl", "probability")) {
+    project.output_of(&format!("answer --model trained {DATA} --to trained.jsonl"));
+    assert_eq!(project.column("run.jsonl", "answer"), colours());
+    for (a, b) in
+        project.column("run.jsonl", "probability").iter().zip_eq(project.column("trained.jsonl", "probability"))
+    {
         assert!((a.as_f64().unwrap() - b.as_f64().unwrap()).abs() < 1e-3, "{a} against {b}");
     }
-    desk.output_of("report run --to report.html");
-    assert!(desk.read("report.html").contains(r#""source":"model-labelled by model, truth.csv""#));
+    project.output_of("report run --to report.html");
+    assert!(project.read("report.html").contains(r#""source":"model-labelled by model, truth.csv""#));
 
-    desk.output_of(&format!("label {DATA} --voter run --to of-run.jsonl"));
-    assert_eq!(desk.column("of-run.jsonl", "label"), colours());
+    project.output_of(&format!("label {DATA} --voter run --to of-run.jsonl"));
+    assert_eq!(project.column("of-run.jsonl", "label"), colours());
 
-    desk.train(
+    project.train(
         "grpo",
         &format!("{train} --recipe mm_upt_lora --set data.tiles=false --set rollout.prompts_per_step=24"),
     );
-    let groups = Browser::new(&desk.at("grpo/ledger.db")).whole_groups(0).unwrap();
+    let groups = Browser::new(&project.at("grpo/ledger.db")).whole_groups(0).unwrap();
     assert_eq!(groups.len(), ROWS);
     for group in groups {
         let vote: VoteRecord = serde_json::from_str(&group.vote).unwrap();
@@ -129,22 +131,22 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
         let rewards: Vec<f32> = serde_json::from_str(&group.rewards).unwrap();
         assert_eq!(rewards, Vec::from_iter(vote.answers().into_iter().map(right)));
     }
-    assert_eq!(Vec::from_iter(pseudo_labels(&desk.at("grpo")).into_iter().flatten()), colours());
+    assert_eq!(Vec::from_iter(pseudo_labels(&project.at("grpo")).into_iter().flatten()), colours());
 }
 
 #[test]
 fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
-    let desk = Desk::new();
-    desk.truth();
-    fs::write(desk.at("5.png"), "no image").unwrap();
+    let project = Project::new();
+    project.truth();
+    fs::write(project.at("5.png"), "no image").unwrap();
     let label = format!("label {DATA} --voter clip --voter truth.csv --voter-weight truth=0.8");
-    let output = desk.output_of(&format!("{label} --to out.jsonl --workers 2"));
+    let output = project.output_of(&format!("{label} --to out.jsonl --workers 2"));
     assert!(
         output.contains("wrote 24 rows to out.jsonl, model-labelled by clip, truth.csv")
             && output.contains("1 row got no label"),
         "{output}"
     );
-    let rows = desk.lines("out.jsonl");
+    let rows = project.lines("out.jsonl");
     for (i, row) in rows.iter().enumerate().filter(|(i, _)| *i != 5) {
         assert_eq!(
             (&row["row"], &row["label"], &row["voter2_truth_csv"]),
@@ -155,42 +157,42 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
             "{row}"
         );
     }
-    assert!(rows[5]["label"].is_null() && rows[5]["error"].is_string() && !desk.at("out.jsonl.work").exists());
+    assert!(rows[5]["label"].is_null() && rows[5]["error"].is_string() && !project.at("out.jsonl.work").exists());
     for format in ["csv", "parquet"] {
-        desk.output_of(&format!("{label} --to out.{format}"));
-        desk.output_of(&format!(
+        project.output_of(&format!("{label} --to out.{format}"));
+        project.output_of(&format!(
             "label {DATA} --voter out.{format} --voter out.{format}#voter1_clip --to {format}.jsonl"
         ));
         assert_eq!(
-            desk.column(&format!("{format}.jsonl"), &format!("voter1_out_{format}")),
-            desk.column("out.jsonl", "label")
+            project.column(&format!("{format}.jsonl"), &format!("voter1_out_{format}")),
+            project.column("out.jsonl", "label")
         );
         let clip = format!("voter2_out_{format}_voter1_clip");
-        assert_eq!(desk.column(&format!("{format}.jsonl"), &clip), desk.column("out.jsonl", "voter1_clip"));
+        assert_eq!(project.column(&format!("{format}.jsonl"), &clip), project.column("out.jsonl", "voter1_clip"));
     }
     fs::write(
-        desk.at("shifted.jsonl"),
+        project.at("shifted.jsonl"),
         String::from_iter((0..ROWS).map(|i| format!("{}\n", json!({"row": i, "label": COLOURS[i / 2 % 3]})))),
     )
     .unwrap();
-    let output = desk.output_of(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
+    let output = project.output_of(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
     assert!(output.contains("cannot tell which voter to trust"), "{output}");
 }
 
 #[test]
 fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
-    let desk = Desk::new();
-    desk.truth();
-    let output = desk.output_of("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
+    let project = Project::new();
+    project.truth();
+    let output = project.output_of("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
     assert!(output.contains("siglip chooses among the 3 answers that the others proposed"), "{output}");
-    fs::write(desk.at("choices.txt"), "RED\nGREEN\nBLUE\n").unwrap();
-    desk.output_of(&format!("label {DATA} --voter siglip --to listed.jsonl"));
-    assert_eq!(desk.column("open.jsonl", "voter1_siglip"), desk.column("listed.jsonl", "voter1_siglip"));
-    desk.train(
+    fs::write(project.at("choices.txt"), "RED\nGREEN\nBLUE\n").unwrap();
+    project.output_of(&format!("label {DATA} --voter siglip --to listed.jsonl"));
+    assert_eq!(project.column("open.jsonl", "voter1_siglip"), project.column("listed.jsonl", "voter1_siglip"));
+    project.train(
         "run",
         "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
     );
-    for (teacher_answer, colour) in teacher_answers(&desk.at("run"), "pool").values().zip_eq(colours()) {
+    for (teacher_answer, colour) in teacher_answers(&project.at("run"), "pool").values().zip_eq(colours()) {
         assert!(
             teacher_answer.is_trained_on()
                 && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour),
@@ -201,39 +203,39 @@ fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
 
 #[test]
 fn a_contrastive_voter_takes_each_rows_own_options_and_skips_a_row_with_one_that_is_too_long() {
-    let desk = Desk::new();
+    let project = Project::new();
     let options = [["kiwi", "fig"], ["plum", "yam"], ["pear", "a name that is far too long for this model"]];
     let row = |(i, options)| json!({"image": format!("{i}.png"), "question": "Which?", "choices": options});
     let rows = options.iter().enumerate().map(|one| format!("{}\n", row(one)));
-    fs::write(desk.at("own.jsonl"), String::from_iter(rows)).unwrap();
-    let output = desk.output_of("label --data own.jsonl --voter siglip --to out.jsonl");
+    fs::write(project.at("own.jsonl"), String::from_iter(rows)).unwrap();
+    let output = project.output_of("label --data own.jsonl --voter siglip --to out.jsonl");
     assert!(output.contains("answered 2 of 3 rows"), "{output}");
-    assert_eq!(Vec::from_iter(desk.column("out.jsonl", "label").iter().map(Value::is_string)), [true, true, false]);
+    assert_eq!(Vec::from_iter(project.column("out.jsonl", "label").iter().map(Value::is_string)), [true, true, false]);
 }
 
 #[test]
 fn a_worker_and_a_learner_started_by_hand_serve_every_voter_and_then_the_run() {
-    let desk = Desk::new();
+    let project = Project::new();
     let train = format!("{TRAIN} --voter clip");
-    let mut run = desk.start("run", &format!("{train} --workers 0"));
-    let endpoints = desk.at("run/endpoints.json");
+    let mut run = project.start("run", &format!("{train} --workers 0"));
+    let endpoints = project.at("run/endpoints.json");
     let http = run.wait_for("an address", LIMIT, |_| serde_json::from_slice::<Value>(&fs::read(&endpoints).ok()?).ok());
     let page = quorum_tests::get(&format!("http://{}/metrics", http["http"].as_str().unwrap()));
     assert!(page.text().unwrap().contains("quorum_coordinator_"));
     let members = ["rollout-worker", "learner"].map(|name| {
         let mut member = Command::new(executable(name));
         member.arg("--coordinator-file").arg(&endpoints).args(["--join-seconds", "240"]);
-        member.env("QUORUM_CACHE_DIR", desk.at("cache"));
+        member.env("QUORUM_CACHE_DIR", project.at("cache"));
         std::thread::spawn(move || stdout(&mut member))
     });
     assert!(run.status(LIMIT).success(), "{}", run.log());
     members.into_iter().for_each(|member| drop(member.join().unwrap()));
-    assert_eq!(quorum_tests::report(&desk.at("run"))["weights_sha256"], desk.train("local", &train));
+    assert_eq!(quorum_tests::report(&project.at("run"))["weights_sha256"], project.train("local", &train));
 }
 
 #[test]
 fn mistakes_are_named_before_anything_runs() {
-    let desk = Desk::new();
+    let project = Project::new();
     for (file, text) in [
         ("columns.csv", "image,guess\n0.png,red\n"),
         ("other.csv", "row,image,label\n0,x.png,red\n"),
@@ -241,7 +243,7 @@ fn mistakes_are_named_before_anything_runs() {
         ("unlisted.csv", "image,label\n0.png,mauve\n"),
         ("percent.csv", "image,label,confidence\n0.png,red,87\n"),
     ] {
-        fs::write(desk.at(file), text).unwrap();
+        fs::write(project.at(file), text).unwrap();
     }
     for (flags, expected) in [
         ("", "at least one --voter"),
@@ -256,14 +258,15 @@ fn mistakes_are_named_before_anything_runs() {
         ("--voter clip --set teacher.caption=a-caption-that-is-far-too-long-for-this-model-{}", "takes 1 to 40"),
         ("--voter http://example.invalid/v1#wise", "--insecure"),
     ] {
-        desk.refuses(&format!("label {DATA} --to out.csv {flags}"), expected);
-        assert!(!desk.at("out.csv").exists() && !desk.at("out.csv.work").exists(), "{flags}");
+        project.refuses(&format!("label {DATA} --to out.csv {flags}"), expected);
+        assert!(!project.at("out.csv").exists() && !project.at("out.csv.work").exists(), "{flags}");
     }
-    desk.refuses("label --data rows.jsonl --voter clip --to out.csv", "give --choices FILE");
-    desk.refuses(&format!("{TRAIN} --voter missing.csv --set run.dir=run"), "no such file or directory");
-    assert!(!desk.at("run").exists());
+    project.refuses("label --data rows.jsonl --voter clip --to out.csv", "give --choices FILE");
+    project.refuses(&format!("{TRAIN} --voter missing.csv --set run.dir=run"), "no such file or directory");
+    assert!(!project.at("run").exists());
     assert!(
-        desk.output_of(&format!("answer --model model {DATA} --voter clip --to out.csv"))
+        project
+            .output_of(&format!("answer --model model {DATA} --voter clip --to out.csv"))
             .contains("--voter has no effect")
     );
 }

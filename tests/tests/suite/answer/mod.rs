@@ -14,23 +14,23 @@ const SMALL: &str = "--config small.toml";
 const PHOTOS: &str = "--model assets/model --short-answers --data photos --question Sum?";
 
 /// A working directory with the bundled assets and a folder of three images, of which the second is broken.
-struct Desk(tempfile::TempDir);
+struct AnswerFolder(tempfile::TempDir);
 
-impl Desk {
+impl AnswerFolder {
     fn new() -> Self {
         // On the file system of the executables, for hard links.
-        let desk = Self(tempfile::tempdir_in(executables()).unwrap());
+        let work = Self(tempfile::tempdir_in(executables()).unwrap());
         for name in ["coordinator", "rollout-worker"] {
-            fs::hard_link(executable(name), desk.at(name)).unwrap();
+            fs::hard_link(executable(name), work.at(name)).unwrap();
         }
-        std::os::unix::fs::symlink(repository().join("assets"), desk.at("assets")).unwrap();
-        fs::copy(repository().join("tests/configs/small.toml"), desk.at("small.toml")).unwrap();
-        fs::create_dir(desk.at("photos")).unwrap();
+        std::os::unix::fs::symlink(repository().join("assets"), work.at("assets")).unwrap();
+        fs::copy(repository().join("tests/configs/small.toml"), work.at("small.toml")).unwrap();
+        fs::create_dir(work.at("photos")).unwrap();
         for (from, to) in [("img_56x56.png", "photos/a.png"), ("img_84x56.png", "photos/c.png")] {
-            fs::copy(repository().join("tests/fixtures/images").join(from), desk.at(to)).unwrap();
+            fs::copy(repository().join("tests/fixtures/images").join(from), work.at(to)).unwrap();
         }
-        fs::write(desk.at("photos/b.png"), "no image").unwrap();
-        desk
+        fs::write(work.at("photos/b.png"), "no image").unwrap();
+        work
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -73,15 +73,15 @@ impl Desk {
 
 #[test]
 fn a_folder_is_answered_as_ask_answers_its_images() {
-    let desk = Desk::new();
-    let [_, output] = desk.run(&format!("answer {PHOTOS} --to out.jsonl"), 0);
+    let work = AnswerFolder::new();
+    let [_, output] = work.run(&format!("answer {PHOTOS} --to out.jsonl"), 0);
     assert!(output.contains("2 of 2") && output.contains(" left") && !output.contains("training"), "{output}");
-    assert_eq!(desk.column("out.jsonl", "image"), json!(["a.png", "b.png", "c.png"]));
-    assert!(!desk.read("out.jsonl").contains("agreement") && !desk.at("out.jsonl.work").exists());
-    assert!(desk.column("out.jsonl", "answer")[2].is_string());
+    assert_eq!(work.column("out.jsonl", "image"), json!(["a.png", "b.png", "c.png"]));
+    assert!(!work.read("out.jsonl").contains("agreement") && !work.at("out.jsonl.work").exists());
+    assert!(work.column("out.jsonl", "answer")[2].is_string());
     let ask =
-        |rest: &str| desk.run(&format!("ask --model assets/model --set eval.max_new_tokens=16 {rest}"), 0)[0].clone();
-    let expected = format!("{}\n", desk.column("out.jsonl", "response")[2].as_str().unwrap());
+        |rest: &str| work.run(&format!("ask --model assets/model --set eval.max_new_tokens=16 {rest}"), 0)[0].clone();
+    let expected = format!("{}\n", work.column("out.jsonl", "response")[2].as_str().unwrap());
     assert_eq!(ask("--image photos/c.png Sum?"), expected);
     assert_eq!(ask("--image photos/c.png --question Sum?"), expected);
     assert_ne!(ask("Sum?"), ask("--image photos/a.png --image photos/c.png Sum?"));
@@ -89,7 +89,7 @@ fn a_folder_is_answered_as_ask_answers_its_images() {
 
 #[test]
 fn every_input_row_has_an_output_row_in_each_format() {
-    let desk = Desk::new();
+    let work = AnswerFolder::new();
     let row = |id, question: &str, image| {
         json!({"id": id, "question": question, "image": format!("photos/{image}.png")}).to_string()
     };
@@ -102,46 +102,46 @@ fn every_input_row_has_an_output_row_in_each_format() {
         row("long", &"1 ".repeat(2000), "a"),
         twice,
     ];
-    fs::write(desk.at("in.jsonl"), rows.join("\n")).unwrap();
+    fs::write(work.at("in.jsonl"), rows.join("\n")).unwrap();
     for format in ["jsonl", "csv", "parquet"] {
-        desk.run(&format!("answer {SMALL} --set eval.questions=1 --data in.jsonl --samples 3 --to out.{format}"), 0);
+        work.run(&format!("answer {SMALL} --set eval.questions=1 --data in.jsonl --samples 3 --to out.{format}"), 0);
     }
     let ids = json!(["z", "broken", null, "gone", "long", "z"]);
-    assert_eq!(desk.column("out.jsonl", "id"), ids);
-    let [responses, errors] = ["response", "error"].map(|name| desk.column("out.jsonl", name));
+    assert_eq!(work.column("out.jsonl", "id"), ids);
+    let [responses, errors] = ["response", "error"].map(|name| work.column("out.jsonl", name));
     assert!(responses[0].is_string() && responses[0] == responses[5] && errors[0].is_null());
     assert!((1..5).all(|i| responses[i].is_null() && errors[i].is_string()), "{errors}");
     for format in ["csv", "parquet"] {
         // Read back as data, with the responses as ids.
         let to = format!("{format}.jsonl");
         let columns = "--set data.id_column=response";
-        desk.run(&format!("answer {SMALL} {columns} --data out.{format} --to {to}"), 0);
-        assert_eq!(desk.column(&to, "id")[5], responses[5]);
-        assert_eq!(desk.column(&to, "question")[5], "Sum, \"all\"\nof it?");
+        work.run(&format!("answer {SMALL} {columns} --data out.{format} --to {to}"), 0);
+        assert_eq!(work.column(&to, "id")[5], responses[5]);
+        assert_eq!(work.column(&to, "question")[5], "Sum, \"all\"\nof it?");
     }
 }
 
 #[test]
 fn a_checkpoint_answers_and_votes_as_in_its_evaluation() {
-    let desk = Desk::new();
-    desk.questions(6);
-    let test = format!("data.test={}", desk.at("questions.jsonl").display());
+    let work = AnswerFolder::new();
+    work.questions(6);
+    let test = format!("data.test={}", work.at("questions.jsonl").display());
     let set = [&test, "run.steps=1", "eval.samples=5", "optim.learning_rate=1e-2", "vote.extract.whole=true"];
-    Cluster::fresh(&desk.at("run"), 1, &set).finish(LIMIT);
-    desk.run("answer run --data questions.jsonl --samples 5 --to out.jsonl", 0);
-    desk.run("eval run --to eval.jsonl", 0);
+    Cluster::fresh(&work.at("run"), 1, &set).finish(LIMIT);
+    work.run("answer run --data questions.jsonl --samples 5 --to out.jsonl", 0);
+    work.run("eval run --to eval.jsonl", 0);
     for (ours, its) in [("answer", "greedy_answer"), ("vote", "vote_answer")] {
-        assert_eq!(desk.column("out.jsonl", ours), desk.column("eval.jsonl", its));
-        assert_ne!(desk.column("out.jsonl", ours), desk.column("run/eval-before.jsonl", its));
+        assert_eq!(work.column("out.jsonl", ours), work.column("eval.jsonl", its));
+        assert_ne!(work.column("out.jsonl", ours), work.column("run/eval-before.jsonl", its));
     }
-    let ask_output = desk.command("ask run --image photos/a.png").arg("What is the sum of 0?").output().unwrap();
-    assert_eq!(desk.column("out.jsonl", "response")[0], String::from_utf8_lossy(&ask_output.stdout).trim());
+    let ask_output = work.command("ask run --image photos/a.png").arg("What is the sum of 0?").output().unwrap();
+    assert_eq!(work.column("out.jsonl", "response")[0], String::from_utf8_lossy(&ask_output.stdout).trim());
 }
 
 #[test]
 fn a_killed_answer_resumes_with_the_same_model_data_and_settings_only() {
-    let desk = Desk::new();
-    desk.questions(8);
+    let work = AnswerFolder::new();
+    work.questions(8);
     // Reads the answers of six groups, then waits for as long as `hold` exists.
     let reader = r#"while read -r line; do
         echo >> calls
@@ -151,58 +151,58 @@ fn a_killed_answer_resumes_with_the_same_model_data_and_settings_only() {
             *) echo '{"answers": [1]}' ;;
         esac
     done"#;
-    fs::write(desk.at("reader.sh"), reader).unwrap();
-    fs::write(desk.at("small.toml"), desk.read("small.toml") + "[vote]\nextract_command = 'sh reader.sh'").unwrap();
-    fs::write(desk.at("hold"), "").unwrap();
+    fs::write(work.at("reader.sh"), reader).unwrap();
+    fs::write(work.at("small.toml"), work.read("small.toml") + "[vote]\nextract_command = 'sh reader.sh'").unwrap();
+    fs::write(work.at("hold"), "").unwrap();
     let line = format!("answer {SMALL} --data questions.jsonl --samples 4 --to out.jsonl");
-    let running = Cluster::spawn(&desk.at("held"), &mut desk.command(&line));
+    let running = Cluster::spawn(&work.at("held"), &mut work.command(&line));
     running.wait_for("six groups", LIMIT, |held| held.exists().then_some(()));
-    desk.refuses(&line, "another `quorum answer`");
-    quorum_tests::kill(desk.read("out.jsonl.work/run/lock").trim().parse().unwrap());
+    work.refuses(&line, "another `quorum answer`");
+    quorum_tests::kill(work.read("out.jsonl.work/run/lock").trim().parse().unwrap());
     running.kill();
-    fs::remove_file(desk.at("hold")).unwrap();
-    assert!(!desk.at("out.jsonl").exists());
+    fs::remove_file(work.at("hold")).unwrap();
+    assert!(!work.at("out.jsonl").exists());
 
-    desk.refuses(&format!("{line} --model assets/miniature-model"), "another model");
-    desk.refuses(&format!("{line} --set data.suffix=Why?"), "other settings: data.suffix");
-    desk.refuses("--resume out.jsonl.work/run", "not a training run");
-    desk.questions(7);
-    desk.refuses(&line, "other data");
-    desk.questions(8);
-    assert!(desk.run(&format!("{line} --workers 2"), 0)[1].contains("already answered"));
-    fs::remove_file(desk.at("calls")).unwrap();
-    desk.run(&line.replace("out.jsonl", "whole.jsonl"), 0);
-    assert_eq!(desk.read("calls").len(), 16, "a greedy and a sampled group for each question, and no more");
-    assert_eq!(desk.read("out.jsonl"), desk.read("whole.jsonl"));
-    assert_eq!(["vote", "agreement"].map(|name| desk.column("out.jsonl", name)[7].take()), [json!("5"), json!(0.5)]);
+    work.refuses(&format!("{line} --model assets/miniature-model"), "another model");
+    work.refuses(&format!("{line} --set data.suffix=Why?"), "other settings: data.suffix");
+    work.refuses("--resume out.jsonl.work/run", "not a training run");
+    work.questions(7);
+    work.refuses(&line, "other data");
+    work.questions(8);
+    assert!(work.run(&format!("{line} --workers 2"), 0)[1].contains("already answered"));
+    fs::remove_file(work.at("calls")).unwrap();
+    work.run(&line.replace("out.jsonl", "whole.jsonl"), 0);
+    assert_eq!(work.read("calls").len(), 16, "a greedy and a sampled group for each question, and no more");
+    assert_eq!(work.read("out.jsonl"), work.read("whole.jsonl"));
+    assert_eq!(["vote", "agreement"].map(|name| work.column("out.jsonl", name)[7].take()), [json!("5"), json!(0.5)]);
 }
 
 #[test]
 fn mistakes_are_named_and_no_file_is_lost() {
-    let desk = Desk::new();
-    desk.questions(1);
-    let before = desk.read("questions.jsonl");
-    desk.refuses(&format!("answer {SMALL} --data questions.jsonl --to photos/../questions.jsonl"), "is the input");
-    fs::create_dir_all(desk.at("mine.csv.work/notes")).unwrap();
+    let work = AnswerFolder::new();
+    work.questions(1);
+    let before = work.read("questions.jsonl");
+    work.refuses(&format!("answer {SMALL} --data questions.jsonl --to photos/../questions.jsonl"), "is the input");
+    fs::create_dir_all(work.at("mine.csv.work/notes")).unwrap();
     for (to, expected) in [
         ("questions.jsonl", "exists"),
         ("photos/out.csv", "inside the input"),
         ("out.txt", ".jsonl, .csv or .parquet"),
         ("mine.csv", "holds other files"),
     ] {
-        desk.refuses(&format!("answer {PHOTOS} --to {to}"), expected);
+        work.refuses(&format!("answer {PHOTOS} --to {to}"), expected);
     }
-    desk.refuses("answer --model assets/model --data nothing.jsonl --to out.csv", "nothing.jsonl");
-    assert!(desk.read("questions.jsonl") == before && !desk.at("out.csv.work").exists());
-    desk.refuses("ask Sum?", "give a model");
-    desk.refuses("ask --model assets/model", "give a question");
-    desk.refuses("ask --model assets/model what is this", "in quotes");
-    desk.refuses("ask --model assets/model --image photos/b.png Sum?", "--image photos/b.png");
+    work.refuses("answer --model assets/model --data nothing.jsonl --to out.csv", "nothing.jsonl");
+    assert!(work.read("questions.jsonl") == before && !work.at("out.csv.work").exists());
+    work.refuses("ask Sum?", "give a model");
+    work.refuses("ask --model assets/model", "give a question");
+    work.refuses("ask --model assets/model what is this", "in quotes");
+    work.refuses("ask --model assets/model --image photos/b.png Sum?", "--image photos/b.png");
 }
 
 #[test]
 fn eval_probe_and_synthesize_need_no_learner() {
-    let desk = Desk::new();
+    let work = AnswerFolder::new();
     let synthesize =
         "synthesize --model assets/miniature-model --mode describe --ask Look. --limit 2 --to made.parquet";
     for (line, status, expected) in [
@@ -210,7 +210,7 @@ fn eval_probe_and_synthesize_need_no_learner() {
         ("probe --prompts 4 --set rollout.max_new_tokens=1", 3, "--short-answers"),
         (&format!("{synthesize} --set rollout.max_new_tokens=56"), 0, "in made.parquet"),
     ] {
-        let output = desk.run(&format!("{SMALL} {line}"), status).concat();
+        let output = work.run(&format!("{SMALL} {line}"), status).concat();
         assert!(output.contains(expected) && !output.contains("training question"), "{output}");
     }
 }

@@ -61,13 +61,13 @@ fn a_spreadsheet_gives_a_result_only_when_it_is_full_and_a_second_look_is_marked
 }
 
 /// A running command's page.
-struct Page {
+struct JudgingPage {
     command: Cluster,
     address: String,
     token: String,
 }
 
-impl Page {
+impl JudgingPage {
     fn open(scene: &Scene, log: &str) -> Self {
         let command = Cluster::spawn(&scene.path(log), &mut scene.compare("questions.jsonl", &["--http=127.0.0.1:0"]));
         let url = command.wait_for("the page", LIMIT, |_| {
@@ -103,7 +103,7 @@ impl Page {
 #[test]
 fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     let scene = Scene::new();
-    let mut page = Page::open(&scene, "first");
+    let mut page = JudgingPage::open(&scene, "first");
     let truth = start_answer(&scene);
     let finish = json!({"action": "finish"});
     let judge = |row: &Value| {
@@ -133,7 +133,7 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
         page.command.log()
     );
 
-    let mut page = Page::open(&scene, "second");
+    let mut page = JudgingPage::open(&scene, "second");
     assert!(refused(&mut scene.compare("labelled.jsonl", &["--by-labels"])).contains("another `quorum compare`"));
     let mut state = page.post(&finish);
     assert_eq!(state, second);

@@ -15,9 +15,9 @@ const CONFIDENCE: usize = 5;
 const SOURCE: usize = 8;
 
 /// A copy of the folder in which the release ran.
-struct Folder(tempfile::TempDir);
+struct ReleasedFolder(tempfile::TempDir);
 
-impl Folder {
+impl ReleasedFolder {
     fn new() -> Self {
         let folder = Self(tempfile::tempdir().unwrap());
         copy_dir(&fixtures("c5e8fb0b").join("labelling"), folder.0.path());
@@ -64,7 +64,7 @@ impl Folder {
 
 #[test]
 fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
-    let folder = Folder::new();
+    let folder = ReleasedFolder::new();
     stdout(&mut folder.command(&format!("label --config {CONFIG} --to plain.csv")));
     folder.assert_same_cells("labels.csv", "plain.csv");
     stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to again.csv")));
@@ -73,7 +73,7 @@ fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
 
 #[test]
 fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
-    let folder = Folder::new();
+    let folder = ReleasedFolder::new();
     let page = Page::start(&mut folder.command("review labels.csv"));
     let then = leaves(&serde_json::from_slice(&fs::read(folder.at("page.json")).unwrap()).unwrap());
     let now = leaves(&page.state());
@@ -87,7 +87,7 @@ fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
 
 #[test]
 fn its_review_and_an_edit_outlast_changes_to_the_photographs() {
-    let folder = Folder::new();
+    let folder = ReleasedFolder::new();
     fs::remove_file(folder.at("photos/00000.png")).unwrap();
     fs::rename(folder.at("photos/00001.png"), folder.at("photos/teal.png")).unwrap();
     folder.replace("labels.csv", "00006.png,What is this?,red", "00006.png,What is this?,blue");
@@ -100,7 +100,7 @@ fn its_review_and_an_edit_outlast_changes_to_the_photographs() {
 }
 
 /// Labels the photographs with the endpoint at `url`, whose replies the release has stored. Returns its votes.
-fn label_with_stored_replies(folder: &Folder, url: &str, more: &str) -> Vec<String> {
+fn label_with_stored_replies(folder: &ReleasedFolder, url: &str, more: &str) -> Vec<String> {
     fs::create_dir_all(folder.at("cache/answers")).unwrap();
     let name = blake3::hash(format!("{url}/chat/completions#wise").as_bytes()).to_hex();
     fs::rename(folder.at("replies.jsonl"), folder.at(&format!("cache/answers/{name:.16}.jsonl"))).unwrap();
@@ -114,13 +114,13 @@ fn label_with_stored_replies(folder: &Folder, url: &str, more: &str) -> Vec<Stri
 fn an_endpoint_is_not_asked_again() {
     for more in ["", "--set rollout.max_new_tokens=5000", r#"--set teacher.extra_body={"max_tokens":9000}"#] {
         let url = quorum_tests::chat::serve(|_, _| panic!("every reply is stored"));
-        assert_eq!(label_with_stored_replies(&Folder::new(), &url, more), ["red", "green", "blue"].repeat(8));
+        assert_eq!(label_with_stored_replies(&ReleasedFolder::new(), &url, more), ["red", "green", "blue"].repeat(8));
     }
 }
 
 #[test]
 fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
-    let folder = Folder::new();
+    let folder = ReleasedFolder::new();
     let stored = fs::read_to_string(folder.at("replies.jsonl")).unwrap();
     let others = [
         r#"{"response":""}"#,
@@ -139,7 +139,7 @@ fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
 
 #[test]
 fn an_interrupted_labelling_keeps_the_list_that_it_began_with() {
-    let folder = Folder::new();
+    let folder = ReleasedFolder::new();
     let mut stored: toml::Table = toml::from_str(&fs::read_to_string(folder.at(CONFIG)).unwrap()).unwrap();
     stored["data"]["choices"] = vec![vec!["* oak"], vec!["* elm"]].into();
     fs::create_dir_all(folder.at("new.csv.work/voter-2")).unwrap();

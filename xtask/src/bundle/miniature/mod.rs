@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use task::{Questions, Task};
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct MiniatureArgs {
     /// The bundled data.
     #[arg(long, default_value = "assets/data")]
     from: PathBuf,
@@ -40,19 +40,55 @@ enum Style {
     Ruled,
 }
 
-/// Name, the bundled part and its rows, and what becomes of them.
-type Set = (&'static str, &'static str, Range<usize>, Style, Questions);
+/// A data set that is made from some rows of a bundled part.
+struct Set {
+    name: &'static str,
+    part: &'static str,
+    rows: Range<usize>,
+    style: Style,
+    questions: Questions,
+}
 
 const SETS: [Set; 9] = [
-    ("choice", "unlabelled", 0..2048, Style::Speckled(0.0), Questions::Choice),
-    ("fill_in", "unlabelled", 2048..4096, Style::Speckled(0.0), Questions::FillIn),
-    ("mixed", "unlabelled", 4096..6144, Style::Speckled(0.0), Questions::Mixed),
-    ("hard", "unlabelled", 6144..8000, Style::Speckled(180.0), Questions::FillIn),
-    ("validation", "validation", 0..512, Style::Speckled(0.0), Questions::Mixed),
-    ("same", "test", 0..512, Style::Speckled(0.0), Questions::Mixed),
-    ("ruled", "test", 512..1024, Style::Ruled, Questions::Mixed),
-    ("turned", "test", 1024..1536, Style::Speckled(20.0), Questions::Mixed),
-    ("product", "test", 1536..2048, Style::Speckled(0.0), Questions::HeldOut),
+    Set {
+        name: "choice",
+        part: "unlabelled",
+        rows: 0..2048,
+        style: Style::Speckled(0.0),
+        questions: Questions::Choice,
+    },
+    Set {
+        name: "fill_in",
+        part: "unlabelled",
+        rows: 2048..4096,
+        style: Style::Speckled(0.0),
+        questions: Questions::FillIn,
+    },
+    Set {
+        name: "mixed",
+        part: "unlabelled",
+        rows: 4096..6144,
+        style: Style::Speckled(0.0),
+        questions: Questions::Mixed,
+    },
+    Set {
+        name: "hard",
+        part: "unlabelled",
+        rows: 6144..8000,
+        style: Style::Speckled(180.0),
+        questions: Questions::FillIn,
+    },
+    Set {
+        name: "validation",
+        part: "validation",
+        rows: 0..512,
+        style: Style::Speckled(0.0),
+        questions: Questions::Mixed,
+    },
+    Set { name: "same", part: "test", rows: 0..512, style: Style::Speckled(0.0), questions: Questions::Mixed },
+    Set { name: "ruled", part: "test", rows: 512..1024, style: Style::Ruled, questions: Questions::Mixed },
+    Set { name: "turned", part: "test", rows: 1024..1536, style: Style::Speckled(20.0), questions: Questions::Mixed },
+    Set { name: "product", part: "test", rows: 1536..2048, style: Style::Speckled(0.0), questions: Questions::HeldOut },
 ];
 
 /// Training examples per warm-up image.
@@ -62,9 +98,9 @@ const EXAMPLES_PER_IMAGE: usize = 24;
 type Picture = (ImageBytes, [u8; 2]);
 
 /// Writes all sets, prints a line for each.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &MiniatureArgs) -> Result<()> {
     std::fs::create_dir_all(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
-    for (name, part, rows, style, questions) in SETS {
+    for Set { name, part, rows, style, questions } in SETS {
         let pictures = pictures(&args.from, part)?;
         let pictures = pictures.get(rows).with_context(|| format!("{part}.parquet has too few images for {name}"))?;
         let labelled = part != "unlabelled";
@@ -72,7 +108,7 @@ pub fn run(args: &Args) -> Result<()> {
             let mut draw = Draw::new(&format!("miniature {name}"), &[row]);
             let task = Task::draw(questions, &mut draw);
             let truth = task.answer(*digits);
-            let record = record(row, &task.question(), style.of(image, &mut draw)?);
+            let record = record(row, &task.question(), style.apply(image, &mut draw)?);
             Ok(Item { record: Record { answer: labelled.then(|| truth.clone()), ..record }, truth, digits: *digits })
         };
         let items: Vec<Item> = pictures.iter().zip(0..).map(item).collect::<Result<_>>()?;
@@ -108,7 +144,7 @@ fn pictures(dir: &Path, part: &str) -> Result<Vec<Picture>> {
 }
 
 impl Style {
-    fn of(self, image: &ImageBytes, draw: &mut Draw) -> Result<ImageBytes> {
+    fn apply(self, image: &ImageBytes, draw: &mut Draw) -> Result<ImageBytes> {
         let mut changed = image::load_from_memory(&image.bytes)?.into_rgb8();
         match self {
             Self::Speckled(rotate_degrees) => {
@@ -136,7 +172,7 @@ mod tests {
     #[test]
     fn no_image_is_in_two_sets() {
         let mut seen = std::collections::BTreeSet::new();
-        assert!(SETS.into_iter().all(|(_, part, mut rows, ..)| rows.all(|row| seen.insert((part, row)))));
+        assert!(SETS.into_iter().all(|Set { part, mut rows, .. }| rows.all(|row| seen.insert((part, row)))));
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub enum Fault {
     FewerSamples,
     NoLogProbs,
     CutOff,
-    /// No answer comes until `Inside::slow` is cleared.
+    /// No answer comes until `StubState::slow` is cleared.
     Slow,
     /// The response has no weight label.
     Unlabelled,
@@ -52,7 +52,7 @@ pub enum Fault {
     OtherShape,
 }
 
-pub struct Inside {
+pub struct StubState {
     weights: Vec<f32>,
     label: String,
     paused: bool,
@@ -86,14 +86,14 @@ pub struct Stub {
     pub kind: ServerKind,
     checkpoint: Arc<Checkpoint>,
     engine: Engine,
-    inside: Arc<Mutex<Inside>>,
+    inside: Arc<Mutex<StubState>>,
 }
 
 impl Stub {
     /// Creates a stub with the checkpoint's own weights.
     pub fn new(kind: ServerKind, checkpoint: Checkpoint) -> Self {
         let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
-        let inside = Inside {
+        let inside = StubState {
             weights: checkpoint.load_weights().unwrap(),
             label: "default".into(),
             paused: false,
@@ -113,7 +113,7 @@ impl Stub {
         Self { kind, checkpoint: Arc::new(checkpoint), engine, inside: Arc::new(Mutex::new(inside)) }
     }
 
-    pub fn inside(&self) -> MutexGuard<'_, Inside> {
+    pub fn inside(&self) -> MutexGuard<'_, StubState> {
         self.inside.lock().unwrap()
     }
 

@@ -1,6 +1,6 @@
 //! Whole labellings against endpoints that behave as hosted models and local servers do.
 
-use super::super::Desk;
+use super::super::Project;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_tests::chat::{message, serve};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ const WIDTH: u32 = 32;
 
 /// Photographs, and an endpoint that records its requests.
 struct Shop {
-    desk: Desk,
+    project: Project,
     url: String,
     requests: Arc<Mutex<Vec<Value>>>,
 }
@@ -48,10 +48,10 @@ fn fails(status: u16, text: &str) -> (u16, Value) {
 
 impl Shop {
     fn new(rows: u32, reply: impl Fn(Call) -> (u16, Value) + Send + 'static) -> Self {
-        let desk = Desk::new();
-        std::fs::create_dir(desk.at("photos")).unwrap();
+        let project = Project::new();
+        std::fs::create_dir(project.at("photos")).unwrap();
         for row in 0..rows {
-            image::RgbImage::new(WIDTH + row, 32).save(desk.at(&format!("photos/p{row:02}.png"))).unwrap();
+            image::RgbImage::new(WIDTH + row, 32).save(project.at(&format!("photos/p{row:02}.png"))).unwrap();
         }
         let requests = Arc::new(Mutex::new(Vec::new()));
         let recorded = requests.clone();
@@ -61,7 +61,7 @@ impl Shop {
             recorded.lock().unwrap().push(body.clone());
             reply(Call { row, number, is_repeat, body })
         });
-        Self { desk, url, requests }
+        Self { project, url, requests }
     }
 
     fn line(&self, to: &str, more: &str) -> String {
@@ -70,12 +70,12 @@ impl Shop {
 
     /// Labels the photographs, and returns what the command printed.
     fn label(&self, to: &str, more: &str) -> String {
-        self.desk.output_of(&self.line(to, more))
+        self.project.output_of(&self.line(to, more))
     }
 
     /// Each row's label, or `-`.
     fn labels(&self, to: &str) -> String {
-        let lines = self.desk.lines(&format!("{to}.jsonl"));
+        let lines = self.project.lines(&format!("{to}.jsonl"));
         Vec::from_iter(lines.iter().map(|line| line["label"].as_str().unwrap_or("-"))).join(" ")
     }
 
@@ -172,7 +172,7 @@ fn a_trial_without_a_vote_stops_and_names_the_cause() {
         (fails(500, "image input is not supported - hint: provide the mmproj"), 1, "--mmproj"),
     ] {
         let shop = Shop::new(30, move |_| reply.clone());
-        shop.desk.refuses(&shop.line("out", LIST), cause);
+        shop.project.refuses(&shop.line("out", LIST), cause);
         assert_eq!(shop.requests().len(), requests, "{cause}");
     }
 }
@@ -202,7 +202,7 @@ fn a_bad_image_is_named_and_does_not_block_the_rest() {
     let output = shop.label("out", LIST);
     assert!(output.contains("wise skips row 3 (p03.png): it answers 500 `the model runner stopped`"), "{output}");
     assert_eq!(shop.labels("out"), "blue blue blue - - blue");
-    assert!(shop.desk.lines("out.jsonl")[3]["error"].as_str().unwrap().contains("the model runner stopped"));
+    assert!(shop.project.lines("out.jsonl")[3]["error"].as_str().unwrap().contains("the model runner stopped"));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_folder_of_bad_images_blocks_neither_this_command_nor_the_next() {
 #[test]
 fn twenty_failures_in_a_row_stop_the_job_and_its_tokens_are_reported() {
     let shop = Shop::new(60, |call| if call.number < 4 { says("blue") } else { fails(400, "Account on hold.") });
-    let out = shop.desk.command(&shop.line("out", "--set teacher.requests=1")).output().unwrap();
+    let out = shop.project.command(&shop.line("out", "--set teacher.requests=1")).output().unwrap();
     let text = String::from_utf8_lossy(&out.stderr);
     assert!(!out.status.success() && text.contains("20 requests in a row have failed"), "{text}");
     assert!(text.contains("Account on hold.") && text.contains("used 400 input and 8 output tokens"), "{text}");
@@ -260,7 +260,7 @@ fn extra_fields_reach_the_request_and_have_replies_of_their_own() {
         (r#"{"stream":true}"#, "cannot set `stream`"),
         (r#"{"max_tokens":"many"}"#, "must be a whole number"),
     ] {
-        shop.desk.refuses(&shop.line("wrong", &format!("--set teacher.extra_body={fields}")), mistake);
+        shop.project.refuses(&shop.line("wrong", &format!("--set teacher.extra_body={fields}")), mistake);
     }
     assert_eq!(shop.requests().len(), 5);
 }
@@ -271,7 +271,7 @@ fn the_timeout_can_be_set() {
         std::thread::sleep(std::time::Duration::from_secs(5));
         says("red")
     });
-    shop.desk.refuses(&shop.line("out", "--set teacher.timeout_seconds=0.5"), "raise teacher.timeout_seconds");
+    shop.project.refuses(&shop.line("out", "--set teacher.timeout_seconds=0.5"), "raise teacher.timeout_seconds");
 }
 
 #[test]
@@ -281,9 +281,9 @@ fn a_training_run_that_an_endpoint_stopped_resumes_with_a_higher_limit() {
         "train --model model --data photos --question Colour? {LIST} --voter {}#wise --set run.epochs=1",
         shop.url
     );
-    shop.desk.refuses(&format!("{line} --out run"), "cut off by the token limit");
-    shop.desk.train("run", &format!(r#"{line} --set teacher.extra_body={{"max_tokens":4000}}"#));
-    assert!(shop.desk.read("run.log").contains("answered 8 of 8 rows"));
+    shop.project.refuses(&format!("{line} --out run"), "cut off by the token limit");
+    shop.project.train("run", &format!(r#"{line} --set teacher.extra_body={{"max_tokens":4000}}"#));
+    assert!(shop.project.read("run.log").contains("answered 8 of 8 rows"));
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn loopback_is_reached_without_the_proxy() {
     proxy.set_nonblocking(true).unwrap();
     let address = format!("http://{}", proxy.local_addr().unwrap());
     let shop = Shop::new(1, |_| says("red"));
-    let mut command = shop.desk.command(&shop.line("out", "--set teacher.timeout_seconds=30"));
+    let mut command = shop.project.command(&shop.line("out", "--set teacher.timeout_seconds=30"));
     command.envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, &address)));
     quorum_tests::stdout(command.env_remove("NO_PROXY").env_remove("no_proxy"));
     assert_eq!(shop.labels("out"), "red");
@@ -302,5 +302,5 @@ fn loopback_is_reached_without_the_proxy() {
 #[test]
 fn the_url_that_azure_shows_is_refused_with_the_one_that_works() {
     let url = "http://127.0.0.1:1/openai/deployments/d/chat/completions?api-version=2024-10-21";
-    Desk::new().refuses(&format!("label --data rows.jsonl --voter {url}#d --to out.csv"), "/openai/v1#DEPLOYMENT");
+    Project::new().refuses(&format!("label --data rows.jsonl --voter {url}#d --to out.csv"), "/openai/v1#DEPLOYMENT");
 }

@@ -1,7 +1,7 @@
 //! Training with a schema: a student of the voters, its evaluation and export, and MM-UPT by field.
 
 use super::super::{LIMIT, teacher_answers};
-use super::{Desk, LABEL, column, desk_with, write_table};
+use super::{LABEL, Project, column, project_with, write_table};
 use quorum_tests::get;
 use serde_json::{Value, json};
 use std::fs;
@@ -16,78 +16,78 @@ const THOROUGH: &str = "--set train.lora.rank=0 --set train.lora.projector_rank=
 
 /// `a.csv` has each image's colour, and a number of which the first image's is doubtful. In `test.jsonl`, the numbers
 /// of half the images are others.
-fn desk() -> Desk {
-    let desk = desk_with(IMAGES, json!({"c": {"enum": COLOURS}, "n": {"type": "integer"}}));
+fn project() -> Project {
+    let project = project_with(IMAGES, json!({"c": {"enum": COLOURS}, "n": {"type": "integer"}}));
     let line = |i: usize| format!("{};7;{}", COLOURS[i % 3], if i == 0 { 0.3 } else { 1.0 });
     let lines = Vec::from_iter((0..IMAGES).map(line));
-    write_table(&desk, "a.csv", "c;n;n_confidence", &Vec::from_iter(lines.iter().map(String::as_str)));
+    write_table(&project, "a.csv", "c;n;n_confidence", &Vec::from_iter(lines.iter().map(String::as_str)));
     let row = |i: usize| json!({"image": format!("photos/{i:02}.png"), "c": COLOURS[i % 3], "n": 7 + i % 2});
-    fs::write(desk.at("test.jsonl"), String::from_iter((0..6).map(|i| format!("{}\n", row(i))))).unwrap();
-    desk
+    fs::write(project.at("test.jsonl"), String::from_iter((0..6).map(|i| format!("{}\n", row(i))))).unwrap();
+    project
 }
 
 /// What `ledger show` prints of each group of the first steps.
-fn show_groups(desk: &Desk, run: &str, steps: usize, prompts: usize) -> Vec<String> {
-    let show = |at: usize| desk.output_of(&format!("ledger {run} show {} {}", 1 + at / prompts, at % prompts));
+fn show_groups(project: &Project, run: &str, steps: usize, prompts: usize) -> Vec<String> {
+    let show = |at: usize| project.output_of(&format!("ledger {run} show {} {}", 1 + at / prompts, at % prompts));
     (0..steps * prompts).map(show).collect()
 }
 
 #[test]
 fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_loss() {
-    let desk = desk();
+    let project = project();
     let line = format!("{TRAIN} {VOTED} --set vote.band_low=0.5");
-    let whole = desk.train("whole", &line);
-    let voting = desk.start("killed", &line);
+    let whole = project.train("whole", &line);
+    let voting = project.start("killed", &line);
     voting.wait_for("the voter", LIMIT, |dir| dir.join("voters/voter-1/ledger.db").exists().then_some(()));
     voting.kill();
-    let training = desk.start("killed", &line);
+    let training = project.start("killed", &line);
     training.wait_for_steps(3, LIMIT);
     training.kill();
-    assert_eq!(desk.train("killed", &line), whole);
-    assert_eq!(teacher_answers(&desk.at("whole"), "pool").len(), 2 * IMAGES);
+    assert_eq!(project.train("killed", &line), whole);
+    assert_eq!(teacher_answers(&project.at("whole"), "pool").len(), 2 * IMAGES);
 
-    let groups = show_groups(&desk, "whole", 3, 4);
+    let groups = show_groups(&project, "whole", 3, 4);
     for (i, colour) in COLOURS.iter().cycle().take(IMAGES).enumerate() {
         let group = groups.iter().find(|group| group.contains(&format!("{i:02}.png"))).unwrap();
         assert!(group.contains(&format!("trained on: {{\"c\": \"{colour}\", \"n\": 7}}")), "{group}");
         assert_eq!(group.contains("left out of the loss"), i == 0, "{group}");
     }
-    assert_ne!(desk.train("unmasked", &format!("{TRAIN} {VOTED}")), whole);
+    assert_ne!(project.train("unmasked", &format!("{TRAIN} {VOTED}")), whole);
 }
 
 #[test]
 fn replay_asks_general_questions_instead_of_the_schemas() {
-    let desk = desk();
+    let project = project();
     let line = format!("{TRAIN} {VOTED} --recipe ensemble_replay");
-    let replayed = desk.train("replayed", &line);
-    let history = quorum_coordinator::ledger::Ledger::inspect(&desk.at("replayed/ledger.db")).unwrap();
+    let replayed = project.train("replayed", &line);
+    let history = quorum_coordinator::ledger::Ledger::inspect(&project.at("replayed/ledger.db")).unwrap();
     assert!(history.meta["replay"].contains("What texture does it have?") && !history.meta["replay"].contains("JSON"));
-    assert_ne!(replayed, desk.train("plain", &format!("{line} --set replay.share=0 --set teacher.run=replayed")));
+    assert_ne!(replayed, project.train("plain", &format!("{line} --set replay.share=0 --set teacher.run=replayed")));
 }
 
 #[test]
 fn a_student_is_evaluated_compared_and_exported_by_field() {
-    let desk = desk();
-    let report = desk.start("run", &format!("{TRAIN} {VOTED} {THOROUGH} --test test.jsonl")).finish(LIMIT);
+    let project = project();
+    let report = project.start("run", &format!("{TRAIN} {VOTED} {THOROUGH} --test test.jsonl")).finish(LIMIT);
     let after = &report["eval"]["after"];
     assert_eq!(json!([after["greedy"], after["valid"], after["n"]]), json!([0.75, 1.0, 6]));
     assert_eq!(json!([after["fields"][0]["greedy"], after["fields"][1]["greedy"]]), json!([1.0, 0.5]));
     assert!(report["outcome"]["evidence"].as_str().unwrap().contains("does not show which reads better"), "{report}");
 
-    desk.output_of("answer run --data photos --samples 2 --to answers.jsonl");
-    assert_eq!(column(&desk, "answers.jsonl", "c"), json!(COLOURS.repeat(4)));
-    assert_eq!(column(&desk, "answers.jsonl", "n"), json!(vec![7; IMAGES]));
+    project.output_of("answer run --data photos --samples 2 --to answers.jsonl");
+    assert_eq!(column(&project, "answers.jsonl", "c"), json!(COLOURS.repeat(4)));
+    assert_eq!(column(&project, "answers.jsonl", "n"), json!(vec![7; IMAGES]));
     let start = "--model model --schema schema.json --set data.tiles=false";
-    assert!(desk.output_of(&format!("answer {start} --data photos --to none.jsonl")).contains("field by field"));
-    assert!(desk.lines("none.jsonl").iter().all(|line| line["n"].is_null() && line["error"].is_string()));
+    assert!(project.output_of(&format!("answer {start} --data photos --to none.jsonl")).contains("field by field"));
+    assert!(project.lines("none.jsonl").iter().all(|line| line["n"].is_null() && line["error"].is_string()));
 
-    desk.output_of(&format!("eval {start} --test test.jsonl --set eval.samples=2 --to start.jsonl"));
-    let seen = desk.json("eval run --schema schema.json --against start.jsonl --json");
+    project.output_of(&format!("eval {start} --test test.jsonl --set eval.samples=2 --to start.jsonl"));
+    let seen = project.json("eval run --schema schema.json --against start.jsonl --json");
     let greedy = |part: &Value| json!([part["n"], part["figures"]["greedy"]["mean"]]);
     let parts = [&seen["all"], &seen["change"], &seen["fields"]["c"], &seen["field_changes"]["n"]];
     assert_eq!(parts.map(greedy), [json!([6, 0.75]), json!([6, 0.75]), json!([6, 1.0]), json!([6, 0.5])]);
 
-    let found = desk.json("compare run --by-labels --json");
+    let found = project.json("compare run --by-labels --json");
     let wins = |part: &Value| json!([part["rows"], part["wins"]]);
     assert_eq!(
         [&found, &found["fields"][0], &found["fields"][1]].map(wins),
@@ -95,45 +95,45 @@ fn a_student_is_evaluated_compared_and_exported_by_field() {
     );
     assert_eq!(found["valid_json"], json!({"images": 6, "start": 0, "candidate": 6, "both": 0}));
 
-    desk.output_of("export run --dtype f32 --to trained");
-    let prompt = desk.read("trained/prompt.txt");
-    assert!(desk.output_of("ledger run show 1 0").contains(&prompt));
-    assert!(desk.read("trained/README.md").contains(&Value::from(prompt.as_str()).to_string()));
+    project.output_of("export run --dtype f32 --to trained");
+    let prompt = project.read("trained/prompt.txt");
+    assert!(project.output_of("ledger run show 1 0").contains(&prompt));
+    assert!(project.read("trained/README.md").contains(&Value::from(prompt.as_str()).to_string()));
     assert_eq!(
-        serde_json::from_str::<Value>(&desk.read("trained/schema.json")).unwrap()["required"],
+        serde_json::from_str::<Value>(&project.read("trained/schema.json")).unwrap()["required"],
         json!(["c", "n"])
     );
     // The prompt alone, without the schema, gives the object.
-    let mut ask = desk.command("ask --model trained --image photos/01.png --set eval.max_new_tokens=40");
+    let mut ask = project.command("ask --model trained --image photos/01.png --set eval.max_new_tokens=40");
     assert_eq!(quorum_tests::stdout(ask.arg(prompt)).trim(), r#"{"c": "green", "n": 7}"#);
 }
 
 #[test]
 fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
-    let desk = desk();
-    desk.train("student", &format!("{TRAIN} {VOTED} {THOROUGH}"));
-    desk.output_of("export student --dtype f32 --to trained");
+    let project = project();
+    project.train("student", &format!("{TRAIN} {VOTED} {THOROUGH}"));
+    project.output_of("export student --dtype f32 --to trained");
     let line = "train --model trained --data photos --schema schema.json --recipe mm_upt_lora --workers 1 --set \
                 data.tiles=false --set run.steps=6 --set rollout.prompts_per_step=4 --set rollout.temperature=0.9";
-    let whole = desk.train("own", line);
-    let metrics = desk.lines("own/metrics.jsonl");
+    let whole = project.train("own", line);
+    let metrics = project.lines("own/metrics.jsonl");
     let sum = |key: &str| metrics.iter().map(|step| step[key].as_f64().unwrap()).sum::<f64>();
     assert!((sum("agreement_by_field/c") + sum("agreement_by_field/n") - 2.0 * sum("agreement_mean")).abs() < 1e-4);
     assert!(sum("groups_used") > 0.0 && sum("reward_mean") > 3.0, "{metrics:?}");
 
-    let killed = desk.start("killed", line);
+    let killed = project.start("killed", line);
     killed.wait_for_steps(1, LIMIT);
     killed.kill();
-    assert_eq!(desk.train("killed", line), whole);
+    assert_eq!(project.train("killed", line), whole);
 
     // The model says 7, so against these labels only its colours earn a reward.
-    fs::write(desk.at("b.csv"), desk.read("a.csv").replace(";7;", ";8;")).unwrap();
-    let voted = desk.start("voted", &format!("{line} --voter b.csv --voter-weight b.csv=1 --stay"));
+    fs::write(project.at("b.csv"), project.read("a.csv").replace(";7;", ";8;")).unwrap();
+    let voted = project.start("voted", &format!("{line} --voter b.csv --voter-weight b.csv=1 --stay"));
     voted.wait_for_steps(6, LIMIT);
     let rewards =
-        Vec::from_iter(desk.lines("voted/metrics.jsonl").iter().map(|step| step["reward_mean"].as_f64().unwrap()));
+        Vec::from_iter(project.lines("voted/metrics.jsonl").iter().map(|step| step["reward_mean"].as_f64().unwrap()));
     assert!(rewards.iter().all(|reward| (0.2..=0.5).contains(reward)), "{rewards:?}");
-    let endpoints: Value = serde_json::from_str(&desk.read("voted/endpoints.json")).unwrap();
+    let endpoints: Value = serde_json::from_str(&project.read("voted/endpoints.json")).unwrap();
     let page = |path: &str| get(&format!("http://{}/{path}", endpoints["http"].as_str().unwrap())).text().unwrap();
     assert!(page("metrics").contains(r#"quorum_vote_field_agreement_ratio{dataset="train",field="n"}"#));
     assert!(page("api/v1/steps?keys=agreement_by_field").contains("agreement_by_field/c"));
@@ -146,13 +146,13 @@ fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
 
 #[test]
 fn a_table_with_a_column_for_each_field_is_trained_on_as_it_is() {
-    let desk = desk();
+    let project = project();
     let line = "train --model model --schema schema.json --recipe mm_upt_lora --set objective.kind=sft --workers 1 \
                 --set data.tiles=false --set run.steps=2";
-    let labelled = desk.train("labelled", &format!("{line} --data test.jsonl"));
-    fs::write(desk.at("other.jsonl"), desk.read("test.jsonl").replace("8}", "9}")).unwrap();
-    assert_ne!(desk.train("changed", &format!("{line} --data other.jsonl")), labelled);
-    desk.refuses(
+    let labelled = project.train("labelled", &format!("{line} --data test.jsonl"));
+    fs::write(project.at("other.jsonl"), project.read("test.jsonl").replace("8}", "9}")).unwrap();
+    assert_ne!(project.train("changed", &format!("{line} --data other.jsonl")), labelled);
+    project.refuses(
         &format!("{line} --data test.jsonl --set rollout.max_new_tokens=5 --out short"),
         "the labels of 6 images",
     );
@@ -160,8 +160,8 @@ fn a_table_with_a_column_for_each_field_is_trained_on_as_it_is() {
 
 #[test]
 fn what_cannot_be_trained_or_graded_with_a_schema_is_refused() {
-    let desk = desk();
-    fs::write(desk.at("wrong.jsonl"), desk.read("test.jsonl").replace("green", "grey")).unwrap();
+    let project = project();
+    fs::write(project.at("wrong.jsonl"), project.read("test.jsonl").replace("green", "grey")).unwrap();
     let eval = "eval --model model --schema schema.json";
     for (line, expected) in [
         (format!("{TRAIN} --recipe adapt --out run"), "give --voter"),
@@ -171,20 +171,20 @@ fn what_cannot_be_trained_or_graded_with_a_schema_is_refused() {
         (format!("{eval} --test wrong.jsonl"), "line 2"),
         (format!("{eval} --test test.jsonl --metric anls"), "remove --metric"),
     ] {
-        desk.refuses(&line, expected);
+        project.refuses(&line, expected);
     }
-    let plan = desk.json("plan --model model --data photos --schema schema.json --voter a.csv --json");
+    let plan = project.json("plan --model model --data photos --schema schema.json --voter a.csv --json");
     assert_eq!(json!([plan["prompts"]["records"], plan["batch"]["steps"]]), json!([IMAGES, 9]));
 }
 
 #[test]
 fn training_reuses_the_answers_and_corrections_of_label() {
-    let desk = desk();
-    desk.output_of(&format!("{LABEL} --model model {VOTED} --set data.tiles=false --to out.csv"));
-    fs::write(desk.at("out.csv"), desk.read("out.csv").replacen(",7,", ",5,", 1)).unwrap();
-    desk.train("run", &format!("{TRAIN} {VOTED} --known-labels out.csv --set vote.band_low=0.5 --set run.steps=3"));
-    assert!(desk.read("run.log").contains("model keeps its answers to 24"), "{}", desk.read("run.log"));
-    let corrected = show_groups(&desk, "run", 3, 4).into_iter().find(|group| group.contains("00.png")).unwrap();
+    let project = project();
+    project.output_of(&format!("{LABEL} --model model {VOTED} --set data.tiles=false --to out.csv"));
+    fs::write(project.at("out.csv"), project.read("out.csv").replacen(",7,", ",5,", 1)).unwrap();
+    project.train("run", &format!("{TRAIN} {VOTED} --known-labels out.csv --set vote.band_low=0.5 --set run.steps=3"));
+    assert!(project.read("run.log").contains("model keeps its answers to 24"), "{}", project.read("run.log"));
+    let corrected = show_groups(&project, "run", 3, 4).into_iter().find(|group| group.contains("00.png")).unwrap();
     assert!(
         corrected.contains(r#"trained on: {"c": "red", "n": 5}"#) && !corrected.contains("left out"),
         "{corrected}"
@@ -193,10 +193,11 @@ fn training_reuses_the_answers_and_corrections_of_label() {
 
 #[test]
 fn a_voter_has_a_token_limit_of_its_own() {
-    let desk = desk_with(2, json!({"shop": {"type": "string"}}));
-    write_table(&desk, "a.csv", "shop", &["Acme", "Bolt"]);
+    let project = project_with(2, json!({"shop": {"type": "string"}}));
+    write_table(&project, "a.csv", "shop", &["Acme", "Bolt"]);
     // No response ends in time, so the run stops and leaves the voter's settings behind.
-    desk.refuses(&format!("{TRAIN} {VOTED} --set teacher.max_new_tokens=3 --out run"), "cut off by the token limit");
-    let limit = |file: &str| desk.read(file).parse::<toml::Table>().unwrap()["rollout"]["max_new_tokens"].as_integer();
+    project.refuses(&format!("{TRAIN} {VOTED} --set teacher.max_new_tokens=3 --out run"), "cut off by the token limit");
+    let limit =
+        |file: &str| project.read(file).parse::<toml::Table>().unwrap()["rollout"]["max_new_tokens"].as_integer();
     assert_eq!(["run/voters/voter-1.toml", "run/config.resolved.toml"].map(limit), [Some(3), Some(82)]);
 }

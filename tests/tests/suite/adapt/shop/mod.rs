@@ -5,7 +5,7 @@ mod decisions;
 mod edits;
 mod sequences;
 
-use super::Desk;
+use super::Project;
 use super::voters::COLOURS;
 use quorum_data::dataset::read_fields;
 use std::collections::BTreeMap;
@@ -15,14 +15,14 @@ const LABEL: &str = "label --data photos --question Colour? --voter votes.csv";
 
 type Line = BTreeMap<String, String>;
 
-impl Desk {
+impl Project {
     /// With `photos/N.png` for each of these numbers, and `votes.csv`.
     fn shop(photos: usize) -> Self {
-        let desk = Self::new();
-        (0..super::ROWS).for_each(|row| fs::remove_file(desk.at(&format!("{row}.png"))).unwrap());
-        (0..photos).for_each(|number| desk.photograph("photos", number));
-        desk.vote(&COLOURS);
-        desk
+        let project = Self::new();
+        (0..super::ROWS).for_each(|row| fs::remove_file(project.at(&format!("{row}.png"))).unwrap());
+        (0..photos).for_each(|number| project.photograph("photos", number));
+        project.vote(&COLOURS);
+        project
     }
 
     fn photograph(&self, folder: &str, number: usize) {

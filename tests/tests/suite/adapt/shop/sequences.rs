@@ -1,6 +1,6 @@
 //! Any sequence of decisions, undos, sheets, edits and reruns ends with each row's last decision.
 
-use super::{COLOURS, Desk, LABEL, number};
+use super::{COLOURS, LABEL, Project, number};
 use crate::review_page::Page;
 use quorum_core::seed::Stream;
 use serde_json::json;
@@ -17,7 +17,7 @@ struct Decision {
 
 /// A folder, and what its labels should be.
 struct World {
-    desk: Desk,
+    project: Project,
     random: Stream,
     draws: u64,
     output: String,
@@ -44,7 +44,7 @@ impl World {
     }
 
     fn under_review(&self) -> Vec<String> {
-        self.desk.photos().into_iter().filter(|name| self.labelled.contains(&number(name))).collect()
+        self.project.photos().into_iter().filter(|name| self.labelled.contains(&number(name))).collect()
     }
 
     fn last_decisions(&self) -> BTreeMap<usize, &String> {
@@ -54,7 +54,7 @@ impl World {
     fn check(&self) {
         let last = self.last_decisions().into_iter().filter(|(photo, _)| self.labelled.contains(photo));
         assert_eq!(
-            self.desk.decided(&self.output),
+            self.project.decided(&self.output),
             Vec::from_iter(last.map(|(photo, answer)| format!("{photo}={answer}")))
         );
     }
@@ -77,13 +77,13 @@ impl World {
     fn edit(&mut self) {
         let at = self.draw(self.labelled.len());
         let decision = Decision { photo: *self.labelled.iter().nth(at).unwrap(), answer: self.new_answer() };
-        self.desk.edit(&self.output, decision.photo, &decision.answer);
+        self.project.edit(&self.output, decision.photo, &decision.answer);
         self.journal.push(decision);
     }
 
     /// A review that is finished or killed.
     fn review(&mut self) {
-        let page = Page::open(&self.desk, &self.output);
+        let page = Page::open(&self.project, &self.output);
         for _ in 0..self.draw(4) {
             match self.draw(5) {
                 0 | 1 => self.undo(&page),
@@ -105,9 +105,9 @@ impl World {
             return;
         }
         let sheet = format!("sheet{}.csv", self.draws);
-        self.desk.output_of(&format!("review {} --csv {sheet} --rows 1", self.output));
+        self.project.output_of(&format!("review {} --csv {sheet} --rows 1", self.output));
         let answer = self.new_answer();
-        self.desk.resave(&sheet, |line| {
+        self.project.resave(&sheet, |line| {
             line.insert("answer".into(), answer.clone());
             self.journal.push(Decision { photo: number(&line["file_name"]), answer: answer.clone() });
         });
@@ -116,34 +116,34 @@ impl World {
     }
 
     fn read_sheet(&self, sheet: &str) {
-        self.desk.output_of(&format!("review {} --csv {sheet}", self.output));
+        self.project.output_of(&format!("review {} --csv {sheet}", self.output));
         self.check();
     }
 
     fn change_folder(&mut self) {
         let photo = self.draw(PHOTOS + 2);
-        match self.desk.photos().into_iter().find(|name| number(name) == photo) {
-            None => self.desk.photograph("photos", photo),
+        match self.project.photos().into_iter().find(|name| number(name) == photo) {
+            None => self.project.photograph("photos", photo),
             Some(name) if self.draw(2) == 0 && self.under_review().len() > 1 => {
-                self.desk.rename(&format!("photos/{name}"), "bin")
+                self.project.rename(&format!("photos/{name}"), "bin")
             }
-            Some(name) => self.desk.rename(&format!("photos/{name}"), &format!("photos/z{name}")),
+            Some(name) => self.project.rename(&format!("photos/{name}"), &format!("photos/z{name}")),
         }
     }
 
     fn rerun(&mut self, to_new_output: bool) {
-        self.desk.vote(&COLOURS);
+        self.project.vote(&COLOURS);
         if to_new_output {
             self.edit();
             let old = std::mem::replace(&mut self.output, format!("out{}.csv", self.draws));
-            self.desk.output_of(&format!("{LABEL} --known-labels {old} --to {}", self.output));
-            std::fs::remove_dir_all(self.desk.at(&format!("{old}.run"))).unwrap();
+            self.project.output_of(&format!("{LABEL} --known-labels {old} --to {}", self.output));
+            std::fs::remove_dir_all(self.project.at(&format!("{old}.run"))).unwrap();
             self.settled.append(&mut self.journal);
             self.sheets.clear();
         } else {
-            self.desk.relabel(LABEL, &self.output);
+            self.project.relabel(LABEL, &self.output);
         }
-        self.labelled = self.desk.photos().iter().map(|name| number(name)).collect();
+        self.labelled = self.project.photos().iter().map(|name| number(name)).collect();
         self.check();
     }
 
@@ -172,7 +172,7 @@ fn each_row_ends_with_its_last_decision() {
     for seed in 0..std::env::var("QUORUM_SEQUENCES").map_or(3, |seeds| seeds.parse().unwrap()) {
         println!("seed {seed}");
         let mut world = World {
-            desk: Desk::shop(PHOTOS),
+            project: Project::shop(PHOTOS),
             random: Stream::named("sequence", &[seed]),
             draws: 0,
             output: "out.csv".into(),
@@ -181,10 +181,10 @@ fn each_row_ends_with_its_last_decision() {
             journal: Vec::new(),
             sheets: Vec::new(),
         };
-        world.desk.output_of(&format!("{LABEL} --to out.csv"));
+        world.project.output_of(&format!("{LABEL} --to out.csv"));
         (0..STEPS).for_each(|_| world.step());
-        std::fs::remove_dir_all(world.desk.at("photos")).unwrap();
-        (0..PHOTOS + 2).for_each(|photo| world.desk.photograph("photos", photo));
+        std::fs::remove_dir_all(world.project.at("photos")).unwrap();
+        (0..PHOTOS + 2).for_each(|photo| world.project.photograph("photos", photo));
         world.rerun(false);
     }
 }
