@@ -1,4 +1,5 @@
-//! Random numbers of samples and named streams against a table made in Python (`tests/golden/make_golden.py`): every part of a key counts.
+//! Random numbers of samples and named streams against a table made in Python (`tests/golden/make_golden.py`): every
+//! part of a key counts.
 
 use quorum_core::seed::{SampleKey, Stream};
 use quorum_core::task::TaskKind;

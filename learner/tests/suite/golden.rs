@@ -1,5 +1,6 @@
-//! Two steps of the whole learner, from the configuration's text to the weights, against numbers made in Python (`tests/golden/make_golden.py`) by another
-//! implementation of model, objective and optimiser. Every key of `[objective]` and `[optim]` stands at another value than its default in some case.
+//! Two steps of the whole learner, from the configuration's text to the weights, against numbers made in Python
+//! (`tests/golden/make_golden.py`) by another implementation of model, objective and optimiser. Every key of
+//! `[objective]` and `[optim]` stands at another value than its default in some case.
 
 use crate::learning;
 

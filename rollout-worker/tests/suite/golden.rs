@@ -1,5 +1,6 @@
-//! Compares the tokens and log-probs of whole leases with an independent Python implementation (`tests/golden/make_golden.py`) of the model,
-//! policy, sampler and RNG. This shows that a lease's seed, task kind, step, prompt and sampling settings all reach the sampler.
+//! Compares the tokens and log-probs of whole leases with an independent Python implementation
+//! (`tests/golden/make_golden.py`) of the model, policy, sampler and RNG. This shows that a lease's seed, task kind,
+//! step, prompt and sampling settings all reach the sampler.
 
 use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
