@@ -113,7 +113,7 @@ fn variants_of_a_checkpoint_have_the_logits_of_transformers() {
         let expected_logits: Vec<f32> = serde_json::from_value(variant["logits"].clone()).unwrap();
         let ours = logits(&checkpoint, &ids);
         assert_eq!(ours.len(), expected_logits.len(), "{name}");
-        let differ = ours.iter().zip(&expected_logits).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
+        let differ = ours.iter().zip(&expected_logits).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
         assert!(differ < TOLERANCE, "{name}: {differ}");
         worst = worst.max(differ);
         // What is exported is the same model, whoever opens it.

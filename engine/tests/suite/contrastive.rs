@@ -43,7 +43,7 @@ fn ids_embeddings_and_logits_are_those_of_transformers() {
         {
             let ours = ours.concat();
             let theirs = expected(family, key, numbers).concat();
-            let off = ours.iter().zip(&theirs).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+            let off = ours.iter().zip(&theirs).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
             assert!(ours.len() == theirs.len() && off < within, "{family} {key}: off by {off}");
         }
         assert!(model.processor.encode_caption(&"long ".repeat(9)).unwrap_err().to_string().contains("takes 1 to 40"));

@@ -185,8 +185,8 @@ fn forbidden_tokens_never_come_and_stop_tokens_end() {
         stopped += usize::from(s.finish == Finish::Stop);
     }
     assert!(stopped > 0, "no row met a stop token");
-    let probabilities: f32 = samples.iter().flatten().flat_map(|s| &s.logprobs).copied().fold(0.0, f32::max);
-    assert!(probabilities <= 0.0);
+    let highest = samples.iter().flatten().flat_map(|s| &s.logprobs).copied().max_by(f32::total_cmp).unwrap();
+    assert!(highest <= 0.0);
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn adapters_are_the_merged_model() {
         let ours = e.logits(&params, &m.prompts[0]).unwrap();
         let want = m.engine(1).logits(&merged(&m, &e, &params), &m.prompts[0]).unwrap();
         let plain = m.engine(1).logits(&m.weights, &m.prompts[0]).unwrap();
-        let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
+        let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).max_by(f32::total_cmp).unwrap();
         assert!(off(&plain, &want) > 0.05, "the adapters do something: {}", off(&plain, &want));
         assert!(off(&ours, &want) < 2e-4, "{family} {targets:?}: off by {}", off(&ours, &want));
     }
@@ -263,7 +263,7 @@ fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
         let (a, b, scale) = parts.projector_adapter().unwrap();
         assert_eq!((a.shape[0], scale), (3, 4.0));
         let logits = |e: &Engine, params: &[f32]| e.logits(params, &m.prompts[3]).unwrap();
-        let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
+        let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).max_by(f32::total_cmp).unwrap();
         let ours = logits(&e, &params);
         let whole = quorum_model::merged(&m.checkpoint, &parts, &params).unwrap();
         assert!(off(&ours, &logits(&m.engine(1), &whole)) < 3e-4, "{family}");

@@ -157,7 +157,7 @@ fn accumulation_in_parts_is_accumulation_at_once() {
         let shifted = |_: usize, s: &PackScores| objective(i, s);
         trainer.accumulate(&m.weights, std::slice::from_ref(pack), &m.policy(), &shifted).unwrap();
     }
-    let off = at_once.iter().zip(trainer.gradient()).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+    let off = at_once.iter().zip(trainer.gradient()).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
     let largest = at_once.iter().map(|x| x.abs()).fold(0.0, f32::max);
     assert!(off <= 1e-5 * largest, "off by {off} of {largest}");
 }

@@ -311,7 +311,8 @@ fn a_group_in_several_passes_has_the_same_gradient() {
         let split = one_step(&config, &items, 1);
         assert_eq!(one_step(&config, &items, 3).digest(0), split.digest(0), "the same bits for any number of threads");
         assert_ne!(split.digest(0), whole.digest(0), "sums are taken in another order");
-        let apart = weights(&whole).iter().zip(weights(&split)).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+        let apart =
+            weights(&whole).iter().zip(weights(&split)).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
         assert!(apart < 1e-4 * moved, "{apart} of {moved}");
         for metric_name in ["loss", "kl", "entropy", "grad_norm", "tokens", "groups_used"] {
             let a = whole.metric(0, metric_name);

@@ -144,7 +144,7 @@ fn the_average_follows_at_its_rate_and_is_the_one_that_votes() {
     for (step, rate) in (1..).zip([0.5, 0.441_421, 0.3, 0.158_579]) {
         average.iter_mut().zip(weights(&falling, step, "model")).for_each(|(a, w)| *a = (1.0 - rate) * *a + rate * w);
         let apart = average.iter().zip(weights(&falling, step, "teacher")).map(|(a, t)| (a - t).abs());
-        assert!(apart.fold(0.0, f32::max) < 2e-6, "step {step}");
+        assert!(apart.max_by(f32::total_cmp).unwrap() < 2e-6, "step {step}");
     }
 }
 

@@ -90,7 +90,8 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
         let pack = Pack { prompt: &encoded, completions: vec![&c.tokens] };
         let version = c.spans.first().map_or(group.version, |span| span.version);
         let scores = engine.score(&weights(version), &[pack], &policy).unwrap().remove(0);
-        let apart = scores.logprobs[0].iter().zip(&c.logprobs).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+        let apart =
+            scores.logprobs[0].iter().zip(&c.logprobs).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
         assert!(apart < 1e-5 && !c.tokens.is_empty(), "sample {} of version {}: {apart} nats", c.sample, group.version);
         let stopped = policy.stop.contains(c.tokens.last().unwrap());
         assert_eq!(c.finish == i32::from(v1::Finish::Stop), stopped, "{:?}", Finish::Stop);
