@@ -9,8 +9,9 @@ const FOLDERS: [(&str, &[&str]); 4] = [
     ("coordinator/preflight/src", &["prepare", "plan"]),
     ("coordinator/src", &["show", "commands"]),
 ];
-/// Lines of a source file.
-const LONGEST: usize = 460;
+/// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.
+const LARGEST_FILE: usize = 18_000;
+const LARGEST_CRATE: usize = 900_000;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -80,7 +81,7 @@ fn every_listed_mutation_applies_and_names_a_test() {
     }
 }
 
-/// The source files of each crate of the product, with their numbers of lines.
+/// The source files of each crate of the product, with their sizes.
 fn crates() -> Vec<Vec<(PathBuf, usize)>> {
     let folders = [root(), root().join("coordinator")].map(|dir| std::fs::read_dir(dir).unwrap().flatten());
     let tools = ["bench", "simulation", "tests", "xtask"];
@@ -88,8 +89,8 @@ fn crates() -> Vec<Vec<(PathBuf, usize)>> {
     let measured = |dir: std::fs::DirEntry| {
         let mut files = Vec::new();
         sources(&dir.path().join("src"), &mut files);
-        let lines = |file: &PathBuf| std::fs::read_to_string(file).unwrap().lines().count();
-        files.iter().map(|file| (file.clone(), lines(file))).collect::<Vec<_>>()
+        let size = |file: &PathBuf| std::fs::read_to_string(file).unwrap().split_whitespace().map(str::len).sum();
+        files.iter().map(|file| (file.clone(), size(file))).collect::<Vec<_>>()
     };
     crates.map(measured).filter(|files| !files.is_empty()).collect()
 }
@@ -97,8 +98,8 @@ fn crates() -> Vec<Vec<(PathBuf, usize)>> {
 #[test]
 fn no_source_file_is_too_long_to_be_read() {
     let files = crates().into_iter().flatten();
-    let long: Vec<_> = files.filter(|(file, lines)| !file.ends_with("quorum.v1.rs") && *lines > LONGEST).collect();
-    assert!(long.is_empty(), "longer than {LONGEST} lines: {long:?}");
+    let long: Vec<_> = files.filter(|(file, size)| !file.ends_with("quorum.v1.rs") && *size > LARGEST_FILE).collect();
+    assert!(long.is_empty(), "split these files, which have more than {LARGEST_FILE} characters: {long:?}");
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn no_crate_is_too_large() {
     let crates = crates();
     assert!(crates.len() >= 16, "{} crates", crates.len());
     for files in crates {
-        let lines: usize = files.iter().map(|(_, lines)| lines).sum();
-        assert!(lines <= 20_000, "the crate of {} has {lines} lines; split it", files[0].0.display());
+        let size: usize = files.iter().map(|(_, size)| size).sum();
+        assert!(size <= LARGEST_CRATE, "the crate of {} has {size} characters; split it", files[0].0.display());
     }
 }
