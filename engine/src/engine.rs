@@ -40,7 +40,7 @@ pub(crate) enum Backend {
     Cpu,
     /// Tensors of candle, which hold the weights themselves.
     #[cfg(feature = "candle")]
-    Candle(Arc<crate::candle::Backend>),
+    Candle(Arc<crate::candle::CandleBackend>),
 }
 
 impl Engine {

@@ -1,5 +1,6 @@
 //! How the shards of an engine add their activations: through the memory of the host, or over NCCL between GPUs.
 
+use super::Result;
 use super::group::Peer;
 #[cfg(all(feature = "cuda", feature = "nccl"))]
 use super::nccl::Ring;
@@ -7,8 +8,6 @@ use crate::device::{Device, Devices};
 use crate::error::EngineError;
 use candle_core::Tensor;
 use std::sync::Arc;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// The way between the devices of an engine.
 pub enum AllReduce {

@@ -22,7 +22,7 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, index: &PackIndex, scale: f64)
     }
     for branches in &index.branches {
         let x = Own::gather(&qp, &kp, &vp, &branches.own)?;
-        let prefix = Prefix::new(&x, k, v, branches)?;
+        let prefix = PackPrefix::new(&x, k, v, branches)?;
         let p = x.probabilities(&branches.own, Some(&prefix), scale)?.to_dtype(q.dtype())?;
         let (before, own) = prefix.split(&x, &p)?;
         out.push(x.rows_of(&(prefix.by_branch(&x, &before.matmul(&prefix.v)?)? + own.matmul(&x.v)?)?)?);
@@ -63,7 +63,7 @@ pub fn attend_backward(
     for branches in &index.branches {
         let x = Own::gather(&qp, &kp, &vp, &branches.own)?;
         let d = x.queries(&dp, &branches.own.rows)?;
-        let prefix = Prefix::new(&x, k, v, branches)?;
+        let prefix = PackPrefix::new(&x, k, v, branches)?;
         let d_before = prefix.by_head(&x, &d)?;
         let p = x.probabilities(&branches.own, Some(&prefix), scale)?;
         let d_p = [prefix.by_branch(&x, &d_before.matmul(&turned(&prefix.v)?)?)?, d.matmul(&turned(&x.v)?)?];
@@ -200,7 +200,7 @@ impl Own {
     }
 
     /// Softmax of the scaled scores in f32: `[count · kv, rep · len, (prefix +) len]`.
-    fn probabilities(&self, r: &Rectangle, prefix: Option<&Prefix>, scale: f64) -> Result<Tensor> {
+    fn probabilities(&self, r: &Rectangle, prefix: Option<&PackPrefix>, scale: f64) -> Result<Tensor> {
         let mut own = (wide(&self.q.matmul(&turned(&self.k)?)?)? * scale)?;
         if let Some(mask) = r.mask()? {
             let shape = (self.count * self.kv_heads, self.rep, self.len, self.len);
@@ -214,14 +214,14 @@ impl Own {
 
 /// A pack's prefix by kv head, k and v `[kv, len, hd]`, and the queries of its branches by kv head
 /// `[kv, count · rep · len, hd]`.
-struct Prefix {
+struct PackPrefix {
     q: Tensor,
     k: Tensor,
     v: Tensor,
     len: usize,
 }
 
-impl Prefix {
+impl PackPrefix {
     fn new(x: &Own, k: &Tensor, v: &Tensor, b: &Branches) -> Result<Self> {
         let rows = |x: &Tensor| x.narrow(0, b.prefix.start, b.prefix.len)?.transpose(0, 1)?.contiguous();
         let mut prefix = Self { q: x.q.clone(), k: rows(k)?, v: rows(v)?, len: b.prefix.len };

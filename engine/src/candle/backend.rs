@@ -1,11 +1,12 @@
 //! The backend behind an [`Engine`]: its shards, one a device, and the calls that run on all of them.
 
+use super::Result;
 use super::block::Keeping;
 use super::generate::Job;
 use super::group::{Group, Peer};
-use super::model::Reach;
+use super::model::DeviceReach;
 use super::shard::{Call, HostWeights, Shard};
-use super::store::{Filler, Grads, Table};
+use super::store::{DeviceGrads, ShardFiller, TensorTable};
 use super::vision::host;
 use crate::cpu::head::Policy;
 use crate::cpu::pool::fingerprint;
@@ -22,8 +23,6 @@ use candle_core::{DType, Tensor};
 use quorum_core::config::Precision;
 use quorum_model::{EncodedImage, EncodedPrompt, Entry, Partition, RawTensor};
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// dL/dlogp of pack `i` of the call, checked.
 pub type Ask<'a> = dyn Fn(usize, &PackScores) -> Result<Vec<Vec<f32>>> + Sync + 'a;
 
@@ -31,7 +30,7 @@ pub type Ask<'a> = dyn Fn(usize, &PackScores) -> Result<Vec<Vec<f32>>> + Sync + 
 pub struct BackendFiller {
     group: Group,
     bf16: bool,
-    shards: Vec<(Shard, Filler)>,
+    shards: Vec<(Shard, ShardFiller)>,
 }
 
 impl BackendFiller {
@@ -42,7 +41,7 @@ impl BackendFiller {
             let narrow = device.is_cuda() && parts.precision == Precision::Bf16;
             let shard =
                 Shard::new(plan, (rank, devices.count()), device, if narrow { DType::BF16 } else { DType::F32 })?;
-            let filler = Filler::new(&shard.plan, shard.device.clone(), shard.dtype, bf16);
+            let filler = ShardFiller::new(&shard.plan, shard.device.clone(), shard.dtype, bf16);
             Ok((shard, filler))
         };
         let shards = devices.all().iter().enumerate().map(new).collect::<Result<_>>()?;
@@ -60,26 +59,26 @@ impl BackendFiller {
         self.shards.iter_mut().try_for_each(|(shard, filler)| filler.put(entry, &values, &shard.slices))
     }
 
-    pub fn finish(self, plan: &Plan, parts: &Partition) -> Result<Backend> {
-        let finish = |(mut shard, filler): (Shard, Filler)| {
+    pub fn finish(self, plan: &Plan, parts: &Partition) -> Result<CandleBackend> {
+        let finish = |(mut shard, filler): (Shard, ShardFiller)| {
             shard.frozen = filler.finish(&shard.plan, parts)?;
             shard.plan.frozen_tower = plan.frozen_tower.clone();
             Ok(shard)
         };
         let shards = self.shards.into_iter().map(finish).collect::<Result<_>>()?;
-        Ok(Backend { group: self.group, bf16: self.bf16, shards })
+        Ok(CandleBackend { group: self.group, bf16: self.bf16, shards })
     }
 }
 
 /// A model's arithmetic on one device, or on several that hold a part of it each.
-pub struct Backend {
+pub struct CandleBackend {
     group: Group,
     /// Whether the policy computes with weights rounded to bf16.
     bf16: bool,
     shards: Vec<Shard>,
 }
 
-impl Backend {
+impl CandleBackend {
     /// Nothing frozen, on the CPU, computing in `dtype`.
     #[cfg(test)]
     pub fn of_type(plan: &Plan, dtype: DType) -> Result<Self> {
@@ -128,7 +127,8 @@ impl Backend {
     /// Bytes of weights on each device: the frozen ones and this version of the others.
     pub fn weight_bytes(&self, engine: &Engine, weights: &[f32]) -> Result<Vec<usize>> {
         let host_params = self.host_weights(engine, weights)?;
-        let bytes = |table: &Table| table.values().map(|t| t.elem_count() * t.dtype().size_in_bytes()).sum::<usize>();
+        let bytes =
+            |table: &TensorTable| table.values().map(|t| t.elem_count() * t.dtype().size_in_bytes()).sum::<usize>();
         self.each(|shard, _| Ok(bytes(&shard.frozen) + bytes(&*shard.version(host_params)?)))
     }
 
@@ -137,7 +137,7 @@ impl Backend {
         let host_params = self.host_weights(call.engine, weights)?;
         self.one(|shard, peer| {
             shard.run(peer, host_params, call, |on_device, batch, policy, _, scores| {
-                let passed = on_device.forward(batch, Reach::NONE, &mut |_, _| Ok(()))?;
+                let passed = on_device.forward(batch, DeviceReach::NONE, &mut |_, _| Ok(()))?;
                 let predicting = on_device.predicting(batch, &passed.x)?;
                 on_device.share(|| on_device.head_scores(batch, &predicting, policy, scores))?;
                 Ok(())
@@ -156,9 +156,9 @@ impl Backend {
     ) -> Result<Vec<PackScores>> {
         let host_params = self.host_weights(call.engine, weights)?;
         let results = self.each(|shard, peer| {
-            let mut grads = Grads::new(&shard.slices);
+            let mut grads = DeviceGrads::new(&shard.slices);
             let scores = shard.run(peer, host_params, call, |on_device, batch, policy, members, scores| {
-                let reach = Reach::of(on_device.plan, batch, checkpointing);
+                let reach = DeviceReach::of(on_device.plan, batch, checkpointing);
                 let passed = on_device.forward(batch, reach, &mut |_, _| Ok(()))?;
                 let predicting = on_device.predicting(batch, &passed.x)?;
                 let dlogp = on_device.share(|| {
@@ -240,7 +240,7 @@ impl Backend {
         self.one(|shard, peer| {
             let table = shard.version(host_params)?;
             let on_device = shard.on_device(&table, peer);
-            let passed = on_device.forward(&batch, Reach::NONE, &mut |_, _| Ok(()))?;
+            let passed = on_device.forward(&batch, DeviceReach::NONE, &mut |_, _| Ok(()))?;
             let logits = on_device.weights.linear(&on_device.plan.head, &on_device.head_norm(&passed.x)?)?;
             host(&logits)
         })

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use super::backend::Backend;
+use super::backend::CandleBackend;
 use crate::{AdamW, Device, Engine, GenRequest, Pack, PackScores, PolicyDist, Trainer};
 use candle_core::DType;
 use quorum_core::seed::SampleKey;
@@ -35,7 +35,7 @@ fn engine(s: &Subject, dtype: DType) -> Engine {
     let parts = Partition::full(s.checkpoint.layout.clone());
     let mut engine =
         Engine::loader_on(Device::CandleCpu, &s.checkpoint.config, parts, false, 1).unwrap().finish().unwrap();
-    engine.backend = crate::engine::Backend::Candle(Arc::new(Backend::of_type(&engine.plan, dtype).unwrap()));
+    engine.backend = crate::engine::Backend::Candle(Arc::new(CandleBackend::of_type(&engine.plan, dtype).unwrap()));
     engine
 }
 

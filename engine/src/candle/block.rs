@@ -1,15 +1,14 @@
 //! One transformer block of the plan on device tensors, forward and explicit backward.
 
+use super::Result;
 use super::layers::{activate, heads};
 use super::ops;
-use super::rows::Rows;
-use super::store::{Grads, Weights};
+use super::rows::DeviceRows;
+use super::store::{DeviceGrads, DeviceWeights};
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
 use crate::plan::{Block, Param};
 use candle_core::Tensor;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// q `[n, heads, hd]`, k and v `[n, kv_heads, hd]`, q and k normed and rotated.
 pub struct Projected {
@@ -37,7 +36,7 @@ impl Saved {
 }
 
 /// What one block saves between the forward and backward passes.
-pub enum Tape {
+pub enum BlockTape {
     Nothing,
     /// The input; the forward pass is done again.
     Input(Tensor),
@@ -54,16 +53,16 @@ pub enum Keeping {
 
 impl Keeping {
     /// Keeps as much of a block's forward pass on x.
-    pub fn of(self, saved: Saved, x: &Tensor) -> Tape {
+    pub fn of(self, saved: Saved, x: &Tensor) -> BlockTape {
         match self {
-            Self::Nothing => Tape::Nothing,
-            Self::Input => Tape::Input(x.clone()),
-            Self::All => Tape::All(Box::new(saved)),
+            Self::Nothing => BlockTape::Nothing,
+            Self::Input => BlockTape::Input(x.clone()),
+            Self::All => BlockTape::All(Box::new(saved)),
         }
     }
 }
 
-impl Weights<'_> {
+impl DeviceWeights<'_> {
     /// q, k and v of rows x, from their own norm on.
     pub fn project(&self, b: &Block, x: &Tensor, cos: &Tensor, sin: &Tensor) -> Result<Projected> {
         let qkv = self.linear(&b.qkv, &self.norm(&b.norm1, x)?)?;
@@ -99,7 +98,7 @@ impl Weights<'_> {
     }
 
     /// Rows behind the block, and everything its backward pass reads.
-    pub fn block(&self, b: &Block, x: &Tensor, rows: &Rows) -> Result<(Tensor, Saved)> {
+    pub fn block(&self, b: &Block, x: &Tensor, rows: &DeviceRows) -> Result<(Tensor, Saved)> {
         let p = self.project(b, x, &rows.cos, &rows.sin)?;
         let mixed = ops::attend(&p.q, &p.k, &p.v, &rows.index, f64::from(b.scale()))?;
         let (x_mid, hidden, out) = self.finish(b, x, &mixed)?;
@@ -107,11 +106,18 @@ impl Weights<'_> {
     }
 
     /// Gradient of the block's input from that of its output.
-    pub fn block_backward(&self, b: &Block, rows: &Rows, tape: Tape, dy: &Tensor, grads: &mut Grads) -> Result<Tensor> {
+    pub fn block_backward(
+        &self,
+        b: &Block,
+        rows: &DeviceRows,
+        tape: BlockTape,
+        dy: &Tensor,
+        grads: &mut DeviceGrads,
+    ) -> Result<Tensor> {
         let saved = match tape {
-            Tape::All(saved) => *saved,
-            Tape::Input(x) => self.block(b, &x, rows)?.1,
-            Tape::Nothing => {
+            BlockTape::All(saved) => *saved,
+            BlockTape::Input(x) => self.block(b, &x, rows)?.1,
+            BlockTape::Nothing => {
                 return Err(EngineError::Device("a block was passed backward without its forward pass".into()));
             }
         };
@@ -131,10 +137,10 @@ impl Weights<'_> {
     fn attention_backward(
         &self,
         b: &Block,
-        rows: &Rows,
+        rows: &DeviceRows,
         saved: &Saved,
         dx: &Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let p = &saved.projected;
         let dy = self.scaled(b, 0, dx)?;
@@ -159,7 +165,7 @@ impl Weights<'_> {
         eps: f32,
         x: &Tensor,
         dy: &Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let (n, heads, hd) = x.dims3()?;
         let flat = (n * heads, hd);

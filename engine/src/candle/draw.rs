@@ -2,13 +2,12 @@
 //! sum is taken over blocks of the vocabulary there, and inside the block that holds the goal here, so that no row of a
 //! large vocabulary travels.
 
+use super::Result;
 use super::ops::PolicyRows;
 use crate::error::EngineError;
 use crate::sampling::{DrawRow, DrawScratch, draw};
 use candle_core::{D, Tensor};
 use quorum_core::types::Sampling;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Tokens of one block.
 const BLOCK: usize = 512;

@@ -1,11 +1,12 @@
 //! Sampling on the device: prompts are prefilled in chunks, then the responses of all groups are decoded together on a
 //! grid that shrinks as they finish.
 
+use super::Result;
 use super::draw::{DrawRequest, tokens};
 use super::head::DevicePolicy;
 use super::kv::{Cache, PromptKv};
-use super::model::{OnDevice, Reach};
-use super::step::{Newest, Step};
+use super::model::{DeviceReach, OnDevice};
+use super::step::{DeviceStep, Newest};
 use crate::cpu::head::Policy;
 use crate::cpu::kv::KvCount;
 use crate::error::EngineError;
@@ -16,8 +17,6 @@ use crate::schedule::prompts_within;
 use crate::types::{GenRequest, Sample};
 use candle_core::Tensor;
 use std::ops::Range;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// What to sample.
 pub struct Job<'a> {
@@ -79,7 +78,7 @@ impl OnDevice<'_> {
         }
         let runs: Vec<_> = batch.packs.iter().filter_map(|p| p.prefix).collect();
         let mut kv: Vec<Vec<PromptKv>> = runs.iter().map(|_| Vec::new()).collect();
-        let passed = self.forward(&batch, Reach::NONE, &mut |_, p| {
+        let passed = self.forward(&batch, DeviceReach::NONE, &mut |_, p| {
             for (kv, run) in kv.iter_mut().zip(&runs) {
                 // Copy, because a tensor view would keep the whole batch alive.
                 let own = |x: &Tensor| x.narrow(0, run.start, run.len)?.force_contiguous();
@@ -170,12 +169,12 @@ impl OnDevice<'_> {
         let mut cache = Cache::new(&kv, grid.width, self.dtype, self.device)?;
         // The cache has its own.
         drop(prompts);
-        let mut step = Step::new(self, grid.row_indices.len(), cache.capacity)?;
+        let mut step = DeviceStep::new(self, grid.row_indices.len(), cache.capacity)?;
         for t in 0.. {
             self.go_on(job)?;
             let Some(smaller) = grid.shrink(rows, &mut cache)? else { break };
             if cache.reserve(t)? || smaller {
-                step = Step::new(self, grid.row_indices.len(), cache.capacity)?;
+                step = DeviceStep::new(self, grid.row_indices.len(), cache.capacity)?;
             }
             let x = step.run(self, &cache, self.newest(job, t, &grid, rows))?;
             let living = |cell: usize| grid.row_indices[cell].filter(|&i| rows[i].finish.is_none()).map(|i| (cell, i));

@@ -1,5 +1,6 @@
 //! CUDA graphs: what a stream was handed is recorded, and launched again as one.
 
+use super::Result;
 use super::recording::Recorder;
 use crate::error::EngineError;
 use candle_core::CudaDevice;
@@ -10,8 +11,6 @@ use candle_core::cuda::cudarc::driver::sys::CUstreamCaptureMode::CU_STREAM_CAPTU
 use candle_core::cuda::cudarc::driver::{CudaGraph, CudaSlice, DevicePtr};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::AtomicBool;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Bytes that cuBLAS works in; what is usual on an H100.
 const WORKSPACE: usize = 32 << 20;

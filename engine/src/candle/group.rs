@@ -1,6 +1,7 @@
 //! Devices that compute one model together, a thread each: they meet to add activations and to hear what the first one
 //! drew. A shard that fails, panics or does not come ends the call of all of them with an error that names it.
 
+use super::Result;
 use super::all_reduce::AllReduce;
 use crate::device::Devices;
 use crate::error::EngineError;
@@ -11,7 +12,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-type Result<T> = std::result::Result<T, EngineError>;
 type Item = Arc<dyn Any + Send + Sync>;
 
 /// How long the shards may compute without meeting.

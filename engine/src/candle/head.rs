@@ -1,18 +1,17 @@
 //! The LM head on the device: final norm, logits in chunks of rows, log-probs, entropy, and their gradient.
 //! `[tokens, vocab]` of a large vocabulary never exists.
 
+use super::Result;
 use super::model::OnDevice;
 use super::ops::{self, PolicyRows};
 use super::rows::NEVER;
-use super::store::Grads;
+use super::store::DeviceGrads;
 use crate::cpu::head::Policy;
 use crate::error::EngineError;
 use crate::plan::batch::{HeadRow, TokenBatch};
 use crate::types::PackScores;
 use candle_core::Tensor;
 use quorum_core::footprint::GPU_LOGITS;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Logits held at once on the processor, in elements.
 /// Each chunk reads and writes the gradient of a trained head once, so a GPU takes larger ones.
@@ -130,7 +129,7 @@ impl OnDevice<'_> {
         predicting: &Tensor,
         policy: &DevicePolicy,
         gradient: &[Vec<Vec<f32>>],
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let n = batch.head_rows.len();
         let mut pieces = Vec::new();

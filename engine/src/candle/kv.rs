@@ -1,12 +1,11 @@
 //! The KV cache of a decoding batch on the device: each group's prefix once, padded to the longest, and each sequence's
 //! own tokens in a buffer of fixed capacity. Sequences form a grid of groups × rows: sequence = group · rows + row.
 
+use super::Result;
 use super::rows::NEVER;
 use crate::error::EngineError;
 use candle_core::{DType, Device, Tensor};
 use quorum_core::footprint::GPU_TOKENS;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Prefixes are padded to a multiple of this.
 const ROUND: usize = 16;

@@ -1,14 +1,12 @@
-//! Linear layers with adapters, norms and MLPs of the plan on device tensors: forward, and backward into [`Grads`].
+//! Linear layers with adapters, norms and MLPs of the plan on device tensors: forward, and backward into [`DeviceGrads`].
 
+use super::Result;
 use super::ops;
-use super::store::{Grads, Weights};
-use crate::error::EngineError;
+use super::store::{DeviceGrads, DeviceWeights};
 use crate::plan::{Act, Adapter, Linear, Mlp, Norm};
 use candle_core::{D, Tensor};
 
-type Result<T> = std::result::Result<T, EngineError>;
-
-impl Weights<'_> {
+impl DeviceWeights<'_> {
     /// y = x·Wᵀ + b, adapters included: x `[n, n_in]`.
     pub fn linear(&self, l: &Linear, x: &Tensor) -> Result<Tensor> {
         self.biased(l, self.product(l, x)?)
@@ -56,7 +54,7 @@ impl Weights<'_> {
     }
 
     /// Gradients of A and B from the adapter's input and the gradient of its output.
-    pub fn adapter_weights(&self, a: &Adapter, x: &Tensor, dy: &Tensor, grads: &mut Grads) -> Result<()> {
+    pub fn adapter_weights(&self, a: &Adapter, x: &Tensor, dy: &Tensor, grads: &mut DeviceGrads) -> Result<()> {
         let returned = (dy.matmul(self.get(&a.up.param)?)? * f64::from(a.scale))?;
         let reduced = (x.matmul(&self.get(&a.down.param)?.t()?)? * f64::from(a.scale))?;
         grads.add(&a.down.param, || returned.t()?.matmul(x))?;
@@ -64,7 +62,7 @@ impl Weights<'_> {
     }
 
     /// Gradients of the layer's weights from its input and dy.
-    pub fn linear_weights(&self, l: &Linear, x: &Tensor, dy: &Tensor, grads: &mut Grads) -> Result<()> {
+    pub fn linear_weights(&self, l: &Linear, x: &Tensor, dy: &Tensor, grads: &mut DeviceGrads) -> Result<()> {
         grads.add(&l.weight.param, || dy.t()?.matmul(x))?;
         if let Some(b) = &l.bias {
             grads.add(b, || ops::wide(dy)?.sum(0))?;
@@ -95,7 +93,7 @@ impl Weights<'_> {
     }
 
     /// dx from dy; gradients of trained weights are added.
-    pub fn norm_backward(&self, norm: &Norm, x: &Tensor, dy: &Tensor, grads: &mut Grads) -> Result<Tensor> {
+    pub fn norm_backward(&self, norm: &Norm, x: &Tensor, dy: &Tensor, grads: &mut DeviceGrads) -> Result<Tensor> {
         match norm {
             Norm::Rms { weight, eps, .. } => {
                 let (dx, dw) = ops::rms_norm_backward(x, self.get(weight)?, *eps, dy)?;
@@ -117,14 +115,14 @@ impl Weights<'_> {
         Ok((self.linear_sum(&mlp.down, &activate(mlp.act, &hidden)?)?, hidden))
     }
 
-    /// Gradient of the MLP's input, from that input, the activations that [`Weights::mlp`] saved, and dy.
+    /// Gradient of the MLP's input, from that input, the activations that [`DeviceWeights::mlp`] saved, and dy.
     pub fn mlp_backward(
         &self,
         mlp: &Mlp,
         x: &Tensor,
         hidden: &Tensor,
         dy: &Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let d_act = self.linear_input(&mlp.down, dy)?;
         let (act, d_hidden) = activate_backward(mlp.act, hidden, &d_act)?;

@@ -44,5 +44,7 @@ mod step;
 mod store;
 mod vision;
 
-pub(crate) use backend::{Backend, BackendFiller};
+pub(crate) use backend::{BackendFiller, CandleBackend};
 pub(crate) use shard::Call;
+
+type Result<T> = std::result::Result<T, crate::error::EngineError>;

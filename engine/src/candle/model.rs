@@ -1,30 +1,28 @@
 //! The whole model on a ragged batch of device tensors: embed, splice the images, run the blocks; and the gradient of
 //! all of it, as far down as a trained tensor lies.
 
-use super::block::{Keeping, Projected, Tape};
+use super::Result;
+use super::block::{BlockTape, Keeping, Projected};
 use super::group::Peer;
-use super::rows::Rows;
-use super::store::{Grads, Weights};
+use super::rows::DeviceRows;
+use super::store::{DeviceGrads, DeviceWeights};
 use super::vision::Seen;
-use crate::cpu::weights::Grads as HostGrads;
-use crate::error::EngineError;
+use crate::cpu::weights::DeviceGrads as HostGrads;
 use crate::plan::Plan;
 use crate::plan::batch::TokenBatch;
 use candle_core::{DType, Device, Tensor};
 use std::sync::Arc;
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// How far down a gradient goes.
 #[derive(Debug, Clone, Copy)]
-pub struct Reach {
+pub struct DeviceReach {
     /// The lowest block of the decoder that it enters.
     from: usize,
     vision: bool,
     keep: Keeping,
 }
 
-impl Reach {
+impl DeviceReach {
     /// Forward only.
     pub const NONE: Self = Self { from: usize::MAX, vision: false, keep: Keeping::Nothing };
 
@@ -47,8 +45,8 @@ impl Reach {
 pub struct Passed {
     /// Rows behind the last block `[n, hidden]`.
     pub x: Tensor,
-    rows: Rows,
-    tape: Vec<Tape>,
+    rows: DeviceRows,
+    tape: Vec<BlockTape>,
     seen: Option<Seen>,
     /// The image tokens before the projector's adapter.
     projected: Option<Tensor>,
@@ -58,7 +56,7 @@ pub struct Passed {
 /// Where a model runs.
 pub struct OnDevice<'a> {
     pub plan: &'a Plan,
-    pub weights: Weights<'a>,
+    pub weights: DeviceWeights<'a>,
     pub peer: Peer<'a>,
     pub device: &'a Device,
     pub dtype: DType,
@@ -88,12 +86,12 @@ impl OnDevice<'_> {
     pub fn forward(
         &self,
         batch: &TokenBatch,
-        reach: Reach,
+        reach: DeviceReach,
         watch: &mut dyn FnMut(usize, &Projected) -> Result<()>,
     ) -> Result<Passed> {
         let plan = self.plan;
         let heads = plan.blocks.first().map_or(1, |b| b.heads.heads);
-        let rows = Rows::new(&batch.packs, &batch.cos, &batch.sin, batch.len(), heads, true, self.device)?;
+        let rows = DeviceRows::new(&batch.packs, &batch.cos, &batch.sin, batch.len(), heads, true, self.device)?;
         let image_rows = self.ids(batch.image_rows.iter().map(|&r| r as u32).collect())?;
         let (tokens, seen) = self.see(&batch.images, if reach.vision { reach.keep } else { Keeping::Nothing })?;
         let projected = tokens.first().cloned();
@@ -132,9 +130,9 @@ impl OnDevice<'_> {
         &self,
         batch: &TokenBatch,
         passed: Passed,
-        reach: Reach,
+        reach: DeviceReach,
         mut dx: Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<()> {
         let deepstack = if reach.vision { passed.seen.as_ref().map_or(0, |s| s.deep.len()) } else { 0 };
         let mut d_deep = vec![None; deepstack];
@@ -159,7 +157,7 @@ impl OnDevice<'_> {
     }
 
     /// Gradient of the embedding rows in use; rows of image tokens have none.
-    fn embed_backward(&self, batch: &TokenBatch, dx: &Tensor, grads: &mut Grads) -> Result<()> {
+    fn embed_backward(&self, batch: &TokenBatch, dx: &Tensor, grads: &mut DeviceGrads) -> Result<()> {
         let embed = &self.plan.embed;
         let mut is_text = vec![true; batch.len()];
         batch.image_rows.iter().for_each(|&row| is_text[row] = false);

@@ -2,6 +2,7 @@
 //! call in which a shard failed. The shards meet on the host before each sum is queued, so that none waits on its GPU
 //! for one that failed elsewhere.
 
+use super::Result;
 use super::group::Peer;
 use crate::device::Devices;
 use crate::error::EngineError;
@@ -15,8 +16,6 @@ use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// How long forming the group, or queueing one sum, may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,7 +70,7 @@ impl Ring {
     pub fn sum(&self, peer: Peer, x: Tensor) -> Result<Tensor> {
         let x = x.contiguous()?;
         peer.meet(Arc::new(()))?;
-        x.inplace_op1(&AllReduce { ring: self, rank: peer.rank() })?;
+        x.inplace_op1(&RingSum { ring: self, rank: peer.rank() })?;
         // A kernel that is loaded behind the sum may wait for it, and it for the other shard's part.
         peer.meet(Arc::new(()))?;
         Ok(x)
@@ -107,12 +106,12 @@ impl Ring {
     }
 }
 
-struct AllReduce<'a> {
+struct RingSum<'a> {
     ring: &'a Ring,
     rank: usize,
 }
 
-impl InplaceOp1 for AllReduce<'_> {
+impl InplaceOp1 for RingSum<'_> {
     fn name(&self) -> &'static str {
         "sum of the shards"
     }

@@ -1,12 +1,10 @@
 //! A projector on device tensors: merged tokens of the tower's states, and the states' gradient.
 
+use super::Result;
 use super::layers::{activate, activate_backward};
-use super::store::{Grads, Weights};
-use crate::error::EngineError;
+use super::store::{DeviceGrads, DeviceWeights};
 use crate::plan::{Projector, Step};
 use candle_core::Tensor;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// What the backward pass of a projector reads.
 pub struct Merged {
@@ -22,7 +20,7 @@ pub struct Order {
     pub rows: Tensor,
 }
 
-impl Weights<'_> {
+impl DeviceWeights<'_> {
     /// Merged tokens of states x `[patches, hidden]`.
     pub fn merge(&self, m: &Projector, x: &Tensor, order: &Order) -> Result<Merged> {
         let mut x = x.clone();
@@ -51,7 +49,7 @@ impl Weights<'_> {
         d_out: &Tensor,
         hidden: usize,
         order: &Order,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let mut dx = d_out.index_select(&order.raster, 0)?;
         for (step, x) in m.steps.iter().zip(&saved.inputs).rev() {

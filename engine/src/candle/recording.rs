@@ -2,11 +2,10 @@
 //! A recording is compared with the step itself before it is trusted; where it cannot be had, the step goes on
 //! unrecorded.
 
+use super::Result;
 use crate::error::EngineError;
 use candle_core::{DType, Tensor};
 use std::sync::atomic::{AtomicBool, Ordering};
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Largest sum of differences between recorded and unrecorded results, as a share of the sum of the results themselves:
 /// what other kernels of the same library differ by, in f32 and in bf16.

@@ -1,12 +1,10 @@
 //! Geometry of a ragged batch on the device: rotary tables, and which rows attend to which, as index tensors.
 
-use crate::error::EngineError;
+use super::Result;
 use crate::kernels::packs::{PackRows, Run};
 use candle_core::{DType, Device, Tensor};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Attention scores held at once, in elements.
 const SCORES: usize = 1 << 27;
@@ -15,14 +13,14 @@ const SCORES: usize = 1 << 27;
 pub const NEVER: f32 = -1e30;
 
 /// Rows a block runs on.
-pub struct Rows {
+pub struct DeviceRows {
     /// Rotary tables `[n, head_dim / 2]`, f32.
     pub cos: Tensor,
     pub sin: Tensor,
     pub index: PackIndex,
 }
 
-impl Rows {
+impl DeviceRows {
     /// Tables and index of a batch; `heads` bounds the memory of its scores.
     pub fn new(
         packs: &[PackRows],

@@ -1,13 +1,13 @@
 //! One device of an engine: its part of the model, the newest versions of its trainable weights, and batches run on it.
 
+use super::Result;
 use super::group::Peer;
 use super::head::DevicePolicy;
 use super::model::OnDevice;
 use super::slices::{Slices, shard};
-use super::store::{Table, Weights, upload};
+use super::store::{DeviceWeights, TensorTable, upload};
 use crate::cpu::head::Policy;
 use crate::engine::Engine;
-use crate::error::EngineError;
 use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch};
 use crate::schedule::packs_within;
@@ -16,19 +16,17 @@ use candle_core::{DType, Device};
 use quorum_core::footprint::{GPU_LARGE_PARAMS, GPU_ROWS, ROWS};
 use std::sync::{Arc, Mutex, PoisonError};
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// What is on one device: the weights it holds, and the runs over them.
 pub struct Shard {
     pub plan: Plan,
     pub slices: Slices,
     pub device: Device,
     pub dtype: DType,
-    pub frozen: Table,
+    pub frozen: TensorTable,
     #[cfg(feature = "cuda")]
     graphs: Option<super::graphs::Graphs>,
     /// Most recently used last.
-    versions: Mutex<Vec<(u128, Arc<Table>)>>,
+    versions: Mutex<Vec<(u128, Arc<TensorTable>)>>,
 }
 
 impl Shard {
@@ -39,7 +37,7 @@ impl Shard {
             plan,
             slices,
             dtype,
-            frozen: Table::new(),
+            frozen: TensorTable::new(),
             #[cfg(feature = "cuda")]
             graphs: device.as_cuda_device().ok().filter(|_| world == 1).map(super::graphs::Graphs::new),
             device,
@@ -48,7 +46,7 @@ impl Shard {
     }
 
     /// The trainable weights on the device, uploaded again only if their fingerprint changed.
-    pub fn version(&self, host: HostWeights) -> Result<Arc<Table>> {
+    pub fn version(&self, host: HostWeights) -> Result<Arc<TensorTable>> {
         let mut cached = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         let table = match cached.iter().position(|(p, _)| *p == host.print) {
             Some(i) => cached.remove(i).1,
@@ -64,8 +62,8 @@ impl Shard {
         Ok(table)
     }
 
-    pub fn on_device<'a>(&'a self, trainable: &'a Table, peer: Peer<'a>) -> OnDevice<'a> {
-        let weights = Weights { frozen: &self.frozen, trainable, peer: Some(peer) };
+    pub fn on_device<'a>(&'a self, trainable: &'a TensorTable, peer: Peer<'a>) -> OnDevice<'a> {
+        let weights = DeviceWeights { frozen: &self.frozen, trainable, peer: Some(peer) };
         OnDevice {
             plan: &self.plan,
             weights,

@@ -2,17 +2,15 @@
 //! their addresses and shapes from token to token, so that a GPU can record the step once and replay it with one
 //! launch.
 
+use super::Result;
 use super::kv::Cache;
 use super::model::OnDevice;
 use super::ops;
 use super::rows::NEVER;
-use crate::error::EngineError;
 use candle_core::{DType, Tensor};
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// What a step reads and writes, for as long as grid and cache keep their shapes.
-pub struct Step {
+pub struct DeviceStep {
     /// Newest tokens `[sequences]`.
     ids: Tensor,
     /// Rotary tables `[sequences, head_dim / 2]`, f32.
@@ -37,7 +35,7 @@ pub struct Newest {
     pub t: usize,
 }
 
-impl Step {
+impl DeviceStep {
     /// Allocates a step for `sequences` sequences of up to `capacity` generated tokens each.
     pub fn new(on_device: &OnDevice, sequences: usize, capacity: usize) -> Result<Self> {
         let device = on_device.device;

@@ -1,6 +1,7 @@
 //! Weights on the device and their gradients, summed in f32, both keyed by the parameter's offset in its flat buffer.
 //! With several devices, each has its own part of both.
 
+use super::Result;
 use super::group::Peer;
 use super::slices::Slices;
 use crate::error::EngineError;
@@ -9,21 +10,19 @@ use candle_core::{DType, Device, Tensor};
 use quorum_model::{Entry, Part, Partition};
 use std::collections::{BTreeMap, HashMap};
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// The tensors of one flat buffer, keyed by their parameter's start offset.
-pub type Table = HashMap<usize, Tensor>;
+pub type TensorTable = HashMap<usize, Tensor>;
 
 /// One version of the weights.
 #[derive(Clone, Copy)]
-pub struct Weights<'a> {
-    pub frozen: &'a Table,
-    pub trainable: &'a Table,
+pub struct DeviceWeights<'a> {
+    pub frozen: &'a TensorTable,
+    pub trainable: &'a TensorTable,
     /// Whom products of a part of the columns are added with; none where every shard has the whole.
     pub peer: Option<Peer<'a>>,
 }
 
-impl<'a> Weights<'a> {
+impl<'a> DeviceWeights<'a> {
     /// The tensor of a parameter: `[n_out, n_in]` for a matrix, `[n]` for a vector.
     pub fn get(&self, p: &Param) -> Result<&'a Tensor> {
         let table = if p.part == Part::Frozen { self.frozen } else { self.trainable };
@@ -47,12 +46,12 @@ impl<'a> Weights<'a> {
 }
 
 /// Sums of a shard's gradients in f32, by the start of their parameter.
-pub struct Grads<'a> {
+pub struct DeviceGrads<'a> {
     slices: &'a Slices,
     sums: BTreeMap<usize, (Param, Tensor)>,
 }
 
-impl<'a> Grads<'a> {
+impl<'a> DeviceGrads<'a> {
     /// Nothing yet.
     pub fn new(slices: &'a Slices) -> Self {
         Self { slices, sums: BTreeMap::new() }
@@ -157,8 +156,15 @@ fn block_norms<'a>(b: &'a Block, all: &mut Vec<(&'a Param, Vec<usize>)>) {
 
 /// Uploads a shard's part of the trainable weights in the compute type, rounded through bf16 if the policy computes
 /// with bf16 weights.
-pub fn upload(plan: &Plan, slices: &Slices, flat: &[f32], bf16: bool, dtype: DType, device: &Device) -> Result<Table> {
-    let mut table = Table::new();
+pub fn upload(
+    plan: &Plan,
+    slices: &Slices,
+    flat: &[f32],
+    bf16: bool,
+    dtype: DType,
+    device: &Device,
+) -> Result<TensorTable> {
+    let mut table = TensorTable::new();
     for (p, shape) in params(plan).into_iter().filter(|(p, _)| p.trained()) {
         let mut t = Tensor::from_slice(&slices.share(p, 0, &flat[p.range.clone()]), shape, device)?;
         if bf16 {
@@ -170,7 +176,7 @@ pub fn upload(plan: &Plan, slices: &Slices, flat: &[f32], bf16: bool, dtype: DTy
 }
 
 /// Frozen tensors on their way to the device, one checkpoint tensor at a time.
-pub struct Filler {
+pub struct ShardFiller {
     /// By their start.
     params: BTreeMap<usize, Param>,
     pieces: BTreeMap<usize, Tensor>,
@@ -179,7 +185,7 @@ pub struct Filler {
     bf16: bool,
 }
 
-impl Filler {
+impl ShardFiller {
     /// Nothing yet. With `bf16`, values are rounded to it.
     pub fn new(plan: &Plan, device: Device, dtype: DType, bf16: bool) -> Self {
         let frozen = params(plan).into_iter().filter(|(p, _)| p.part == Part::Frozen);
@@ -204,7 +210,7 @@ impl Filler {
 
     /// The table of the plan's frozen parameters, if every tensor came.
     /// Tensors that lie side by side in one parameter become one.
-    pub fn finish(mut self, plan: &Plan, partition: &Partition) -> Result<Table> {
+    pub fn finish(mut self, plan: &Plan, partition: &Partition) -> Result<TensorTable> {
         if let Some(e) = partition.frozen.entries().iter().find(|e| !self.pieces.contains_key(&e.range.start)) {
             return Err(EngineError::Tensor {
                 name: e.name.clone(),
@@ -212,7 +218,7 @@ impl Filler {
                 found: "no such frozen tensor".into(),
             });
         }
-        let mut table = Table::new();
+        let mut table = TensorTable::new();
         for (p, shape) in params(plan).into_iter().filter(|(p, _)| p.part == Part::Frozen) {
             let inside: Vec<usize> = self.pieces.range(p.range.clone()).map(|(&start, _)| start).collect();
             let parts: Vec<Tensor> = inside.iter().filter_map(|start| self.pieces.remove(start)).collect();

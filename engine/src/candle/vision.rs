@@ -1,27 +1,25 @@
 //! The vision tower of all families on device tensors.
 //! Its geometry comes from the same [`VisionRows`] as the `cpu` backend's.
 
-use super::block::{Keeping, Tape};
+use super::Result;
+use super::block::{BlockTape, Keeping};
 use super::model::OnDevice;
 use super::projector::{Merged, Order};
-use super::rows::Rows;
-use super::store::{Grads, Weights};
+use super::rows::DeviceRows;
+use super::store::{DeviceGrads, DeviceWeights};
 use crate::cpu::vision::Stage;
-use crate::error::EngineError;
 use crate::plan::VisionPlan;
 use crate::plan::vision_rows::VisionRows;
 use candle_core::{DType, Device, Tensor};
 use quorum_model::EncodedImage;
 
-type Result<T> = std::result::Result<T, EngineError>;
-
 /// A forward pass of the tower, with what its backward pass reads.
 pub struct Seen {
-    windows: Rows,
-    full: Rows,
+    windows: DeviceRows,
+    full: DeviceRows,
     order: Order,
     patches: Tensor,
-    tape: Vec<Tape>,
+    tape: Vec<BlockTape>,
     /// The merged tokens, and those of each deepstack projector.
     pub main: Merged,
     pub deep: Vec<Merged>,
@@ -78,7 +76,7 @@ impl OnDevice<'_> {
     }
 }
 
-impl Weights<'_> {
+impl DeviceWeights<'_> {
     /// Runs all images of a batch through the tower. `watch` sees its stages.
     pub fn see(
         &self,
@@ -91,7 +89,7 @@ impl Weights<'_> {
     ) -> Result<Seen> {
         let r = VisionRows::new(v, images)?;
         let heads = v.config.num_heads;
-        let rows = |packs| Rows::new(packs, &r.cos, &r.sin, r.n, heads, false, device);
+        let rows = |packs| DeviceRows::new(packs, &r.cos, &r.sin, r.n, heads, false, device);
         let windows = rows(&r.windows)?;
         let full = rows(&r.full)?;
         let order = order(&r, device)?;
@@ -133,7 +131,7 @@ impl Weights<'_> {
         seen: Seen,
         d_main: &Tensor,
         d_deep: &[Tensor],
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<()> {
         let width = v.config.hidden_size;
         let mut dx = self.merge_backward(&v.projector, &seen.main, d_main, width, &seen.order, grads)?;

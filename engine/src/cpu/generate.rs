@@ -5,8 +5,8 @@
 use crate::cpu::forward::{Reach, Workspace};
 use crate::cpu::head::Policy;
 use crate::cpu::kv::{OwnKv, PrefixKv};
-use crate::cpu::pool::{Panels, lock};
-use crate::cpu::step::{Living, Prefix, Step};
+use crate::cpu::pool::{PackedWeights, lock};
+use crate::cpu::step::{Living, Prefix, StepBuffers};
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::kernels::attention::{Heads, Run};
@@ -109,9 +109,9 @@ fn gather_rows<'a>(prompt: &[Run], all: &'a [f32], ld: usize) -> Cow<'a, [f32]> 
 pub struct Decoder<'a> {
     engine: &'a Engine,
     params: &'a [f32],
-    panels: Arc<Panels>,
+    panels: Arc<PackedWeights>,
     /// One a shard.
-    steps: Vec<Step>,
+    steps: Vec<StepBuffers>,
 }
 
 impl<'a> Decoder<'a> {
@@ -227,7 +227,7 @@ impl<'a> Decoder<'a> {
         let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
         let Shards { rows: share, inner } =
             Shards::of(twins.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
-        self.steps.resize_with(twins.len().div_ceil(share).max(self.steps.len()), Step::default);
+        self.steps.resize_with(twins.len().div_ceil(share).max(self.steps.len()), StepBuffers::default);
         let mut rows = rows.into_iter();
         let parts = twins.chunks(share).map(|twins| Vec::from_iter(rows.by_ref().take(twins.iter().sum())));
         let shards: Vec<_> = self.steps.iter_mut().zip(parts).map(Mutex::new).collect();

@@ -17,14 +17,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The packed form of one version of the trainable weights, which the kernels read alongside the flat parameters.
-pub struct Panels {
+pub struct PackedWeights {
     panels: Numbers,
     rounded: Option<Table>,
     frozen: Arc<Frozen>,
     workspaces: Arc<Workspaces>,
 }
 
-impl Panels {
+impl PackedWeights {
     /// Pairs these panels with the flat parameters that they were packed from.
     pub fn weights<'a>(&'a self, params: &'a [f32]) -> Weights<'a> {
         let Self { panels, rounded, frozen, workspaces } = self;
@@ -58,7 +58,7 @@ pub struct Pool {
     workspaces: Arc<Workspaces>,
     rope: Mutex<Option<Arc<RopeTable>>>,
     /// Most recently used last.
-    panels: Mutex<Vec<(u128, Arc<Panels>)>>,
+    panels: Mutex<Vec<(u128, Arc<PackedWeights>)>>,
 }
 
 /// A poisoned lock only means that some thread panicked while holding a cache; every cache is valid at every moment.
@@ -105,7 +105,7 @@ impl Pool {
     }
 
     /// Returns the panels of `params`, packing them again only if the contents changed.
-    pub fn panels(&self, plan: &Plan, params: &[f32], threads: usize) -> Result<Arc<Panels>, EngineError> {
+    pub fn panels(&self, plan: &Plan, params: &[f32], threads: usize) -> Result<Arc<PackedWeights>, EngineError> {
         let expected = plan.sizes.trainable;
         if params.len() != expected {
             return Err(EngineError::SlabLength { what: "the parameter buffer", found: params.len(), expected });
@@ -127,7 +127,7 @@ impl Pool {
         Ok(panels)
     }
 
-    fn pack(&self, plan: &Plan, params: &[f32], mut panels: Numbers, threads: usize) -> Panels {
+    fn pack(&self, plan: &Plan, params: &[f32], mut panels: Numbers, threads: usize) -> PackedWeights {
         let mut matrices: Vec<&Matrix> = plan.trained_matrices().collect();
         matrices.sort_by_key(|m| m.at);
         match &mut panels {
@@ -139,7 +139,7 @@ impl Pool {
             table.fill(|start, out| through_bf16(&params[start..start + out.len()], out));
             table
         });
-        Panels { panels, rounded, frozen: self.frozen.clone(), workspaces: self.workspaces.clone() }
+        PackedWeights { panels, rounded, frozen: self.frozen.clone(), workspaces: self.workspaces.clone() }
     }
 }
 

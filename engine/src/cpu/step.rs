@@ -58,7 +58,7 @@ type Twins<'r, 'a> = &'r mut [Living<'a>];
 
 /// Buffers of one shard of the rows.
 #[derive(Default)]
-pub struct Step {
+pub struct StepBuffers {
     x: Buffer,
     h: Buffer,
     mixed: Mixed,
@@ -70,7 +70,7 @@ pub struct Step {
     draw: DrawScratch,
 }
 
-impl Step {
+impl StepBuffers {
     /// Gives every row its next token. Twins that stand together are computed once, and those that stay twins stay
     /// together.
     pub fn run(

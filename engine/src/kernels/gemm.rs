@@ -7,7 +7,7 @@
 
 use super::buffer::Buffer;
 use super::isa::isa;
-use super::micro::{self, Fetch, Load, Rows, Tiles};
+use super::micro::{self, Fetch, Load, TileRows, Tiles};
 use super::numbers::Values;
 use super::panels::pack_rows;
 use super::strip::Strip;
@@ -153,7 +153,7 @@ pub fn thin(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
         let tile = Tiles {
             count: 1,
             k,
-            a: Rows { data: a.data.as_ptr(), rs: a.rs, cs: a.cs, tile: 0 },
+            a: TileRows { data: a.data.as_ptr(), rs: a.rs, cs: a.cs, tile: 0 },
             copy: std::ptr::null_mut(),
             b: data[first..].as_ptr(),
             stride: b.stride,
@@ -220,8 +220,12 @@ unsafe fn product<T: Load>(
             let (height, panels) = micro::shape(isa, m);
             // SAFETY: the caller bounds A, B and C.
             unsafe {
-                let a =
-                    Rows { data: a.data.as_ptr().add(i0 * a.rs + k0 * a.cs), rs: a.rs, cs: a.cs, tile: height * a.rs };
+                let a = TileRows {
+                    data: a.data.as_ptr().add(i0 * a.rs + k0 * a.cs),
+                    rs: a.rs,
+                    cs: a.cs,
+                    tile: height * a.rs,
+                };
                 let strip = Strip { isa, m, n, k, height, panels, a, c: c.add(i0 * ldc), ldc, init };
                 let first = b.at(k0, 0);
                 let own = data.as_ptr().wrapping_add(panels * b.stride);

@@ -4,7 +4,7 @@
 use super::buffer::Buffer;
 use super::gemm::{Init, MR, NR, padded};
 use super::isa::Isa;
-use super::micro::{self, Fetch, Load, Rows, Tiles};
+use super::micro::{self, Fetch, Load, TileRows, Tiles};
 use super::panels::{side_by_side, turn_panel};
 use std::cell::RefCell;
 use std::ops::Range;
@@ -26,7 +26,7 @@ pub struct Strip<'a> {
     /// Rows and panels of a tile.
     pub height: usize,
     pub panels: usize,
-    pub a: Rows,
+    pub a: TileRows,
     pub c: *mut f32,
     pub ldc: usize,
     pub init: Init<'a>,
@@ -117,10 +117,10 @@ impl Strip<'_> {
         let whole = tiles.len() - usize::from(short);
         // SAFETY: every row, column and k of the tiles is bounded by the caller.
         unsafe {
-            let from = |at: usize, count: usize, a: Rows, copy: *mut f32| Tiles {
+            let from = |at: usize, count: usize, a: TileRows, copy: *mut f32| Tiles {
                 count,
                 k,
-                a: Rows { data: a.data.add(at * a.tile), ..a },
+                a: TileRows { data: a.data.add(at * a.tile), ..a },
                 copy,
                 b,
                 stride,
@@ -134,7 +134,7 @@ impl Strip<'_> {
                 let (a, copy) = match copy.is_null() {
                     true => (a, copy),
                     false if j == 0 && a.cs == 1 => (a, copy.add(tiles.start * height * k)),
-                    false => (Rows::side_by_side(copy, height, k), std::ptr::null_mut()),
+                    false => (TileRows::side_by_side(copy, height, k), std::ptr::null_mut()),
                 };
                 compute(isa, height, columns, &from(tiles.start, whole, a, copy));
             }
@@ -179,7 +179,7 @@ unsafe fn part<T: Load>(isa: Isa, rows: usize, columns: usize, t: &Tiles<T>) {
     for at in 0..t.count {
         // SAFETY: the buffer holds `rows` rows of whole panels, C and the bias what is copied.
         unsafe {
-            let a = Rows { data: t.a.data.add(at * t.a.tile), ..t.a };
+            let a = TileRows { data: t.a.data.add(at * t.a.tile), ..t.a };
             let c = t.c.add(at * rows * t.ldc);
             for i in 0..rows {
                 let to = buffer.as_mut_ptr().add(i * width);

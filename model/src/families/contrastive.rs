@@ -115,7 +115,7 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
 
 /// The widths that both encoders are built from.
 #[derive(Clone, Copy)]
-struct Shapes {
+struct EncoderShapes {
     width: usize,
     inner: usize,
     heads: usize,
@@ -123,7 +123,7 @@ struct Shapes {
     activation: Activation,
 }
 
-impl Shapes {
+impl EncoderShapes {
     fn of(v: &VisionConfig) -> Self {
         let width = v.hidden_size;
         let inner = v.intermediate_size;
@@ -169,7 +169,7 @@ fn describe(v: &VisionConfig) -> VisionSpec {
             class_token: clip.then(|| tensor(v.module("embeddings.class_embedding"), &[width])),
             positions: Some(Tensor::weight(&v.module("embeddings.position_embedding"), &positions)),
             rope_theta: None,
-            layers: Shapes::of(v).layers(v.tower.prefix, v.depth, false),
+            layers: EncoderShapes::of(v).layers(v.tower.prefix, v.depth, false),
         },
         projector: std::iter::once(Step::Norm(v.norm("post_layernorm", width))).chain(projection).collect(),
         deepstack: Vec::new(),
@@ -188,7 +188,7 @@ fn attention_pool(v: &VisionConfig) -> AttentionPool {
         qkv,
         out: v.linear("head.attention.out_proj", width, width),
         norm: v.norm("head.layernorm", width),
-        mlp: Shapes::of(v).mlp(&v.module("head")),
+        mlp: EncoderShapes::of(v).mlp(&v.module("head")),
     }
 }
 
@@ -198,7 +198,8 @@ pub(super) fn spec(config: &ModelConfig, v: &VisionConfig) -> ModelSpec {
     let clip = is_clip(v.tower);
     let width = text.hidden_size;
     let eps = text.rms_norm_eps;
-    let shapes = Shapes { width, inner: text.intermediate_size, heads: text.num_heads, eps, ..Shapes::of(v) };
+    let shapes =
+        EncoderShapes { width, inner: text.intermediate_size, heads: text.num_heads, eps, ..EncoderShapes::of(v) };
     let table = |name: &str, rows| Tensor::weight(&config.text_name(&format!("embeddings.{name}")), &[rows, width]);
     let head = if clip { "text_projection" } else { "text_model.head" };
     ModelSpec {

@@ -1,6 +1,6 @@
 //! What a GGUF file of any architecture holds, by name.
 
-use super::header::Gguf;
+use super::header::GgufFile;
 use crate::error::ModelError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,7 +25,7 @@ impl Contents {
     /// The file cannot be read, is no GGUF file, or is cut short or damaged.
     pub fn read(file: &Path) -> Result<Self, ModelError> {
         let bytes = super::map(file)?;
-        let gguf = Gguf::parse(&bytes).map_err(|problem| ModelError::gguf(file, problem))?;
+        let gguf = GgufFile::parse(&bytes).map_err(|problem| ModelError::gguf(file, problem))?;
         let tensors = gguf.tensors.keys().map(|&name| name.to_owned()).collect();
         let mut contents = Self { tensors, ..Self::default() };
         for key in gguf.metadata.keys() {

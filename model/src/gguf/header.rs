@@ -15,7 +15,7 @@ const LEAST_TENSOR: usize = 32;
 
 /// A parsed file, borrowing from its bytes.
 #[derive(Debug)]
-pub(super) struct Gguf<'a> {
+pub(super) struct GgufFile<'a> {
     pub metadata: Metadata<'a>,
     pub tensors: BTreeMap<&'a str, Stored<'a>>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Stored<'a> {
     pub data: &'a [u8],
 }
 
-impl<'a> Gguf<'a> {
+impl<'a> GgufFile<'a> {
     /// # Errors
     /// The error describes what is wrong with the file. The caller adds the file's name.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, GgufError> {
@@ -54,7 +54,7 @@ impl<'a> Gguf<'a> {
         }
         let mut entries = Vec::new();
         for _ in 0..tensors {
-            entries.push(Entry::parse(&mut cursor)?);
+            entries.push(TensorInfo::parse(&mut cursor)?);
         }
         let data = data_section(bytes, cursor.position(), alignment(&metadata)?);
         Ok(Self { metadata, tensors: locate(entries, data)? })
@@ -96,7 +96,7 @@ fn data_section(bytes: &[u8], header: usize, alignment: usize) -> &[u8] {
 }
 
 /// A tensor's entry in the header.
-struct Entry<'a> {
+struct TensorInfo<'a> {
     name: &'a str,
     shape: Vec<usize>,
     quant: Quant,
@@ -105,7 +105,7 @@ struct Entry<'a> {
     size: u64,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> TensorInfo<'a> {
     fn parse(cursor: &mut Cursor<'a>) -> Result<Self, GgufError> {
         let name = cursor.string("a tensor name")?;
         let damaged = |problem: String| GgufError::Damaged(format!("tensor {name} has {problem}"));
@@ -140,7 +140,7 @@ impl<'a> Entry<'a> {
 }
 
 /// The bytes of each tensor. Tensors lie inside the data section and never overlap.
-fn locate<'a>(mut entries: Vec<Entry<'a>>, data: &'a [u8]) -> Result<BTreeMap<&'a str, Stored<'a>>, GgufError> {
+fn locate<'a>(mut entries: Vec<TensorInfo<'a>>, data: &'a [u8]) -> Result<BTreeMap<&'a str, Stored<'a>>, GgufError> {
     entries.sort_by_key(|e| e.offset);
     let mut free = 0;
     let mut last = "";

@@ -21,8 +21,8 @@ use crate::config::ModelConfig;
 use crate::durable::{write_directory, write_file};
 use crate::error::{GgufError, ModelError};
 use crate::tokens::TextTokenizer;
-use crate::weights::{SaveDtype, ShardLimit, Tensor, write_sharded};
-use header::Gguf;
+use crate::weights::{OutputTensor, SaveDtype, ShardLimit, write_sharded};
+use header::GgufFile;
 use memmap2::Mmap;
 use shapes::Shapes;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ pub struct Imported {
 pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, ModelError> {
     let first = map(file)?;
     let blame = |problem: GgufError| ModelError::gguf(file, problem);
-    let head = Gguf::parse(&first).map_err(blame)?;
+    let head = GgufFile::parse(&first).map_err(blame)?;
     let paths = match split::part_position(&head.metadata).map_err(blame)? {
         Some(position) => split::parts(file, position).map_err(blame)?,
         None => Vec::new(),
@@ -76,8 +76,10 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
         for (name, bytes) in &side_files {
             write_file(&temporary.join(name), |out| Ok(out.write_all(bytes)?))?;
         }
-        let tensors: Vec<Tensor> =
-            planned.iter().map(|p| Tensor { name: p.name.clone(), shape: &p.shape, values: Box::new(p) }).collect();
+        let tensors: Vec<OutputTensor> = planned
+            .iter()
+            .map(|p| OutputTensor { name: p.name.clone(), shape: &p.shape, values: Box::new(p) })
+            .collect();
         write_sharded(temporary, &tensors, dtype, ShardLimit::default()).map_err(|e| match e {
             // Values that cannot be written are the fault of the file they come from.
             ModelError::Weights { problem, .. } => ModelError::weights(file, problem),
@@ -87,8 +89,8 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
     Ok(Imported { parts: parts.len().max(1), ..summary(&gguf, &shapes, &planned).map_err(blame)? })
 }
 
-fn part((bytes, path): &(Mmap, PathBuf)) -> Result<Gguf<'_>, ModelError> {
-    Gguf::parse(bytes).map_err(|problem| ModelError::gguf(path, problem))
+fn part((bytes, path): &(Mmap, PathBuf)) -> Result<GgufFile<'_>, ModelError> {
+    GgufFile::parse(bytes).map_err(|problem| ModelError::gguf(path, problem))
 }
 
 fn map(file: &Path) -> Result<Mmap, ModelError> {
@@ -103,7 +105,7 @@ fn map(file: &Path) -> Result<Mmap, ModelError> {
 }
 
 /// The JSON files beside the weights, by name.
-fn side_files(gguf: &Gguf, shapes: &Shapes, dtype: SaveDtype) -> Result<BTreeMap<String, Vec<u8>>, GgufError> {
+fn side_files(gguf: &GgufFile, shapes: &Shapes, dtype: SaveDtype) -> Result<BTreeMap<String, Vec<u8>>, GgufError> {
     let t = tokenizer::rebuild(&gguf.metadata, shapes.vocabulary, shapes.positions)?;
     let files = [
         ("config.json", shapes.config(dtype, t.bos, t.eos, t.pad)),
@@ -126,7 +128,7 @@ fn verify(files: &BTreeMap<String, Vec<u8>>) -> Result<(), ModelError> {
     }
 }
 
-fn summary(gguf: &Gguf, shapes: &Shapes, planned: &[Planned]) -> Result<Imported, GgufError> {
+fn summary(gguf: &GgufFile, shapes: &Shapes, planned: &[Planned]) -> Result<Imported, GgufError> {
     let m = &gguf.metadata;
     let mut types = BTreeMap::new();
     for tensor in gguf.tensors.values() {

@@ -1,6 +1,6 @@
 //! Translates rope scaling from the GGUF metadata, or Llama 3's tensor of frequency factors, into config.json's form.
 
-use super::header::Gguf;
+use super::header::GgufFile;
 use crate::config::RopeScaling;
 use crate::error::GgufError;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ fn other_model(what: String) -> GgufError {
 ///
 /// # Errors
 /// Names the key or tensor whose scaling config.json cannot express.
-pub(super) fn scaling(gguf: &Gguf, name: &str, head_dim: usize, theta: f64) -> Result<Option<Value>, GgufError> {
+pub(super) fn scaling(gguf: &GgufFile, name: &str, head_dim: usize, theta: f64) -> Result<Option<Value>, GgufError> {
     let m = &gguf.metadata;
     let prefix = format!("{name}.rope.scal");
     let known = ["type", "factor", "original_context_length", "finetuned"];
@@ -43,7 +43,7 @@ pub(super) fn scaling(gguf: &Gguf, name: &str, head_dim: usize, theta: f64) -> R
 }
 
 /// Finds the factor from the stored divisors and checks that it explains all of them.
-fn llama3(gguf: &Gguf, head_dim: usize, theta: f64) -> Result<Value, GgufError> {
+fn llama3(gguf: &GgufFile, head_dim: usize, theta: f64) -> Result<Value, GgufError> {
     let pairs = head_dim / 2;
     let mut divisors = vec![0.0; pairs];
     match gguf.tensors.get(FACTORS) {

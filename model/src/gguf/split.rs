@@ -1,7 +1,7 @@
 //! Models split over several GGUF files (`split.count`).
 //! All parts are read as one file, or the error names the missing ones and how to merge them.
 
-use super::header::Gguf;
+use super::header::GgufFile;
 use super::value::Metadata;
 use crate::error::GgufError;
 use std::path::{Path, PathBuf};
@@ -55,9 +55,9 @@ pub(super) fn parts(file: &Path, (number, count): (usize, usize)) -> Result<Vec<
 ///
 /// # Errors
 /// The parts do not belong together.
-pub(super) fn join(parts: Vec<Gguf<'_>>) -> Result<Gguf<'_>, GgufError> {
+pub(super) fn join(parts: Vec<GgufFile<'_>>) -> Result<GgufFile<'_>, GgufError> {
     let count = parts.len();
-    let mut joined: Option<Gguf> = None;
+    let mut joined: Option<GgufFile> = None;
     for (i, part) in parts.into_iter().enumerate() {
         if part_position(&part.metadata)? != Some((i + 1, count)) {
             let n = i + 1;

@@ -1,7 +1,7 @@
 //! Which GGUF tensor becomes which Hugging Face tensor, and its values row by row.
 //! Nothing is dequantised before it is written.
 
-use super::header::{Gguf, Stored};
+use super::header::{GgufFile, Stored};
 use super::rope;
 use super::shapes::Shapes;
 use crate::durable::WriteError;
@@ -39,7 +39,7 @@ fn tensor_spec(gguf: impl Into<String>, hub: impl Into<String>, shape: &[usize])
 ///
 /// # Errors
 /// Names the tensors that are missing, misshapen or unknown.
-pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planned<'a>>, GgufError> {
+pub(super) fn plan<'a>(gguf: &'a GgufFile<'a>, shapes: &Shapes) -> Result<Vec<Planned<'a>>, GgufError> {
     let mut list =
         vec![tensor_spec("token_embd.weight", "model.embed_tokens.weight", &[shapes.vocabulary, shapes.hidden])];
     for layer in 0..shapes.layers {

@@ -18,5 +18,5 @@ pub use raw::RawTensor;
 pub use read::{load_buffers, load_model, load_safetensors};
 pub use shards::{Shard, sharded_digest, shards};
 pub use stored::StoredWeights;
+pub(crate) use write::{OutputTensor, ShardLimit, Values, write_model, write_sharded};
 pub use write::{SaveDtype, save_buffers, save_safetensors};
-pub(crate) use write::{ShardLimit, Tensor, Values, write_model, write_sharded};

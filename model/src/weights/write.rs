@@ -126,14 +126,14 @@ pub(crate) fn write_model(
     limit: ShardLimit,
 ) -> Result<(), ModelError> {
     check_length(dir, layout, flat)?;
-    let tensors: Vec<Tensor> = layout.entries().iter().map(|e| tensor("", e, flat)).collect();
+    let tensors: Vec<OutputTensor> = layout.entries().iter().map(|e| tensor("", e, flat)).collect();
     write_sharded(dir, &tensors, dtype, limit)
 }
 
 /// As [`write_model`], from tensors whose values may be made while they are written.
 pub(crate) fn write_sharded(
     dir: &Path,
-    tensors: &[Tensor],
+    tensors: &[OutputTensor],
     dtype: SaveDtype,
     limit: ShardLimit,
 ) -> Result<(), ModelError> {
@@ -154,13 +154,13 @@ pub(crate) fn write_sharded(
 }
 
 /// A tensor to write.
-pub(crate) struct Tensor<'a> {
+pub(crate) struct OutputTensor<'a> {
     pub name: String,
     pub shape: &'a [usize],
     pub values: Box<dyn Values + 'a>,
 }
 
-impl Tensor<'_> {
+impl OutputTensor<'_> {
     fn bytes(&self, dtype: SaveDtype) -> usize {
         self.shape.iter().product::<usize>() * dtype.size()
     }
@@ -178,9 +178,9 @@ impl Values for &[f32] {
     }
 }
 
-fn tensor<'a>(prefix: &str, entry: &'a Entry, flat: &'a [f32]) -> Tensor<'a> {
+fn tensor<'a>(prefix: &str, entry: &'a Entry, flat: &'a [f32]) -> OutputTensor<'a> {
     let values = Box::new(&flat[entry.range.clone()]);
-    Tensor { name: format!("{prefix}{}", entry.name), shape: &entry.shape, values }
+    OutputTensor { name: format!("{prefix}{}", entry.name), shape: &entry.shape, values }
 }
 
 fn check_length(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelError> {
@@ -198,7 +198,7 @@ fn check_length(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelE
 }
 
 /// Consecutive runs of tensors whose data stays within the limit (a larger tensor stands alone).
-fn split<'t, 'a>(tensors: &'t [Tensor<'a>], dtype: SaveDtype, limit: ShardLimit) -> Vec<&'t [Tensor<'a>]> {
+fn split<'t, 'a>(tensors: &'t [OutputTensor<'a>], dtype: SaveDtype, limit: ShardLimit) -> Vec<&'t [OutputTensor<'a>]> {
     let mut shards = Vec::new();
     let mut start = 0;
     let mut bytes = 0;
@@ -215,7 +215,7 @@ fn split<'t, 'a>(tensors: &'t [Tensor<'a>], dtype: SaveDtype, limit: ShardLimit)
     shards
 }
 
-fn write_tensors(path: &Path, tensors: &[Tensor], dtype: SaveDtype) -> Result<(), ModelError> {
+fn write_tensors(path: &Path, tensors: &[OutputTensor], dtype: SaveDtype) -> Result<(), ModelError> {
     let header = header(path, tensors, dtype)?;
     write_file(path, |out| {
         out.write_all(&(header.len() as u64).to_le_bytes())?;
@@ -235,7 +235,7 @@ fn write_tensors(path: &Path, tensors: &[Tensor], dtype: SaveDtype) -> Result<()
 }
 
 /// The JSON header, padded with spaces so that the data starts at a multiple of 8.
-fn header(path: &Path, tensors: &[Tensor], dtype: SaveDtype) -> Result<Vec<u8>, ModelError> {
+fn header(path: &Path, tensors: &[OutputTensor], dtype: SaveDtype) -> Result<Vec<u8>, ModelError> {
     let wrong = |e: &dyn std::fmt::Display| ModelError::weights(path, e.to_string());
     let mut offset = 0;
     let mut infos = Vec::with_capacity(tensors.len());

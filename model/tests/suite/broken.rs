@@ -111,10 +111,10 @@ fn weights() -> Vec<(String, Vec<u8>, &'static str)> {
 }
 
 /// A change to a config.json.
-type Change = fn(&mut Value);
+type ConfigEdit = fn(&mut Value);
 
 /// (family, change to its config.json, expected error text).
-fn configs() -> Vec<(&'static str, Change, &'static str)> {
+fn configs() -> Vec<(&'static str, ConfigEdit, &'static str)> {
     vec![
         ("qwen2_text", |c| c["hidden_size"] = json!(0), "`hidden_size` is 0"),
         ("qwen2_text", |c| c["hidden_size"] = json!(-48), "`hidden_size` is -48"),

@@ -38,7 +38,7 @@ pub fn spans(packs: &[PackRows], n: usize, causal: bool, device: &Device) -> Res
 }
 
 /// Sizes of a call: rows, query heads, kv heads, elements of a head.
-struct Shape {
+struct AttentionShape {
     n: usize,
     heads: usize,
     kv_heads: usize,
@@ -46,7 +46,7 @@ struct Shape {
     dtype: DType,
 }
 
-impl Shape {
+impl AttentionShape {
     fn of(q: &Tensor, k: &Tensor) -> Result<Self> {
         let (n, heads, size) = q.dims3()?;
         let kv_heads = k.dim(1)?;
@@ -84,11 +84,11 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, spans: &Tensor, scale: f64) ->
     let q = &q.contiguous()?;
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
-    Ok(forward(&Shape::of(q, k)?, [q, k, v], spans, scale)?.0)
+    Ok(forward(&AttentionShape::of(q, k)?, [q, k, v], spans, scale)?.0)
 }
 
 /// The mixed values and log Σ exp(score) of each head and row.
-fn forward(shape: &Shape, [q, k, v]: [&Tensor; 3], spans: &Tensor, scale: f64) -> Result<(Tensor, Tensor)> {
+fn forward(shape: &AttentionShape, [q, k, v]: [&Tensor; 3], spans: &Tensor, scale: f64) -> Result<(Tensor, Tensor)> {
     let t = shape.dtype;
     let inputs = [
         input(q, t, shape.queries()),
@@ -117,7 +117,7 @@ pub fn attend_backward(
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
     let d_out = &d_out.contiguous()?;
-    let shape = Shape::of(q, k)?;
+    let shape = AttentionShape::of(q, k)?;
     let t = shape.dtype;
     let f32 = DType::F32;
     let n = shape.n;

@@ -2,7 +2,7 @@
 //! For `examples/gpu_kernels.rs`.
 
 use super::super::ops;
-use super::super::rows::{PackIndex, Rows};
+use super::super::rows::{DeviceRows, PackIndex};
 use super::without;
 use crate::error::EngineError;
 use crate::kernels::packs::{PackRows, Run};
@@ -168,6 +168,6 @@ impl Bench {
 
     fn index(&self, packs: &[PackRows], s: &Shape, causal: bool) -> Result<PackIndex, EngineError> {
         let table = vec![0.0; s.rows * s.head / 2];
-        Ok(Rows::new(packs, &table, &table, s.rows, s.heads, causal, &self.device)?.index)
+        Ok(DeviceRows::new(packs, &table, &table, s.rows, s.heads, causal, &self.device)?.index)
     }
 }

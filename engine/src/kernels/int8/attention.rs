@@ -3,7 +3,7 @@
 //! Keys and values are centred first, because their mean is often larger than what tells them apart.
 //! The softmax ignores the keys' mean, and the values' is added back.
 
-use super::quantise::{Basis, Columns, Rows};
+use super::quantise::{Basis, Columns, QuantisedRows};
 use super::{HEIGHT, product};
 use crate::kernels::attention::Heads;
 use crate::kernels::buffer::Buffer;
@@ -21,7 +21,7 @@ const TILE: usize = 4 * HEIGHT;
 struct Scratch {
     keys: Columns,
     values: Columns,
-    rows: Rows,
+    rows: QuantisedRows,
     floats: Buffer,
 }
 

@@ -13,16 +13,16 @@ pub use quantise::{Basis, Columns};
 
 use super::gemm::Init;
 use super::micro::NR;
-use super::micro::int8::{BLOCK, HEIGHT, Kernel, Tiles, WIDTH, kernels};
+use super::micro::int8::{BLOCK, HEIGHT, Int8Kernel, Int8Tiles, WIDTH, kernels};
 use super::threads::share_rows;
-use quantise::Rows;
+use quantise::QuantisedRows;
 use std::cell::RefCell;
 
 /// Bytes of the rows that are quantised at once. They stay in the second cache while the columns pass.
 const CACHED: usize = 160 << 10;
 
 thread_local! {
-    static ROWS: RefCell<Rows> = RefCell::default();
+    static ROWS: RefCell<QuantisedRows> = RefCell::default();
 }
 
 /// Name of the 8-bit kernel in use, such as `avx2`, `avx512-vnni` or `neon-dotprod`.
@@ -46,11 +46,11 @@ pub fn linear(m: usize, k: usize, x: &[f32], weights: &Columns, y: &mut [f32], i
 }
 
 /// C (rows `ldc` apart) = init + A · B.
-fn product(a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
+fn product(a: &QuantisedRows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
     kernels().take(1).for_each(|(_, kernel)| product_by(kernel, a, b, c, ldc, init));
 }
 
-fn product_by(kernel: Kernel, a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
+fn product_by(kernel: Int8Kernel, a: &QuantisedRows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
     let m = a.m;
     let n = b.n;
     let blocks = a.blocks;
@@ -69,7 +69,7 @@ fn product_by(kernel: Kernel, a: &Rows, b: &Columns, c: &mut [f32], ldc: usize, 
             let a = a.data[first * blocks..].as_ptr();
             // SAFETY: both operands are padded to whole tiles.
             // C is the buffer, or its whole tiles, which the assertion bounds.
-            unsafe { kernel(&Tiles { count, blocks, a, b, scales, c, ldc, start, start_ld }) }
+            unsafe { kernel(&Int8Tiles { count, blocks, a, b, scales, c, ldc, start, start_ld }) }
         };
         let whole = if columns == WIDTH { m / HEIGHT } else { 0 };
         if whole > 0 {

@@ -19,7 +19,7 @@ const FLOOR: f32 = 1e-30;
 /// 1.5 · 2²³: a sum with it is rounded to an integer, which its low bits hold.
 const ROUNDER: f32 = 12_582_912.0;
 
-type Block = [[f32; LANES]; BLOCK / LANES];
+type FloatBlock = [[f32; LANES]; BLOCK / LANES];
 
 /// The basis in which blocks are quantised. Both operands of a product must have the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Basis {
 
 simd! {
     /// The transform without its factor of 1 / √64.
-    fn hadamard(x: &[Block], out: &mut [Block]) {
+    fn hadamard(x: &[FloatBlock], out: &mut [FloatBlock]) {
         let sign = |bit: usize| if bit == 0 { 1.0 } else { -1.0 };
         for (x, out) in x.iter().zip(out) {
             let mut y = [Lanes::splat(0.0); BLOCK / LANES];
@@ -55,14 +55,14 @@ simd! {
 }
 
 /// The blocks of `x` in `basis`, the last filled up with zeros.
-fn blocks<'a>(x: &'a [f32], basis: Basis, scratch: &'a mut Vec<Block>) -> &'a [Block] {
+fn blocks<'a>(x: &'a [f32], basis: Basis, scratch: &'a mut Vec<FloatBlock>) -> &'a [FloatBlock] {
     let whole = x.as_chunks().0.as_chunks().0;
     let n = x.len().div_ceil(BLOCK);
     if basis == Basis::Plain && whole.len() == n {
         return whole;
     }
-    scratch.resize(n, Block::default());
-    let mut last = [Block::default()];
+    scratch.resize(n, FloatBlock::default());
+    let mut last = [FloatBlock::default()];
     let rest = &x[whole.len() * BLOCK..];
     last[0].as_flattened_mut()[..rest.len()].copy_from_slice(rest);
     let (first, second) = scratch.split_at_mut(whole.len());
@@ -74,7 +74,7 @@ fn blocks<'a>(x: &'a [f32], basis: Basis, scratch: &'a mut Vec<Block>) -> &'a [B
 
 /// The scale of a block. Not finite if a value is not, so neither is any product with it.
 #[inline(always)]
-fn scale_of<const COLUMN: bool>(block: &Block) -> f32 {
+fn scale_of<const COLUMN: bool>(block: &FloatBlock) -> f32 {
     let mut squares = Lanes::splat(FLOOR);
     let mut peak = Lanes::splat(0.0);
     for x in block {
@@ -98,7 +98,7 @@ fn scale_of<const COLUMN: bool>(block: &Block) -> f32 {
 
 /// The nearest multiples of `scale`, plus `offset`.
 #[inline(always)]
-fn round(block: &Block, scale: f32, offset: u8, out: &mut [u8; BLOCK]) {
+fn round(block: &FloatBlock, scale: f32, offset: u8, out: &mut [u8; BLOCK]) {
     let inverse = Lanes::splat(1.0 / scale);
     let rounder = Lanes::splat(ROUNDER + f32::from(offset));
     for (out, x) in out.as_chunks_mut().0.iter_mut().zip(block.as_chunks::<4>().0) {
@@ -112,14 +112,14 @@ fn round(block: &Block, scale: f32, offset: u8, out: &mut [u8; BLOCK]) {
 
 /// The left operand: a scale for each block of each row.
 #[derive(Default)]
-pub struct Rows {
+pub struct QuantisedRows {
     pub(super) m: usize,
     pub(super) blocks: usize,
     pub(super) data: Vec<RowBlock>,
-    scratch: Vec<Block>,
+    scratch: Vec<FloatBlock>,
 }
 
-impl Rows {
+impl QuantisedRows {
     /// Makes room for `m` rows of `k` elements, each of which must then be set.
     pub fn reset(&mut self, m: usize, k: usize) {
         self.m = m;
@@ -136,7 +136,7 @@ impl Rows {
 }
 
 simd! {
-    fn set_row(tile: &mut [RowBlock], i: usize, x: &[Block], factor: f32) {
+    fn set_row(tile: &mut [RowBlock], i: usize, x: &[FloatBlock], factor: f32) {
         // Two loops, so that no block waits for its scale.
         for (to, block) in tile.iter_mut().zip(x) {
             to.scales[i] = scale_of::<false>(block);
@@ -155,7 +155,7 @@ pub struct Columns {
     pub(super) blocks: usize,
     pub(super) data: Vec<ColumnBlock>,
     pub(super) scales: Vec<f32>,
-    scratch: Vec<Block>,
+    scratch: Vec<FloatBlock>,
 }
 
 impl Columns {
@@ -183,7 +183,7 @@ impl Columns {
 }
 
 simd! {
-    fn set_column(panel: &mut [ColumnBlock], j: usize, x: &[Block]) -> f32 {
+    fn set_column(panel: &mut [ColumnBlock], j: usize, x: &[FloatBlock]) -> f32 {
         let mut scale = 0.0;
         for block in x {
             let own = scale_of::<true>(block);

@@ -37,11 +37,11 @@ fn extreme_vectors(k: usize) -> Vec<f32> {
 }
 
 /// Panics unless `kernel` gives the bits of the portable one, whose sums cannot overflow.
-pub fn assert_exact(name: &str, kernel: Kernel) {
+pub fn assert_exact(name: &str, kernel: Int8Kernel) {
     let (_, portable) = kernels().last().unwrap();
     for (k, basis) in [7, 64, 200].into_iter().flat_map(|k| [(k, Basis::Plain), (k, Basis::Hadamard)]) {
         let x = extreme_vectors(k);
-        let mut a = Rows::default();
+        let mut a = QuantisedRows::default();
         let n = x.len() / k;
         let b = columns(&x, k, basis);
         a.reset(n, k);
@@ -93,7 +93,7 @@ fn a_value_that_is_not_finite_shows_in_the_result() {
     for (bad, at) in [f32::NAN, f32::INFINITY].into_iter().flat_map(|bad| [0, 2, 69].map(|at| (bad, at))) {
         let sound = noise(70, 7);
         let mut broken = noise(70, 7);
-        let mut a = Rows::default();
+        let mut a = QuantisedRows::default();
         broken[at] = bad;
         for (x, w) in [(&sound, &broken), (&broken, &sound)] {
             let mut y = [0.0];

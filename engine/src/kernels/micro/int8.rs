@@ -34,7 +34,7 @@ pub struct ColumnBlock {
 
 /// Tiles below one another: C = start + scale of the column · Σ scale of the block · integer sum of the block.
 #[derive(Clone, Copy)]
-pub struct Tiles {
+pub struct Int8Tiles {
     pub count: usize,
     pub blocks: usize,
     /// The blocks of one tile after another.
@@ -64,7 +64,7 @@ pub(super) trait Integers: Copy {
 
 /// Computes the tiles, W registers of each row at a time.
 #[inline(always)]
-pub(super) unsafe fn all<I: Integers, const W: usize>(t: &Tiles) {
+pub(super) unsafe fn all<I: Integers, const W: usize>(t: &Int8Tiles) {
     for j in (0..WIDTH).step_by(W * I::LANES) {
         for at in 0..t.count {
             // SAFETY: see `tiles`.
@@ -134,7 +134,7 @@ unsafe fn block_sums<I: Integers, const W: usize>(
 }
 
 /// The definition of the tiles, for any processor.
-pub(super) unsafe fn portable(t: &Tiles) {
+pub(super) unsafe fn portable(t: &Int8Tiles) {
     for (row, j) in (0..t.count * HEIGHT).flat_map(|row| (0..WIDTH).map(move |j| (row, j))) {
         // SAFETY: see `tiles`.
         unsafe {
@@ -156,10 +156,10 @@ pub(super) unsafe fn portable(t: &Tiles) {
 /// # Safety
 /// A, B, the scales, the start and C hold `count` whole tiles, whose values are within the limits of
 /// `kernels/int8/quantise.rs`.
-pub type Kernel = unsafe fn(&Tiles);
+pub type Int8Kernel = unsafe fn(&Int8Tiles);
 
 /// The kernels that this CPU can run with their names, fastest first.
-pub fn kernels() -> impl Iterator<Item = (&'static str, Kernel)> {
+pub fn kernels() -> impl Iterator<Item = (&'static str, Int8Kernel)> {
     let usable = super::integer_kernels().into_iter().filter_map(|(name, can, kernel)| can.then_some((name, kernel)));
-    usable.chain([("portable", portable as Kernel)])
+    usable.chain([("portable", portable as Int8Kernel)])
 }

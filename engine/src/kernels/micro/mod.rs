@@ -40,8 +40,8 @@ pub type Square = [[f32; NR]; NR];
 pub struct Tiles<T> {
     pub count: usize,
     pub k: usize,
-    pub a: Rows,
-    /// If not null, it receives the rows of A side by side, as [`Rows::side_by_side`] reads them.
+    pub a: TileRows,
+    /// If not null, it receives the rows of A side by side, as [`TileRows::side_by_side`] reads them.
     /// Only for tiles of full size.
     pub copy: *mut f32,
     /// Panels `stride` apart.
@@ -57,14 +57,14 @@ pub struct Tiles<T> {
 /// Rows of A: element (i, k) of a tile at `i * rs + k * cs`, one of the two being 1; `tile` elements from one tile to
 /// the next.
 #[derive(Clone, Copy)]
-pub struct Rows {
+pub struct TileRows {
     pub data: *const f32,
     pub rs: usize,
     pub cs: usize,
     pub tile: usize,
 }
 
-impl Rows {
+impl TileRows {
     /// Tiles of `height` rows, each one stream of `height` elements a k.
     pub fn side_by_side(data: *const f32, height: usize, k: usize) -> Self {
         Self { data, rs: 1, cs: height, tile: height * k }

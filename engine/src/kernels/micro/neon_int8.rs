@@ -1,6 +1,6 @@
 //! 8-bit tiles on NEON, with the dot product of Armv8.2 where the CPU has it.
 
-use super::int8::{Integers, Kernel, Tiles, all};
+use super::int8::{Int8Kernel, Int8Tiles, Integers, all};
 use crate::kernels::isa::{Isa, isa};
 use std::arch::aarch64::*;
 use std::arch::{asm, is_aarch64_feature_detected};
@@ -58,18 +58,18 @@ impl<const DOT: bool> Integers for Words<DOT> {
 }
 
 #[target_feature(enable = "dotprod")]
-unsafe fn with_dot(t: &Tiles) {
-    // SAFETY: see `Kernel`.
+unsafe fn with_dot(t: &Int8Tiles) {
+    // SAFETY: see `Int8Kernel`.
     unsafe { all::<Words<true>, 4>(t) }
 }
 
-unsafe fn plain(t: &Tiles) {
-    // SAFETY: see `Kernel`.
+unsafe fn plain(t: &Int8Tiles) {
+    // SAFETY: see `Int8Kernel`.
     unsafe { all::<Words<false>, 4>(t) }
 }
 
 /// Each kernel's name and whether this CPU can run it, fastest first.
-pub fn integer_kernels() -> [(&'static str, bool, Kernel); 2] {
+pub fn integer_kernels() -> [(&'static str, bool, Int8Kernel); 2] {
     let neon = isa() == Isa::Neon;
     [("neon-dotprod", neon && is_aarch64_feature_detected!("dotprod"), with_dot), ("neon", neon, plain)]
 }

@@ -1,7 +1,7 @@
 //! 8-bit tiles on AVX2 and AVX-512. With VNNI a lane sums a block in 32 bits.
 //! Without, it sums the block's two halves in 16 bits each, which may wrap on the way but end in range.
 
-use super::int8::{Integers, Kernel, OFFSET, Tiles, all};
+use super::int8::{Int8Kernel, Int8Tiles, Integers, OFFSET, all};
 use crate::kernels::isa::{Isa, isa};
 use std::arch::asm;
 use std::arch::x86_64::*;
@@ -71,8 +71,8 @@ integers! {
 macro_rules! kernel {
     ($integers:ty, $features:literal) => {{
         #[target_feature(enable = $features)]
-        unsafe fn tiles(t: &Tiles) {
-            // SAFETY: see `Kernel`.
+        unsafe fn tiles(t: &Int8Tiles) {
+            // SAFETY: see `Int8Kernel`.
             unsafe { all::<$integers, 2>(t) }
         }
         tiles
@@ -80,7 +80,7 @@ macro_rules! kernel {
 }
 
 /// Each kernel's name and whether this CPU can run it, fastest first.
-pub fn integer_kernels() -> [(&'static str, bool, Kernel); 4] {
+pub fn integer_kernels() -> [(&'static str, bool, Int8Kernel); 4] {
     let wide = isa() == Isa::Avx512;
     let narrow = isa() != Isa::Baseline;
     let wide_vnni = is_x86_feature_detected!("avx512vnni");

@@ -1,7 +1,7 @@
 //! The tiles of AVX-512 against the portable ones, on any processor with AVX2.
 
 use super::*;
-use crate::kernels::micro::{Fetch, Rows};
+use crate::kernels::micro::{Fetch, TileRows};
 
 /// Two registers of AVX2 in place of one of AVX-512, so that its tiles are tested where the processor has none.
 #[derive(Clone, Copy)]
@@ -41,9 +41,9 @@ fn agrees<const M: usize, const W: usize, const A: u8>(k: usize) {
     let b: Vec<f32> = (7..7 + W * (k + 1) * NR).map(number).collect();
     let bias: Vec<f32> = (3..3 + W * NR).map(number).collect();
     let a = match A {
-        SIDE_BY_SIDE => Rows::side_by_side(a.as_ptr(), M, k),
-        BY_COLUMNS => Rows { data: a.as_ptr(), rs: 1, cs: COUNT * M + 1, tile: M },
-        _ => Rows { data: a.as_ptr(), rs: k + 2, cs: 1, tile: M * (k + 2) },
+        SIDE_BY_SIDE => TileRows::side_by_side(a.as_ptr(), M, k),
+        BY_COLUMNS => TileRows { data: a.as_ptr(), rs: 1, cs: COUNT * M + 1, tile: M },
+        _ => TileRows { data: a.as_ptr(), rs: k + 2, cs: 1, tile: M * (k + 2) },
     };
     for (keep, bias) in [(false, std::ptr::null()), (true, std::ptr::null()), (false, bias.as_ptr())] {
         let mut c = [0, 1].map(|_| (vec![0.25f32; COUNT * M * (W * NR + 1)], vec![0f32; COUNT * M * k]));
