@@ -214,14 +214,14 @@ impl FromStr for Devices {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::of_rank(text, local_rank())
+        Self::parse_for_rank(text, local_rank())
     }
 }
 
 impl Devices {
     /// Parses `text` for rank `local` of a machine.
     /// With `cuda+cuda`, rank 0 has GPUs 0 and 1, rank 1 has 2 and 3, and so on.
-    fn of_rank(text: &str, local: usize) -> Result<Self, String> {
+    fn parse_for_rank(text: &str, local: usize) -> Result<Self, String> {
         let first = local.saturating_mul(text.split('+').count());
         let one = |(i, name): (usize, &str)| match name {
             "cuda" => Ok(Device::Cuda(first.saturating_add(i))),
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn each_rank_of_a_machine_has_its_own_gpus() {
-        let of = |text| Devices::of_rank(text, 2).unwrap().to_string();
+        let of = |text| Devices::parse_for_rank(text, 2).unwrap().to_string();
         assert_eq!(["cuda", "cuda+cuda", "cuda:0", "cpu"].map(of), ["cuda:2", "cuda:4+cuda:5", "cuda:0", "cpu"]);
     }
 

@@ -97,7 +97,7 @@ impl Shards {
     const MOST: usize = 24;
 
     /// For a model of this hidden width whose matrices have `weights` elements.
-    pub fn of(rows: usize, threads: usize, hidden: usize, weights: usize) -> Self {
+    pub fn new(rows: usize, threads: usize, hidden: usize, weights: usize) -> Self {
         // So many at once that no thread is left over where that can be.
         let abreast =
             if hidden < Self::WIDE { threads } else { threads / threads.div_ceil((rows / Self::LEAST).max(1)) };
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn few_rows_of_a_wide_model_share_its_weights_and_many_of_a_small_one_take_turns() {
         let of = |rows, threads, hidden, weights| {
-            let Shards { rows, inner } = Shards::of(rows, threads, hidden, weights);
+            let Shards { rows, inner } = Shards::new(rows, threads, hidden, weights);
             (rows, inner)
         };
         assert_eq!([1, 8, 64, 512].map(|rows| of(rows, 32, 3584, 7 << 30)), [(1, 32), (8, 32), (8, 4), (16, 1)]);

@@ -65,7 +65,7 @@ fn trained_projection<'a>(
     trainable: &[f32],
 ) -> Result<Vec<(&'a Entry, Vec<f32>)>, ModelError> {
     let Some((a, b, scale)) = parts.projector_adapter() else { return Ok(Vec::new()) };
-    let projection = Projection::of(&model.config, &model.layout)?;
+    let projection = Projection::find(&model.config, &model.layout)?;
     let stored = model.stored()?;
     let inside = format!("{}.", projection.module());
     let trained = |entry: &'a Entry| {
@@ -111,7 +111,7 @@ pub fn save_adapter(
     // The whole module, because PEFT's LoRA layers can change neither a bias nor Gemma 3's bare matrix.
     let in_python = |name: &str| format!("model.{}", name.trim_start_matches("model."));
     for (entry, trained) in trained_projection(model, parts, trainable)? {
-        config["modules_to_save"] = json!([in_python(Projection::of(&model.config, &model.layout)?.module())]);
+        config["modules_to_save"] = json!([in_python(Projection::find(&model.config, &model.layout)?.module())]);
         tensors.push((format!("base_model.model.{}", in_python(&entry.name)), entry.shape.clone()));
         values.extend(trained);
     }
@@ -206,7 +206,8 @@ mod tests {
         let targets = vec!["v_proj".to_owned(), "down_proj".to_owned()];
         let lora = LoraSection { rank, alpha: 5.0, targets, ..LoraSection::default() };
         let freeze = freeze.iter().map(|s| s.to_string()).collect();
-        Partition::of(&model.config, &model.layout, &TrainSection { freeze, lora, ..TrainSection::default() }).unwrap()
+        Partition::from_config(&model.config, &model.layout, &TrainSection { freeze, lora, ..TrainSection::default() })
+            .unwrap()
     }
 
     #[test]

@@ -159,7 +159,7 @@ impl Checkpoint {
         let listed = listed.map_err(|e| ModelError::Json { file: LISTED.to_owned(), problem: e.to_string() })?;
         let config = ModelConfig { listed, ..ModelConfig::from_json(json)? };
         let processor = Processor::from_files(&side_files, &config)?;
-        let layout = Arc::new(Layout::of(&config));
+        let layout = Arc::new(Layout::from_config(&config));
         let mut notes = processor.tokenizer().notes().to_vec();
         let templates = ["chat_template.json", "chat_template.jinja"];
         if config.sees() && templates.iter().all(|name| side_files.contains_key(*name)) {

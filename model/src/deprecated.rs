@@ -1,7 +1,9 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
-use crate::{Entry, SaveDtype};
+use crate::{Entry, Family, Layout, ModelConfig, ModelError, Partition, Projection, SaveDtype};
+use quorum_core::config::TrainSection;
 use std::path::Path;
+use std::sync::Arc;
 
 pub mod rounding {
     use crate::rounding::retained_in_bf16;
@@ -25,5 +27,31 @@ pub mod weights {
 impl crate::StoredWeights {
     quorum_core::renamed! {
         fn place_of(self: &Self, entry: &Entry) -> Option<(&Path, usize, SaveDtype)> = Self::location_of;
+        fn of_shards(dir: &Path, stem: &str, layout: &Layout) -> Result<Self, ModelError> = Self::open_shards;
+    }
+}
+
+impl Family {
+    quorum_core::renamed! {
+        fn of(model_type: &str) -> Option<&'static Self> = Self::find;
+    }
+}
+
+impl Layout {
+    quorum_core::renamed! {
+        fn of(config: &ModelConfig) -> Self = Self::from_config;
+    }
+}
+
+impl Partition {
+    quorum_core::renamed! {
+        fn of(config: &ModelConfig, layout: &Arc<Layout>, train: &TrainSection) -> Result<Self, ModelError>
+            = Self::from_config;
+    }
+}
+
+impl<'a> Projection<'a> {
+    quorum_core::renamed! {
+        fn of(config: &ModelConfig, layout: &'a Layout) -> Result<Self, ModelError> = Self::find;
     }
 }

@@ -36,7 +36,7 @@ impl Layout {
     /// tied.
     ///
     /// The order makes the operands of fused GEMMs contiguous: q, k, v weights (then their biases), gate and up.
-    pub fn of(config: &ModelConfig) -> Self {
+    pub fn from_config(config: &ModelConfig) -> Self {
         if let Some(listed) = &config.listed {
             return Self::new(
                 listed.clone().into_iter().filter(|(name, _)| name != "lm_head.weight" || !config.tie_word_embeddings),

@@ -64,7 +64,7 @@ impl Partition {
     ///
     /// # Errors
     /// A model on which the settings leave nothing to learn.
-    pub fn of(config: &ModelConfig, layout: &Arc<Layout>, train: &TrainSection) -> Result<Self, ModelError> {
+    pub fn from_config(config: &ModelConfig, layout: &Arc<Layout>, train: &TrainSection) -> Result<Self, ModelError> {
         if train.lora.rank > 0 {
             return Self::with_adapters(config, layout, train);
         }

@@ -22,7 +22,7 @@ impl<'a> Projection<'a> {
     ///
     /// # Errors
     /// The model has none that is known.
-    pub fn of(config: &ModelConfig, layout: &'a Layout) -> Result<Self, ModelError> {
+    pub fn find(config: &ModelConfig, layout: &'a Layout) -> Result<Self, ModelError> {
         let weight = match config.vision.as_ref().and_then(|vision| vision.spec().projector.pop()) {
             Some(Step::Linear(last)) => last.weights.first().and_then(|weight| layout.get(&weight.name)),
             _ => layout.entries().iter().find(|e| e.name.ends_with(TRANSPOSED) || e.name.ends_with(LINEAR)),

@@ -81,7 +81,7 @@ pub struct CandleBackend {
 impl CandleBackend {
     /// Nothing frozen, on the CPU, computing in `dtype`.
     #[cfg(test)]
-    pub fn of_type(plan: &Plan, dtype: DType) -> Result<Self> {
+    pub fn with_dtype(plan: &Plan, dtype: DType) -> Result<Self> {
         let shard = Shard::new(plan, (0, 1), candle_core::Device::Cpu, dtype)?;
         let group = Group::new(Device::CandleCpu.into());
         Ok(Self { group, bf16: dtype == DType::BF16, shards: vec![shard] })
@@ -158,7 +158,7 @@ impl CandleBackend {
         let results = self.each(|shard, peer| {
             let mut grads = DeviceGrads::new(&shard.slices);
             let scores = shard.run(peer, host_params, call, |on_device, batch, policy, members, scores| {
-                let reach = DeviceReach::of(on_device.plan, batch, checkpointing);
+                let reach = DeviceReach::for_batch(on_device.plan, batch, checkpointing);
                 let passed = on_device.forward(batch, reach, &mut |_, _| Ok(()))?;
                 let predicting = on_device.predicting(batch, &passed.x)?;
                 let dlogp = on_device.share(|| {

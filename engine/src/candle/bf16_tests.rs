@@ -35,7 +35,7 @@ fn engine(s: &Subject, dtype: DType) -> Engine {
     let parts = Partition::full(s.checkpoint.layout.clone());
     let mut engine =
         Engine::loader_on(Device::CandleCpu, &s.checkpoint.config, parts, false, 1).unwrap().finish().unwrap();
-    engine.backend = crate::engine::Backend::Candle(Arc::new(CandleBackend::of_type(&engine.plan, dtype).unwrap()));
+    engine.backend = crate::engine::Backend::Candle(Arc::new(CandleBackend::with_dtype(&engine.plan, dtype).unwrap()));
     engine
 }
 

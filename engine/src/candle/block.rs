@@ -53,7 +53,7 @@ pub enum Keeping {
 
 impl Keeping {
     /// Keeps as much of a block's forward pass on x.
-    pub fn of(self, saved: Saved, x: &Tensor) -> BlockTape {
+    pub fn record(self, saved: Saved, x: &Tensor) -> BlockTape {
         match self {
             Self::Nothing => BlockTape::Nothing,
             Self::Input => BlockTape::Input(x.clone()),

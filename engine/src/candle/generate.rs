@@ -159,7 +159,7 @@ impl OnDevice<'_> {
         prompts: Vec<Vec<PromptKv>>,
         rows: &mut [Row],
     ) -> Result<()> {
-        let Some(mut grid) = Grid::of(rows) else { return Ok(()) };
+        let Some(mut grid) = Grid::fit(rows) else { return Ok(()) };
         let kv: Vec<&Vec<PromptKv>> = grid.groups.iter().map(|&g| &prompts[g]).collect();
         let limit = |r: &Row| job.groups[r.group].sampling.max_new_tokens as usize;
         // Counted once, whatever the number of shards.
@@ -200,7 +200,7 @@ impl OnDevice<'_> {
 
 impl Grid {
     /// The smallest grid that holds the unfinished rows; `None` if there are none.
-    fn of(rows: &[Row]) -> Option<Self> {
+    fn fit(rows: &[Row]) -> Option<Self> {
         let mut groups: Vec<(usize, Vec<usize>)> = Vec::new();
         for (i, row) in rows.iter().enumerate().filter(|(_, r)| r.finish.is_none()) {
             match groups.last_mut() {
@@ -216,7 +216,7 @@ impl Grid {
     /// Drops finished rows if that at least halves the grid, and returns whether it did.
     /// `None` if nothing is left to decode.
     fn shrink(&mut self, rows: &[Row], cache: &mut Cache) -> Result<Option<bool>> {
-        let Some(smaller) = Self::of(rows) else { return Ok(None) };
+        let Some(smaller) = Self::fit(rows) else { return Ok(None) };
         if smaller.row_indices.len() * 2 > self.row_indices.len() {
             return Ok(Some(false));
         }

@@ -27,7 +27,7 @@ impl DeviceReach {
     pub const NONE: Self = Self { from: usize::MAX, vision: false, keep: Keeping::Nothing };
 
     /// Computes the reach for a batch. With `checkpointing`, only the blocks' inputs are saved.
-    pub fn of(plan: &Plan, batch: &TokenBatch, checkpointing: bool) -> Self {
+    pub fn for_batch(plan: &Plan, batch: &TokenBatch, checkpointing: bool) -> Self {
         let nothing = HostGrads::new(&mut []);
         let vision = !batch.images.is_empty() && plan.vision.as_ref().is_some_and(|v| v.trained(&nothing));
         let lowest = plan.blocks.iter().position(|b| b.trained(&nothing)).unwrap_or(plan.blocks.len());
@@ -104,7 +104,7 @@ impl OnDevice<'_> {
         for (i, block) in plan.blocks.iter().enumerate() {
             let (y, saved) = self.weights.block(block, &x, &rows)?;
             watch(i, saved.projected())?;
-            tape.push(reach.block(i).of(saved, &x));
+            tape.push(reach.block(i).record(saved, &x));
             x = y;
             if let Some(deep) = tokens.get(i + 1) {
                 x = x.index_add(&image_rows, deep, 0)?;

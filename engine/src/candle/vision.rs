@@ -110,7 +110,7 @@ impl DeviceWeights<'_> {
         for (i, block) in v.blocks.iter().enumerate() {
             let rows = if v.config.full_attention_blocks.contains(&i) { &full } else { &windows };
             let (y, saved) = self.block(block, &x, rows)?;
-            tape.push(keep.of(saved, &x));
+            tape.push(keep.record(saved, &x));
             x = y;
             watch(Stage::Block, &x)?;
             for (_, projector) in v.deepstack.iter().filter(|(at, _)| *at == i) {

@@ -108,7 +108,7 @@ impl Block {
         grads: &mut Grads,
     ) -> Cow<'a, [f32]> {
         let Some(scale) = self.scales.get(i) else { return dx.into() };
-        if let Some(sum) = grads.of(scale) {
+        if let Some(sum) = grads.get_mut(scale) {
             let d = sum.len();
             dx.chunks_exact(d).zip(a.unscaled[i].chunks_exact(d)).for_each(|(dx, y)| add_products(dx, y, sum));
         }

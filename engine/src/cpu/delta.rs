@@ -253,10 +253,10 @@ impl DeltaNet {
                 d_dt_bias += dx[a];
             }
             for (param, d) in [(&self.a_log, d_a_log), (&self.dt_bias, d_dt_bias)] {
-                grads.of(param).into_iter().for_each(|sum| sum[h] += d);
+                grads.get_mut(param).into_iter().for_each(|sum| sum[h] += d);
             }
             let d_taps = head.convolution_backward(tree, &t, &mut d_qkv, dx, ld);
-            if let Some(sum) = grads.of(&self.conv) {
+            if let Some(sum) = grads.get_mut(&self.conv) {
                 self.tap_offsets(&head.columns).zip(d_taps).for_each(|(at, d)| sum[at] += d);
             }
         }

@@ -198,7 +198,7 @@ impl Plan {
 
     /// Adds the gradient of the embedding rows in use; rows of image tokens have none.
     fn embed_backward(&self, batch: &TokenBatch, grads: &mut Grads, dx: &[f32]) {
-        let Some(table) = grads.of(&self.embed) else { return };
+        let Some(table) = grads.get_mut(&self.embed) else { return };
         let d = self.hidden();
         let mut images = batch.image_rows.iter().copied().peekable();
         for (row, &id) in batch.ids.iter().enumerate() {
@@ -220,7 +220,7 @@ mod tests {
     fn reach(fixture: &str, train: &TrainSection, image: bool) -> (usize, bool) {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(fixture);
         let checkpoint = Checkpoint::open(&dir).unwrap();
-        let parts = Partition::of(&checkpoint.config, &checkpoint.layout, train).unwrap();
+        let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, train).unwrap();
         let plan = Plan::new(&checkpoint.config, &parts).unwrap();
         let picture = EncodedImage { grid: [1, 2, 2], patches: Vec::new().into() };
         let mut batch = TokenBatch::default();

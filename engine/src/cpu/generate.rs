@@ -226,7 +226,7 @@ impl<'a> Decoder<'a> {
         let rows: Vec<Living> = rollouts.iter_mut().flat_map(|r| r.twins_together()).collect();
         let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
         let Shards { rows: share, inner } =
-            Shards::of(twins.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
+            Shards::new(twins.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
         self.steps.resize_with(twins.len().div_ceil(share).max(self.steps.len()), StepBuffers::default);
         let mut rows = rows.into_iter();
         let parts = twins.chunks(share).map(|twins| Vec::from_iter(rows.by_ref().take(twins.iter().sum())));

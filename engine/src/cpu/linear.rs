@@ -30,13 +30,13 @@ impl Matrix {
         if let Some(weights) = w.frozen.int8(self) {
             return int8::linear(rows, self.n_in, x, weights, y, init);
         }
-        let panels = Panels::of(self.panels(w), self.n_in);
+        let panels = Panels::from_values(self.panels(w), self.n_in);
         gemm(rows, self.n_out, self.n_in, Left::rows(x, self.n_in), panels, y, ld, init);
     }
 
     /// dx = init + dy·W, dy's rows `ld` apart.
     fn back(&self, w: &Weights, dy: &[f32], ld: usize, rows: usize, dx: &mut [f32], init: Init) {
-        let panels = Panels::of(self.panels(w), self.n_in).transposed();
+        let panels = Panels::from_values(self.panels(w), self.n_in).transposed();
         gemm(rows, self.n_in, self.n_out, Left::rows(dy, ld), panels, dx, self.n_in, init);
     }
 }
@@ -79,11 +79,11 @@ impl Adapter {
     ) {
         let rank = self.down.n_out;
         let ni = self.down.n_in;
-        if let Some(da) = grads.of(&self.down.param) {
+        if let Some(da) = grads.get_mut(&self.down.param) {
             let t = self.returned(w, dy, ld, rows);
             accumulate_transposed(rank, ni, rows, &t, rank, x, ni, da, ni, s);
         }
-        if let Some(db) = grads.of(&self.up.param) {
+        if let Some(db) = grads.get_mut(&self.up.param) {
             let t = self.reduced(w, x, rows);
             accumulate_transposed(self.up.n_out, rank, rows, &dy[self.first..], ld, &t, rank, db, rank, s);
         }
@@ -135,10 +135,10 @@ impl Linear {
     pub fn backward_weights(&self, w: &Weights, x: &[f32], dy: &[f32], rows: usize, grads: &mut Grads, s: &mut Buffer) {
         let no = self.n_out;
         let ni = self.n_in;
-        if let Some(dw) = grads.of(&self.weight.param) {
+        if let Some(dw) = grads.get_mut(&self.weight.param) {
             accumulate_transposed(no, ni, rows, dy, no, x, ni, dw, ni, s);
         }
-        if let Some(db) = self.bias.as_ref().and_then(|b| grads.of(b)) {
+        if let Some(db) = self.bias.as_ref().and_then(|b| grads.get_mut(b)) {
             add_columns(&dy[..rows * no], db);
         }
         for a in self.adapters.iter().filter(|_| rows > 0) {

@@ -151,7 +151,7 @@ impl Block {
             keep(&mut b.act, &m.ungated[..n * wide]);
             head_norm(&mut b.act, wide, heads, gain, delta.eps, &mut stats);
             ungate(&b.act);
-            if let Some(d_gain) = grads.of(&delta.norm) {
+            if let Some(d_gain) = grads.get_mut(&delta.norm) {
                 head_norm_backward_weight(&m.ungated, wide, heads, &stats, d_out, wide, d_gain);
             }
             head_norm_backward_input(&m.ungated, wide, heads, gain, &stats, d_out, wide);

@@ -65,13 +65,13 @@ impl Norm {
         let dy = &dy[..n];
         match self {
             Self::Rms { weight, zero_centred, .. } => {
-                rms_norm_backward(x, &w.gain(weight, *zero_centred), stats, dy, dx, grads.of(weight))
+                rms_norm_backward(x, &w.gain(weight, *zero_centred), stats, dy, dx, grads.get_mut(weight))
             }
             Self::Layer { weight, bias, .. } => {
-                if let Some(dw) = grads.of(weight) {
+                if let Some(dw) = grads.get_mut(weight) {
                     layer_norm_backward_weight(x, stats, dy, dw);
                 }
-                if let Some(db) = grads.of(bias) {
+                if let Some(db) = grads.get_mut(bias) {
                     add_columns(dy, db);
                 }
                 layer_norm_backward_input(x, w.vector(weight), stats, dy, dx);

@@ -70,7 +70,7 @@ impl QkNorm {
         let mut stats = stats;
         for (weight, at, heads) in self.parts(h) {
             let (own, rest) = stats.split_at(rows * heads);
-            if let Some(dw) = grads.of(weight) {
+            if let Some(dw) = grads.get_mut(weight) {
                 head_norm_backward_weight(&raw[at..], width, heads, own, &d[at..], ld, dw);
             }
             head_norm_backward_input(

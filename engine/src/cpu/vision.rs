@@ -199,14 +199,14 @@ impl VisionPlan {
             }
             b.tape.backward(i, block, w, self.rows(r, i), dx, grads, s);
         }
-        if let Some(table) = self.positions.as_ref().and_then(|p| grads.of(p)) {
+        if let Some(table) = self.positions.as_ref().and_then(|p| grads.get_mut(p)) {
             for (dx, taps) in dx.chunks_exact(d).zip(&r.taps) {
                 for &(at, weight) in taps {
                     table[at * d..(at + 1) * d].iter_mut().zip(dx).for_each(|(t, g)| *t += weight * g);
                 }
             }
         }
-        if let Some(sum) = self.class_token.as_ref().and_then(|p| grads.of(p)) {
+        if let Some(sum) = self.class_token.as_ref().and_then(|p| grads.get_mut(p)) {
             r.class_rows.iter().for_each(|row| add_assign(sum, &dx[row * d..][..d]));
         }
         r.drop_class(d, dx);

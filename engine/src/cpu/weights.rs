@@ -67,7 +67,7 @@ impl<'a> Grads<'a> {
     }
 
     /// Where the tensor's gradient is summed; `None` for a frozen tensor.
-    pub fn of(&mut self, p: &Param) -> Option<&mut [f32]> {
+    pub fn get_mut(&mut self, p: &Param) -> Option<&mut [f32]> {
         p.trained().then(|| &mut self.flat[p.range.clone()])
     }
 }

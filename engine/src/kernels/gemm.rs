@@ -62,11 +62,11 @@ pub struct Panels<'a> {
 impl<'a> Panels<'a> {
     /// Panels of `k` rows one after another.
     pub fn new(data: &'a [f32], k: usize) -> Self {
-        Self::of(Values::F32(data), k)
+        Self::from_values(Values::F32(data), k)
     }
 
     /// The same of f32 or bf16 values.
-    pub fn of(data: Values<'a>, k: usize) -> Self {
+    pub fn from_values(data: Values<'a>, k: usize) -> Self {
         Self { data, stride: k * NR, turned: false, then: None }
     }
 

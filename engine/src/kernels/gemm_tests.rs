@@ -183,7 +183,7 @@ fn threads_and_bf16_change_no_bit() {
             let mut c = old.clone();
             let mut d = vec![0.5; k * n];
             with_threads(threads, || {
-                gemm(m, n, k, Left::rows(&a, k), Panels::of(values, k), &mut c, n, Init::Keep);
+                gemm(m, n, k, Left::rows(&a, k), Panels::from_values(values, k), &mut c, n, Init::Keep);
                 accumulate_transposed(k, n, m, &a, k, &c, n, &mut d, n, &mut Buffer::default());
             });
             let want = want.get_or_insert_with(|| (c.clone(), d.clone()));
@@ -225,7 +225,7 @@ fn a_product_with_turned_panels_is_the_same_chain() {
             let want = chain(m, n, k, Left::rows(&a, k), &b, |i, j| old[i * n + j]);
             for values in [Values::F32(&wide), Values::Bf16(&narrow)] {
                 let mut c = old.clone();
-                gemm(m, n, k, Left::rows(&a, k), Panels::of(values, n).transposed(), &mut c, n, Init::Keep);
+                gemm(m, n, k, Left::rows(&a, k), Panels::from_values(values, n).transposed(), &mut c, n, Init::Keep);
                 assert!(c == want, "{m}×{n}×{k} on {set:?}");
             }
         }

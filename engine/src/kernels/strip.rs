@@ -52,16 +52,16 @@ impl Strip<'_> {
                     lay(m / height, k, a.data, a.cs, copy);
                 }
                 if turned {
-                    self.of_turned(b, stride, right, copy)
+                    self.multiply_transposed(b, stride, right, copy)
                 } else {
-                    self.of_panels(b.as_ptr(), stride, ahead, copy)
+                    self.multiply_panels(b.as_ptr(), stride, ahead, copy)
                 }
             }
         });
     }
 
     #[inline(always)]
-    unsafe fn of_panels<T: Load>(&self, b: *const T, stride: usize, ahead: *const T, copy: *mut f32) {
+    unsafe fn multiply_panels<T: Load>(&self, b: *const T, stride: usize, ahead: *const T, copy: *mut f32) {
         let tiles = quotient(self.m, self.height);
         let share = quotient(NR, tiles);
         let mut j = 0;
@@ -74,7 +74,7 @@ impl Strip<'_> {
         }
     }
 
-    unsafe fn of_turned<T: Load>(&self, b: &[T], stride: usize, buffer: &mut Buffer, copy: *mut f32) {
+    unsafe fn multiply_transposed<T: Load>(&self, b: &[T], stride: usize, buffer: &mut Buffer, copy: *mut f32) {
         let tiles = self.m.div_ceil(self.height);
         let own = padded(self.k) * NR;
         let buffer = buffer.reserve_slice(self.panels * own);

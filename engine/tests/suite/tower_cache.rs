@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 fn engine(m: &Model, on: Device, train: &TrainSection, cache: Option<FeatureCache>) -> Engine {
     let Checkpoint { config, layout, .. } = &m.checkpoint;
-    let parts = Partition::of(config, layout, train).unwrap();
+    let parts = Partition::from_config(config, layout, train).unwrap();
     filled(Engine::loader_on(on, config, parts, false, 1).unwrap().with_cache(cache), &m.checkpoint, &m.weights)
         .unwrap()
 }

@@ -112,7 +112,7 @@ fn family(root: &Object) -> Result<&'static Family, ModelError> {
                        google/siglip2-base-patch16-224";
         return Err(root.error("model_type", problem));
     }
-    Family::of(given).ok_or_else(|| {
+    Family::find(given).ok_or_else(|| {
         let problem = format!("is {given:?}, which is not supported; use a checkpoint of one of {}", Family::names());
         root.error("model_type", problem)
     })

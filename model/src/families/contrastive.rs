@@ -124,7 +124,7 @@ struct EncoderShapes {
 }
 
 impl EncoderShapes {
-    fn of(v: &VisionConfig) -> Self {
+    fn from_vision(v: &VisionConfig) -> Self {
         let width = v.hidden_size;
         let inner = v.intermediate_size;
         Self { width, inner, heads: v.num_heads, eps: v.norm_eps, activation: v.activation }
@@ -169,7 +169,7 @@ fn describe(v: &VisionConfig) -> VisionSpec {
             class_token: clip.then(|| tensor(v.module("embeddings.class_embedding"), &[width])),
             positions: Some(Tensor::weight(&v.module("embeddings.position_embedding"), &positions)),
             rope_theta: None,
-            layers: EncoderShapes::of(v).layers(v.tower.prefix, v.depth, false),
+            layers: EncoderShapes::from_vision(v).layers(v.tower.prefix, v.depth, false),
         },
         projector: std::iter::once(Step::Norm(v.norm("post_layernorm", width))).chain(projection).collect(),
         deepstack: Vec::new(),
@@ -188,7 +188,7 @@ fn attention_pool(v: &VisionConfig) -> AttentionPool {
         qkv,
         out: v.linear("head.attention.out_proj", width, width),
         norm: v.norm("head.layernorm", width),
-        mlp: EncoderShapes::of(v).mlp(&v.module("head")),
+        mlp: EncoderShapes::from_vision(v).mlp(&v.module("head")),
     }
 }
 
@@ -198,8 +198,13 @@ pub(super) fn spec(config: &ModelConfig, v: &VisionConfig) -> ModelSpec {
     let clip = is_clip(v.tower);
     let width = text.hidden_size;
     let eps = text.rms_norm_eps;
-    let shapes =
-        EncoderShapes { width, inner: text.intermediate_size, heads: text.num_heads, eps, ..EncoderShapes::of(v) };
+    let shapes = EncoderShapes {
+        width,
+        inner: text.intermediate_size,
+        heads: text.num_heads,
+        eps,
+        ..EncoderShapes::from_vision(v)
+    };
     let table = |name: &str, rows| Tensor::weight(&config.text_name(&format!("embeddings.{name}")), &[rows, width]);
     let head = if clip { "text_projection" } else { "text_model.head" };
     ModelSpec {

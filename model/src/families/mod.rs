@@ -65,7 +65,7 @@ pub enum Arithmetic {
 
 impl Family {
     /// The family of that `model_type`.
-    pub fn of(model_type: &str) -> Option<&'static Self> {
+    pub fn find(model_type: &str) -> Option<&'static Self> {
         FAMILIES.into_iter().chain(CONTRASTIVE).find(|family| family.model_type == model_type)
     }
 

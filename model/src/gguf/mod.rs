@@ -68,7 +68,7 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
         [] => head,
         all => split::join(all.iter().map(part).collect::<Result<_, _>>()?).map_err(blame)?,
     };
-    let shapes = Shapes::of(&gguf).map_err(blame)?;
+    let shapes = Shapes::read(&gguf).map_err(blame)?;
     let planned = tensors::plan(&gguf, &shapes).map_err(blame)?;
     let side_files = side_files(&gguf, &shapes, dtype).map_err(blame)?;
     verify(&side_files).map_err(|e| e.in_dir(&file.display().to_string()))?;

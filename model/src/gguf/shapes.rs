@@ -42,7 +42,7 @@ pub(super) struct Shapes {
 impl Shapes {
     /// # Errors
     /// A key is missing or impossible, or asks for something the families here do not have.
-    pub fn of(gguf: &GgufFile) -> Result<Self, GgufError> {
+    pub fn read(gguf: &GgufFile) -> Result<Self, GgufError> {
         let m = &gguf.metadata;
         let name = m.text("general.architecture")?.ok_or_else(|| GgufError::missing("general.architecture"))?;
         let (family, names) = family(name)?;

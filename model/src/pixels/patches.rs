@@ -69,7 +69,7 @@ impl From<Vec<f32>> for Patches {
 }
 
 impl Patches {
-    pub(super) fn of(resized: RgbImage, by: &ImageProcessor) -> Self {
+    pub(super) fn from_image(resized: RgbImage, by: &ImageProcessor) -> Self {
         Self(Held::Pixels(resized, by.clone()))
     }
 

@@ -76,7 +76,7 @@ impl ImageProcessor {
     fn tiled(c: &Object, vision: &VisionConfig, by_aspect: bool) -> Result<Self, ModelError> {
         let (tiling, (mean, std)) = match by_aspect {
             _ if contrastive::is_clip(vision.tower) => (Tiling::read_square(c, vision, true)?, CLIP),
-            _ if Family::of(vision.tower.design.name).is_some_and(Family::is_contrastive) => {
+            _ if Family::find(vision.tower.design.name).is_some_and(Family::is_contrastive) => {
                 (Tiling::read_square(c, vision, false)?, ([0.5; 3], [0.5; 3]))
             }
             true => (resample(c, 3, "bicubic").and(Tiling::read_by_aspect(c, vision))?, CLIP),
@@ -199,7 +199,7 @@ impl ImageProcessor {
             Some(tiling) => tiling.crops(image),
             None => vec![resize_bicubic(image, grid[2] * self.patch_size, grid[1] * self.patch_size)],
         };
-        Ok(resized.into_iter().map(|crop| EncodedImage { grid, patches: Patches::of(crop, self) }).collect())
+        Ok(resized.into_iter().map(|crop| EncodedImage { grid, patches: Patches::from_image(crop, self) }).collect())
     }
 }
 

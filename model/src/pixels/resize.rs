@@ -46,7 +46,7 @@ fn resize(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbI
     }
     let out = match (in_w, in_h) == (width, height) {
         true => image.as_raw().clone(),
-        false => resized(image.as_raw(), (in_w, in_h), (width, height), filter, wide::Wide::of_this_processor()),
+        false => resized(image.as_raw(), (in_w, in_h), (width, height), filter, wide::Wide::detect()),
     };
     RgbImage::from_raw(width as u32, height as u32, out).unwrap_or_default()
 }
@@ -194,7 +194,7 @@ mod tests {
                 (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
             for filter in [BICUBIC, LANCZOS] {
                 let expected = whole(&source, (w, h), (to_w, to_h), filter);
-                for wide in [None, wide::Wide::of_this_processor()] {
+                for wide in [None, wide::Wide::detect()] {
                     assert!(
                         resized(&source, (w, h), (to_w, to_h), filter, wide) == expected,
                         "{w} × {h} to {to_w} × {to_h}"

@@ -19,7 +19,7 @@ const RESIDUAL: [&str; 5] =
 /// throughout. A tensor's values depend only on the seed, its name and its size, not on its position in the layout.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
     let spec = config.spec();
-    let layout = Layout::of(config);
+    let layout = Layout::from_config(config);
     let mut params = vec![0.0; layout.total()];
     for entry in layout.entries() {
         let values = &mut params[entry.range.clone()];

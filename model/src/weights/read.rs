@@ -125,7 +125,7 @@ impl StoredWeights {
     ///
     /// # Errors
     /// As for [`Self::open`].
-    pub fn of_shards(dir: &Path, stem: &str, layout: &Layout) -> Result<Self, ModelError> {
+    pub fn open_shards(dir: &Path, stem: &str, layout: &Layout) -> Result<Self, ModelError> {
         let files: Vec<PathBuf> = super::shards(stem, layout).iter().map(|shard| dir.join(&shard.file)).collect();
         Self::own(dir, &files, layout, &[""])
     }

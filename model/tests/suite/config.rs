@@ -57,7 +57,7 @@ fn a_text_model_has_no_vision_and_plain_positions() {
     })
     .unwrap();
     assert_eq!((text.family.model_type, text.vision.is_none(), text.text.mrope_section.len()), ("qwen2", true, 0));
-    let layout = Layout::of(&text);
+    let layout = Layout::from_config(&text);
     assert_eq!(layout.entries().first().unwrap().name, "model.embed_tokens.weight");
     assert_eq!(layout.entries().last().unwrap().name, "lm_head.weight");
 }
@@ -95,7 +95,7 @@ fn every_inconsistency_is_named() {
 
 #[test]
 fn fused_views_are_contiguous() {
-    let layout = Layout::of(&ModelConfig::from_json(read("config.json")).unwrap());
+    let layout = Layout::from_config(&ModelConfig::from_json(read("config.json")).unwrap());
     let follow = |names: &[&str]| {
         for pair in names.windows(2) {
             assert_eq!(layout.get(pair[0]).unwrap().range.end, layout.get(pair[1]).unwrap().range.start, "{pair:?}");
@@ -119,7 +119,7 @@ fn fused_views_are_contiguous() {
 #[test]
 fn fresh_weights_follow_the_seed_and_the_stated_spread() {
     let config = ModelConfig::from_json(read("config.json")).unwrap();
-    let layout = Layout::of(&config);
+    let layout = Layout::from_config(&config);
     let params = random_weights(&config, 7);
     assert_eq!(params, random_weights(&config, 7));
     assert_ne!(params, random_weights(&config, 8));

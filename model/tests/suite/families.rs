@@ -194,7 +194,7 @@ fn published_configurations_have_their_published_number_of_parameters() {
         let name = case["name"].as_str().unwrap();
         let config = case["config"].to_string();
         let config = ModelConfig::from_json(&config).unwrap_or_else(|e| panic!("{name}: {e}"));
-        assert_eq!(Layout::of(&config).total() as u64, case["parameters"].as_u64().unwrap(), "{name}");
+        assert_eq!(Layout::from_config(&config).total() as u64, case["parameters"].as_u64().unwrap(), "{name}");
         assert_eq!(config.text.rope_axes().len(), config.text.head_dim / 2, "{name}");
     }
     assert_eq!(cases.len(), 16);

@@ -23,7 +23,7 @@ fn whoever_wrote_a_configuration_it_is_the_same_model() {
             continue;
         }
         assert_eq!(config, hub[&name], "{name} by {by}");
-        assert_eq!(Layout::of(&config), Layout::of(&hub[&name]), "{name} by {by}");
+        assert_eq!(Layout::from_config(&config), Layout::from_config(&hub[&name]), "{name} by {by}");
         versions.insert(by.to_owned());
         checked += 1;
     }

@@ -75,7 +75,7 @@ fn a_saved_model_sees_images_as_the_run_did() {
 fn the_projector_is_frozen_with_the_tower() {
     let model = edited("config.json", "/model_type", json!("smolvlm")).unwrap();
     let train = TrainSection { freeze: vec!["vision".into()], ..TrainSection::default() };
-    let parts = Partition::of(&model.config, &model.layout, &train).unwrap();
+    let parts = Partition::from_config(&model.config, &model.layout, &train).unwrap();
     for entry in model.layout.entries() {
         let vision = entry.name.contains("vision_model") || entry.name.contains("connector");
         assert_eq!(parts.frozen.get(&entry.name).is_some(), vision, "{}", entry.name);

@@ -47,7 +47,7 @@ struct AttentionShape {
 }
 
 impl AttentionShape {
-    fn of(q: &Tensor, k: &Tensor) -> Result<Self> {
+    fn new(q: &Tensor, k: &Tensor) -> Result<Self> {
         let (n, heads, size) = q.dims3()?;
         let kv_heads = k.dim(1)?;
         if size > LONGEST || kv_heads == 0 || heads % kv_heads != 0 {
@@ -84,7 +84,7 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, spans: &Tensor, scale: f64) ->
     let q = &q.contiguous()?;
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
-    Ok(forward(&AttentionShape::of(q, k)?, [q, k, v], spans, scale)?.0)
+    Ok(forward(&AttentionShape::new(q, k)?, [q, k, v], spans, scale)?.0)
 }
 
 /// The mixed values and log Σ exp(score) of each head and row.
@@ -117,7 +117,7 @@ pub fn attend_backward(
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
     let d_out = &d_out.contiguous()?;
-    let shape = AttentionShape::of(q, k)?;
+    let shape = AttentionShape::new(q, k)?;
     let t = shape.dtype;
     let f32 = DType::F32;
     let n = shape.n;

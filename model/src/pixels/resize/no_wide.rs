@@ -10,7 +10,7 @@ pub enum Wide {}
 pub enum Narrower {}
 
 impl Wide {
-    pub fn of_this_processor() -> Option<Self> {
+    pub fn detect() -> Option<Self> {
         None
     }
 

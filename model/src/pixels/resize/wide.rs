@@ -16,7 +16,7 @@ pub const COLUMNS: usize = 32;
 pub struct Wide(());
 
 impl Wide {
-    pub fn of_this_processor() -> Option<Self> {
+    pub fn detect() -> Option<Self> {
         is_x86_feature_detected!("avx2").then_some(Self(()))
     }
 
