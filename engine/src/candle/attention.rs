@@ -30,6 +30,13 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, index: &PackIndex, scale: f64)
     Tensor::cat(&out, 0)?.index_select(&index.positions, 0)
 }
 
+/// Gradients of the queries, keys and values.
+pub struct AttentionGrads {
+    pub dq: Tensor,
+    pub dk: Tensor,
+    pub dv: Tensor,
+}
+
 /// Gradients of q, k and v from that of the mixed values, in their shapes.
 pub fn attend_backward(
     q: &Tensor,
@@ -38,7 +45,7 @@ pub fn attend_backward(
     d_out: &Tensor,
     index: &PackIndex,
     scale: f64,
-) -> Result<(Tensor, Tensor, Tensor)> {
+) -> Result<AttentionGrads> {
     #[cfg(feature = "cuda")]
     if let Some(spans) = super::fused::attends(q, index.spans.as_ref()) {
         return super::fused::attend_backward(q, k, v, d_out, spans, scale);
@@ -85,7 +92,7 @@ pub fn attend_backward(
         dk = add_at(&dk, start, &dk_prefix)?;
         dv = add_at(&dv, start, &dv_prefix)?;
     }
-    Ok((dq, dk, dv))
+    Ok(AttentionGrads { dq, dk, dv })
 }
 
 /// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys.

@@ -35,6 +35,16 @@ impl Saved {
     }
 }
 
+/// What a block computes after its attention has mixed the values.
+pub struct BlockOutput {
+    /// The rows after attention.
+    x_mid: Tensor,
+    /// The hidden rows of the MLP.
+    hidden: Tensor,
+    /// The rows after the block.
+    pub out: Tensor,
+}
+
 /// What one block saves between the forward and backward passes.
 pub enum BlockTape {
     Nothing,
@@ -84,12 +94,12 @@ impl DeviceWeights<'_> {
         Ok(ops::rms_norm(&x.reshape((n * heads, hd))?, self.get(weight)?, eps)?.reshape((n, heads, hd))?)
     }
 
-    /// (x behind attention, hidden rows of the MLP, x behind the block) from the mixed values `[n, heads, hd]`.
-    pub fn finish(&self, b: &Block, x: &Tensor, mixed: &Tensor) -> Result<(Tensor, Tensor, Tensor)> {
+    /// Computes the rest of the block from the mixed values `[n, heads, hd]`.
+    pub fn finish(&self, b: &Block, x: &Tensor, mixed: &Tensor) -> Result<BlockOutput> {
         let x_mid = (x + self.scaled(b, 0, &self.linear_sum(&b.out, &mixed.flatten_from(1)?)?)?)?;
         let (y, hidden) = self.mlp(&b.mlp, &self.norm(&b.norm2, &x_mid)?)?;
         let out = (&x_mid + self.scaled(b, 1, &y)?)?;
-        Ok((x_mid, hidden, out))
+        Ok(BlockOutput { x_mid, hidden, out })
     }
 
     /// y times the layer scale, if any, of the attention (0) or of the MLP (1).
@@ -101,7 +111,7 @@ impl DeviceWeights<'_> {
     pub fn block(&self, b: &Block, x: &Tensor, rows: &DeviceRows) -> Result<(Tensor, Saved)> {
         let p = self.project(b, x, &rows.cos, &rows.sin)?;
         let mixed = ops::attend(&p.q, &p.k, &p.v, &rows.index, f64::from(b.scale()))?;
-        let (x_mid, hidden, out) = self.finish(b, x, &mixed)?;
+        let BlockOutput { x_mid, hidden, out } = self.finish(b, x, &mixed)?;
         Ok((out, Saved { x_in: x.clone(), projected: p, mixed, x_mid, hidden }))
     }
 
@@ -146,7 +156,8 @@ impl DeviceWeights<'_> {
         let dy = self.scaled(b, 0, dx)?;
         self.linear_weights(&b.out, &saved.mixed.flatten_from(1)?, &dy, grads)?;
         let d_mixed = heads(&self.linear_input(&b.out, &dy)?, b.heads.heads)?;
-        let (dq, dk, dv) = ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
+        let ops::AttentionGrads { dq, dk, dv } =
+            ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
         let mut dq = ops::rotate(&dq, &rows.cos, &rows.sin, -1.0)?;
         let mut dk = ops::rotate(&dk, &rows.cos, &rows.sin, -1.0)?;
         if let (Some(n), Some((q, k))) = (&b.qk_norm, &p.raw) {

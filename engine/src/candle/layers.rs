@@ -101,7 +101,7 @@ impl DeviceWeights<'_> {
                 Ok(dx)
             }
             Norm::Layer { weight, bias, eps } => {
-                let (dx, dw, db) = ops::layer_norm_backward(x, self.get(weight)?, *eps, dy)?;
+                let ops::LayerNormGrads { dx, dw, db } = ops::layer_norm_backward(x, self.get(weight)?, *eps, dy)?;
                 grads.add(weight, || Ok(dw))?;
                 grads.add(bias, || Ok(db))?;
                 Ok(dx)

@@ -2,7 +2,7 @@
 //! candle operations. Tensors are contiguous, in the compute type (f32 or bf16); statistics, softmax and gradients of
 //! weights are in f32.
 
-pub use super::attention::{attend, attend_backward, attend_step};
+pub use super::attention::{AttentionGrads, attend, attend_backward, attend_step};
 use candle_core::{D, DType, Result, Tensor};
 
 /// The same values in f32.
@@ -55,8 +55,18 @@ pub fn layer_norm(x: &Tensor, w: &Tensor, b: &Tensor, eps: f32) -> Result<Tensor
     normed.broadcast_mul(&wide(w)?)?.broadcast_add(&wide(b)?)?.to_dtype(x.dtype())
 }
 
-/// (dx `[n, h]`, dw `[h]`, db `[h]`, both in f32) from dy `[n, h]`.
-pub fn layer_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Result<(Tensor, Tensor, Tensor)> {
+/// Gradients of a LayerNorm.
+pub struct LayerNormGrads {
+    /// Of the input, `[n, h]`.
+    pub dx: Tensor,
+    /// Of the weight, `[h]` in f32.
+    pub dw: Tensor,
+    /// Of the bias, `[h]` in f32.
+    pub db: Tensor,
+}
+
+/// The gradients of [`layer_norm`] from dy `[n, h]`.
+pub fn layer_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Result<LayerNormGrads> {
     let dy = wide(dy)?;
     let (normed, root) = standardise(&wide(x)?, eps)?;
     let dw = (&dy * &normed)?.sum(0)?;
@@ -65,7 +75,7 @@ pub fn layer_norm_backward(x: &Tensor, w: &Tensor, eps: f32, dy: &Tensor) -> Res
     let share = (&g * &normed)?.mean_keepdim(D::Minus1)?;
     let dx = g.broadcast_sub(&g.mean_keepdim(D::Minus1)?)?;
     let dx = (dx - normed.broadcast_mul(&share)?)?.broadcast_mul(&root)?;
-    Ok((dx.to_dtype(x.dtype())?, dw, db))
+    Ok(LayerNormGrads { dx: dx.to_dtype(x.dtype())?, dw, db })
 }
 
 /// Rotates the pairs (i, i + hd / 2) of every head: x `[n, heads, hd]`, cos and sin `[n, hd / 2]` in f32.

@@ -155,8 +155,18 @@ mod tests {
         }
     }
 
-    /// (results of eight steps, NaN for an error; times the step itself ran; times its recording did).
-    fn steps(kind: Kind, enabled: bool) -> (Vec<f32>, usize, usize) {
+    #[derive(Debug, PartialEq)]
+    struct Outcome {
+        /// The result of each step, NaN for an error.
+        results: Vec<f32>,
+        /// How often the step itself ran.
+        runs: usize,
+        /// How often its recording ran.
+        launches: usize,
+    }
+
+    /// Runs eight steps.
+    fn steps(kind: Kind, enabled: bool) -> Outcome {
         let out = Tensor::zeros(2, DType::F32, &Device::Cpu).unwrap();
         let input = Cell::new(0.0);
         let runs = Cell::new(0);
@@ -176,7 +186,7 @@ mod tests {
                 results.push(done.map_or(f32::NAN, |()| out.to_vec1::<f32>().unwrap()[1]));
             }
         }
-        (results, runs.get(), device.launches.get())
+        Outcome { results, runs: runs.get(), launches: device.launches.get() }
     }
 
     #[test]
@@ -189,14 +199,14 @@ mod tests {
             // Steps 2 (compared) and 3 are launched, step 4 is refused.
             (Kind::Fleeting, true, 7, 3),
         ] {
-            assert_eq!(steps(kind, enabled), (right.clone(), runs, launches), "{kind:?}");
+            assert_eq!(steps(kind, enabled), Outcome { results: right.clone(), runs, launches }, "{kind:?}");
         }
     }
 
     #[test]
     fn a_recording_that_computes_something_else_is_an_error_once() {
         for kind in [Kind::Wrong, Kind::Idle, Kind::NotANumber] {
-            let (results, runs, launches) = steps(kind, true);
+            let Outcome { results, runs, launches } = steps(kind, true);
             assert!(results[1].is_nan() && results.iter().filter(|r| r.is_nan()).count() == 1, "{kind:?}: {results:?}");
             assert_eq!((runs, launches), (8, 1), "{kind:?}");
         }

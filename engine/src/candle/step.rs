@@ -86,7 +86,7 @@ impl DeviceStep {
             let p = on_device.weights.project(block, &x, &self.cos, &self.sin)?;
             let kv = cache.step(layer, &indices, &self.own_mask, &p.k, &p.v)?;
             let mixed = ops::attend_step(&p.q, &kv, f64::from(block.scale()))?;
-            x = on_device.weights.finish(block, &x, &mixed)?.2;
+            x = on_device.weights.finish(block, &x, &mixed)?.out;
         }
         self.x.slice_set(&x, 0, 0)?;
         Ok(())

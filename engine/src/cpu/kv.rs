@@ -106,6 +106,13 @@ pub struct OwnKv {
     pub memories: Vec<Memory>,
 }
 
+/// Where the keys and the values of one kv head begin in an [`OwnKv`], and where the values end.
+struct HeadOffsets {
+    k_at: usize,
+    v_at: usize,
+    end: usize,
+}
+
 impl OwnKv {
     /// For up to `limit` tokens. Nothing is allocated yet.
     pub fn new(heads: Heads, layers: usize, limit: usize) -> Self {
@@ -149,12 +156,11 @@ impl OwnKv {
         }
     }
 
-    /// Where keys and values of a kv head begin, and where they end.
-    fn offsets(&self, layer: usize, g: usize) -> (usize, usize, usize) {
+    fn offsets(&self, layer: usize, g: usize) -> HeadOffsets {
         let ks = self.capacity * self.heads.hd;
         let vs = self.capacity * padded(self.heads.hd);
         let at = (layer * self.heads.kv_heads + g) * (ks + vs);
-        (at, at + ks, at + ks + vs)
+        HeadOffsets { k_at: at, v_at: at + ks, end: at + ks + vs }
     }
 
     /// Stores key and value of the newest token from its q|k|v.
@@ -162,7 +168,7 @@ impl OwnKv {
         let Heads { heads, kv_heads, hd } = self.heads;
         let t = self.len - 1;
         for g in 0..kv_heads {
-            let (k_at, v_at, _) = self.offsets(layer, g);
+            let HeadOffsets { k_at, v_at, .. } = self.offsets(layer, g);
             let key = &qkv[(heads + g) * hd..][..hd];
             let value = &qkv[(heads + kv_heads + g) * hd..][..hd];
             let panel = &mut self.store[k_at + (t / NR) * hd * NR..][..hd * NR];
@@ -183,8 +189,8 @@ impl OwnKv {
     /// All tokens of one layer and kv head.
     #[inline]
     pub fn segment(&self, layer: usize, g: usize) -> Segment<'_> {
-        let (k, v, end) = self.offsets(layer, g);
-        let values = Panels::new(&self.store[v..end], self.capacity);
-        Segment { k: Panels::new(&self.store[k..v], self.heads.hd), v: values, len: self.len, first: None }
+        let HeadOffsets { k_at, v_at, end } = self.offsets(layer, g);
+        let values = Panels::new(&self.store[v_at..end], self.capacity);
+        Segment { k: Panels::new(&self.store[k_at..v_at], self.heads.hd), v: values, len: self.len, first: None }
     }
 }

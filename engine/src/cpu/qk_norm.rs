@@ -7,15 +7,26 @@ use crate::kernels::buffer::Buffer;
 use crate::kernels::head_norm::{head_norm, head_norm_backward_input, head_norm_backward_weight};
 use crate::plan::{Param, QkNorm};
 
+/// The heads of q, or those of k, in a row of q|k|v.
+struct NormedHeads<'a> {
+    weight: &'a Param,
+    /// Their first element in the row.
+    at: usize,
+    heads: usize,
+}
+
 impl QkNorm {
     /// Whether a weight is trained.
     pub fn trained(&self, grads: &Grads) -> bool {
         grads.wants(&self.q) || grads.wants(&self.k)
     }
 
-    /// q and k, with (first element of a row, heads).
-    fn parts(&self, h: Heads) -> [(&Param, usize, usize); 2] {
-        [(&self.q, 0, h.heads), (&self.k, h.heads * h.hd, h.kv_heads)]
+    /// The heads of q, then those of k.
+    fn parts(&self, h: Heads) -> [NormedHeads<'_>; 2] {
+        [
+            NormedHeads { weight: &self.q, at: 0, heads: h.heads },
+            NormedHeads { weight: &self.k, at: h.heads * h.hd, heads: h.kv_heads },
+        ]
     }
 
     /// Norms q and k of rows of q|k|v in place. `raw` receives q|k as they were, \[rows, (heads + kv_heads) ·
@@ -42,7 +53,7 @@ impl QkNorm {
         }
         stats.reserve(rows * (h.heads + h.kv_heads));
         let mut stats = &mut stats[..];
-        for (weight, at, heads) in self.parts(h) {
+        for NormedHeads { weight, at, heads } in self.parts(h) {
             let (own, rest) = stats.split_at_mut(rows * heads);
             head_norm(&mut qkv[at..], ld, heads, &w.gain(weight, self.zero_centred), self.eps, own);
             stats = rest;
@@ -68,7 +79,7 @@ impl QkNorm {
         let width = (h.heads + h.kv_heads) * h.hd;
         let raw = &raw[..rows * width];
         let mut stats = stats;
-        for (weight, at, heads) in self.parts(h) {
+        for NormedHeads { weight, at, heads } in self.parts(h) {
             let (own, rest) = stats.split_at(rows * heads);
             if let Some(dw) = grads.get_mut(weight) {
                 head_norm_backward_weight(&raw[at..], width, heads, own, &d[at..], ld, dw);

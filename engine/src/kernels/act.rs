@@ -237,12 +237,20 @@ mod tests {
         let quick = |x: f64| x / (1.0 + (-1.702 * x).exp());
         let tanh = |x: f64| 0.5 * x * (1.0 + ((2.0 / std::f64::consts::PI).sqrt() * (x + 0.044715 * x * x * x)).tanh());
         type Backward = fn(&[f32], &[f32], &mut [f32], &mut [f32]);
-        type Case<'a> = (&'a dyn Fn(f64) -> f64, fn(&[f32], &mut [f32]), Backward);
-        let cases: [Case; 2] = [
-            (&quick, |x, y| sigmoid_gate(1.702, x, y), |x, dy, y, dx| sigmoid_gate_backward(1.702, x, dy, y, dx)),
-            (&tanh, gelu_tanh, gelu_tanh_backward),
+        struct Case<'a> {
+            f: &'a dyn Fn(f64) -> f64,
+            forward: fn(&[f32], &mut [f32]),
+            backward: Backward,
+        }
+        let cases = [
+            Case {
+                f: &quick,
+                forward: |x, y| sigmoid_gate(1.702, x, y),
+                backward: |x, dy, y, dx| sigmoid_gate_backward(1.702, x, dy, y, dx),
+            },
+            Case { f: &tanh, forward: gelu_tanh, backward: gelu_tanh_backward },
         ];
-        for (f, forward, backward) in cases {
+        for Case { f, forward, backward } in cases {
             for i in -80..80 {
                 let x = i as f32 * 0.1 + 0.017;
                 let mut y = [0.0];

@@ -139,7 +139,7 @@ pub fn attend_packs(
     for pack in packs {
         for g in 0..kv_heads {
             sc.prefix.len = 0;
-            for (path, run, is_prefix) in paths(pack) {
+            for RunPath { path, run, is_prefix } in paths(pack) {
                 let own = if is_prefix { &mut sc.prefix } else { &mut sc.own };
                 own.load(geo, path, qkv, g, false);
                 let stem = own.len - run.len;
@@ -178,7 +178,7 @@ pub fn attend_packs_backward(
     for pack in packs {
         for g in 0..kv_heads {
             sc.prefix.len = 0;
-            for (path, run, is_prefix) in paths(pack) {
+            for RunPath { path, run, is_prefix } in paths(pack) {
                 let own = if is_prefix { &mut sc.prefix } else { &mut sc.own };
                 own.load(geo, path, qkv, g, true);
                 let stem = own.len - run.len;
@@ -221,11 +221,19 @@ pub fn attend_packs_backward(
     }
 }
 
-/// The runs of a pack, its prefix first: (all rows behind the prefix that it ends, the run, whether it is the prefix).
-fn paths(pack: &PackRows) -> impl Iterator<Item = (&[Run], Run, bool)> {
+/// One run of a pack, with the runs that lead to it.
+struct RunPath<'a> {
+    /// The runs that end with `run`: those of the prefix, or those after it.
+    path: &'a [Run],
+    run: Run,
+    is_prefix: bool,
+}
+
+/// The runs of a pack, its prefix first.
+fn paths(pack: &PackRows) -> impl Iterator<Item = RunPath<'_>> {
     let behind = pack.branches.chunks(1).chain(pack.forks.iter().map(Vec::as_slice));
     let all = [(pack.prompt(), true)].into_iter().chain(behind.map(|path| (path, false)));
-    all.filter_map(|(path, is_prefix)| Some((path, *path.last()?, is_prefix)))
+    all.filter_map(|(path, is_prefix)| Some(RunPath { path, run: *path.last()?, is_prefix }))
 }
 
 /// Segments that rows of a run see, and how many of the two there are.

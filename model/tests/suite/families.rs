@@ -10,8 +10,15 @@ fn config(family: &str, file: &str) -> ModelConfig {
     ModelConfig::from_json(std::fs::read(fixture(family).join(file)).unwrap()).unwrap()
 }
 
-/// Name; type, shape, bytes.
-type Stored = (String, (safetensors::Dtype, Vec<usize>, Vec<u8>));
+/// A tensor as a file holds it.
+#[derive(PartialEq)]
+struct Stored {
+    name: String,
+    dtype: safetensors::Dtype,
+    shape: Vec<usize>,
+    bytes: Vec<u8>,
+}
+
 /// A tool, and what it calls a tensor of ours.
 type Renaming = (&'static str, fn(&str) -> String);
 
@@ -23,10 +30,15 @@ fn stored(dir: &Path) -> Vec<Stored> {
         if name.starts_with("model") && name.ends_with(".safetensors") {
             let bytes = std::fs::read(dir.join(&name)).unwrap();
             let file = SafeTensors::deserialize(&bytes).unwrap();
-            all.extend(file.iter().map(|(n, v)| (n.to_owned(), (v.dtype(), v.shape().to_vec(), v.data().to_vec()))));
+            all.extend(file.iter().map(|(name, view)| Stored {
+                name: name.to_owned(),
+                dtype: view.dtype(),
+                shape: view.shape().to_vec(),
+                bytes: view.data().to_vec(),
+            }));
         }
     }
-    all.sort_by(|a, b| a.0.cmp(&b.0));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 
@@ -104,7 +116,7 @@ fn the_layout_holds_exactly_the_published_tensors() {
         let mut ours: Vec<(String, Vec<usize>)> =
             checkpoint.layout.entries().iter().map(|e| (e.name.clone(), e.shape.clone())).collect();
         ours.sort();
-        let theirs: Vec<_> = stored(&fixture(family)).into_iter().map(|(n, (_, shape, _))| (n, shape)).collect();
+        let theirs: Vec<_> = stored(&fixture(family)).into_iter().map(|tensor| (tensor.name, tensor.shape)).collect();
         assert_eq!(ours, theirs, "{family}");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::input;
 use super::launch::{File, Kernel, Number, count, launch};
+use crate::candle::attention::AttentionGrads;
 use crate::kernels::packs::{PackRows, Run};
 use candle_core::{DType, Device, Result, Tensor};
 
@@ -112,7 +113,7 @@ pub fn attend_backward(
     d_out: &Tensor,
     spans: &Tensor,
     scale: f64,
-) -> Result<(Tensor, Tensor, Tensor)> {
+) -> Result<AttentionGrads> {
     let q = &q.contiguous()?;
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
@@ -140,5 +141,5 @@ pub fn attend_backward(
     let keys: &[usize] = &[n, shape.kv_heads, shape.size];
     let [dk, dv] =
         launch(&shape.kernel("attend_dkv", shape.kv_heads, 4, 2), &inputs, [(t, keys), (t, keys)], &numbers)?;
-    Ok((dq, dk, dv))
+    Ok(AttentionGrads { dq, dk, dv })
 }

@@ -159,7 +159,7 @@ impl Bench {
             let index = self.index(&packs, s, causal)?;
             self.run(&format!("attend, {what}"), [2e-5, 3e-2], || Ok(vec![ops::attend(&q, &k, &v, &index, scale)?]))?;
             self.run(&format!("attend_backward, {what}"), [2e-5, 3e-2], || {
-                let (dq, dk, dv) = ops::attend_backward(&q, &k, &v, &d, &index, scale)?;
+                let ops::AttentionGrads { dq, dk, dv } = ops::attend_backward(&q, &k, &v, &d, &index, scale)?;
                 Ok(vec![dq, dk, dv])
             })?;
         }

@@ -158,8 +158,16 @@ pub(super) unsafe fn portable(t: &Int8Tiles) {
 /// `kernels/int8/quantise.rs`.
 pub type Int8Kernel = unsafe fn(&Int8Tiles);
 
+/// A compiled kernel.
+pub struct Candidate {
+    pub name: &'static str,
+    /// Whether this CPU can run it.
+    pub supported: bool,
+    pub kernel: Int8Kernel,
+}
+
 /// The kernels that this CPU can run with their names, fastest first.
 pub fn kernels() -> impl Iterator<Item = (&'static str, Int8Kernel)> {
-    let usable = super::integer_kernels().into_iter().filter_map(|(name, can, kernel)| can.then_some((name, kernel)));
-    usable.chain([("portable", portable as Int8Kernel)])
+    let usable = super::integer_kernels().into_iter().filter(|candidate| candidate.supported);
+    usable.map(|candidate| (candidate.name, candidate.kernel)).chain([("portable", portable as Int8Kernel)])
 }

@@ -1,6 +1,6 @@
 //! 8-bit tiles on NEON, with the dot product of Armv8.2 where the CPU has it.
 
-use super::int8::{Int8Kernel, Int8Tiles, Integers, all};
+use super::int8::{Candidate, Int8Tiles, Integers, all};
 use crate::kernels::isa::{Isa, isa};
 use std::arch::aarch64::*;
 use std::arch::{asm, is_aarch64_feature_detected};
@@ -68,8 +68,15 @@ unsafe fn plain(t: &Int8Tiles) {
     unsafe { all::<Words<false>, 4>(t) }
 }
 
-/// Each kernel's name and whether this CPU can run it, fastest first.
-pub fn integer_kernels() -> [(&'static str, bool, Int8Kernel); 2] {
+/// The kernels for this architecture, fastest first.
+pub fn integer_kernels() -> [Candidate; 2] {
     let neon = isa() == Isa::Neon;
-    [("neon-dotprod", neon && is_aarch64_feature_detected!("dotprod"), with_dot), ("neon", neon, plain)]
+    [
+        Candidate {
+            name: "neon-dotprod",
+            supported: neon && is_aarch64_feature_detected!("dotprod"),
+            kernel: with_dot,
+        },
+        Candidate { name: "neon", supported: neon, kernel: plain },
+    ]
 }

@@ -1,7 +1,7 @@
 //! 8-bit tiles on AVX2 and AVX-512. With VNNI a lane sums a block in 32 bits.
 //! Without, it sums the block's two halves in 16 bits each, which may wrap on the way but end in range.
 
-use super::int8::{Int8Kernel, Int8Tiles, Integers, OFFSET, all};
+use super::int8::{Candidate, Int8Tiles, Integers, OFFSET, all};
 use crate::kernels::isa::{Isa, isa};
 use std::arch::asm;
 use std::arch::x86_64::*;
@@ -79,17 +79,25 @@ macro_rules! kernel {
     }};
 }
 
-/// Each kernel's name and whether this CPU can run it, fastest first.
-pub fn integer_kernels() -> [(&'static str, bool, Int8Kernel); 4] {
+/// The kernels for this architecture, fastest first.
+pub fn integer_kernels() -> [Candidate; 4] {
     let wide = isa() == Isa::Avx512;
     let narrow = isa() != Isa::Baseline;
     let wide_vnni = is_x86_feature_detected!("avx512vnni");
     let narrow_vnni = is_x86_feature_detected!("avxvnni");
     [
-        ("avx512-vnni", wide && wide_vnni, kernel!(Wide<true>, "avx512f,avx512bw,avx512vnni")),
-        ("avx512", wide, kernel!(Wide<false>, "avx512f,avx512bw")),
-        ("avx-vnni", narrow && narrow_vnni, kernel!(Narrow<true>, "avx2,fma,avxvnni")),
-        ("avx2", narrow, kernel!(Narrow<false>, "avx2,fma")),
+        Candidate {
+            name: "avx512-vnni",
+            supported: wide && wide_vnni,
+            kernel: kernel!(Wide<true>, "avx512f,avx512bw,avx512vnni"),
+        },
+        Candidate { name: "avx512", supported: wide, kernel: kernel!(Wide<false>, "avx512f,avx512bw") },
+        Candidate {
+            name: "avx-vnni",
+            supported: narrow && narrow_vnni,
+            kernel: kernel!(Narrow<true>, "avx2,fma,avxvnni"),
+        },
+        Candidate { name: "avx2", supported: narrow, kernel: kernel!(Narrow<false>, "avx2,fma") },
     ]
 }
 

@@ -86,7 +86,10 @@ pub(super) fn rebuild(m: &Metadata, rows: usize, positions: usize) -> Result<Reb
         "version": "1.0",
         "truncation": null,
         "padding": null,
-        "added_tokens": vocabulary.added().map(|(id, text, special)| added(Some(id), text, special)).collect::<Vec<_>>(),
+        "added_tokens": vocabulary
+            .added()
+            .map(|token| added(Some(token.id), token.text, token.is_special()))
+            .collect::<Vec<_>>(),
         "normalizer": parts.normalizer,
         "pre_tokenizer": parts.pre_tokenizer,
         "post_processor": template(around),
@@ -98,7 +101,7 @@ pub(super) fn rebuild(m: &Metadata, rows: usize, positions: usize) -> Result<Reb
         "add_eos_token": adds_eos,
         "added_tokens_decoder": vocabulary
             .added()
-            .map(|(id, text, special)| (id.to_string(), added(None, text, special)))
+            .map(|token| (token.id.to_string(), added(None, token.text, token.is_special())))
             .collect::<Map<_, _>>(),
         "clean_up_tokenization_spaces": false,
         "model_max_length": positions,
@@ -132,7 +135,8 @@ fn special_id(m: &Metadata, vocabulary: &Vocabulary, name: &str) -> Result<Optio
 }
 
 fn ends(eos: u32, named: [Option<u32>; 2], vocabulary: &Vocabulary) -> Vec<u32> {
-    let known = vocabulary.added().filter(|(_, text, special)| *special && ENDS.contains(text)).map(|(id, _, _)| id);
+    let known =
+        vocabulary.added().filter(|token| token.is_special() && ENDS.contains(&token.text)).map(|token| token.id);
     let mut ends = vec![eos];
     for id in named.into_iter().flatten().chain(known) {
         if !ends.contains(&id) {

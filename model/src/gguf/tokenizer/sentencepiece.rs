@@ -3,7 +3,7 @@
 
 use super::super::value::Metadata;
 use super::Parts;
-use super::vocabulary::{Kind, Vocabulary};
+use super::vocabulary::{Kind, Token, Vocabulary};
 use crate::error::GgufError;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ pub(super) fn parts(m: &Metadata, vocabulary: &Vocabulary, unknown: Option<u32>)
         return Err(GgufError::Contradiction(problem));
     }
     let prefix = m.boolean("tokenizer.ggml.add_space_prefix")?.unwrap_or(true);
-    let bytes = vocabulary.iter().any(|(_, _, kind)| kind == Kind::Byte);
+    let bytes = vocabulary.iter().any(|token| token.kind == Kind::Byte);
     let visible = json!({"type": "Replace", "pattern": {"String": " "}, "content": SPACE});
     let normalizer = match prefix {
         true => json!({"type": "Sequence", "normalizers": [{"type": "Prepend", "prepend": SPACE}, visible]}),
@@ -56,12 +56,19 @@ pub(super) fn parts(m: &Metadata, vocabulary: &Vocabulary, unknown: Option<u32>)
     })
 }
 
+/// Two pieces that make a third, and the score of that third.
+struct Merge<'a> {
+    score: f64,
+    left: &'a str,
+    right: &'a str,
+}
+
 /// Every way to make a piece of two others, in the order in which they are tried: the best score of the piece first,
 /// then the longest left part, which grows a run of spaces (whose pieces share one score) from the left as
 /// SentencePiece does.
 fn merges(vocabulary: &Vocabulary, scores: &[f64]) -> Result<Vec<[String; 2]>, GgufError> {
-    let mut made: Vec<(f64, &str, &str)> = Vec::new();
-    for (id, piece, kind) in vocabulary.iter() {
+    let mut made: Vec<Merge> = Vec::new();
+    for Token { id, text: piece, kind } in vocabulary.iter() {
         if piece.len() > LONGEST {
             let problem = format!("a piece of {} bytes at {id}, more than any real one", piece.len());
             return Err(GgufError::Contradiction(problem));
@@ -70,23 +77,25 @@ fn merges(vocabulary: &Vocabulary, scores: &[f64]) -> Result<Vec<[String; 2]>, G
         let splits = piece.char_indices().skip(1).map(|(at, _)| piece.split_at(at));
         let both = |part: &(&str, &str)| vocabulary.id(part.0).is_some() && vocabulary.id(part.1).is_some();
         if kind == Kind::Normal {
-            made.extend(splits.filter(both).map(|(left, right)| (score, left, right)));
+            made.extend(splits.filter(both).map(|(left, right)| Merge { score, left, right }));
         }
     }
-    made.sort_by(|a, b| b.0.total_cmp(&a.0).then(b.1.len().cmp(&a.1.len())).then(b.2.len().cmp(&a.2.len())));
+    made.sort_by(|a, b| {
+        b.score.total_cmp(&a.score).then(b.left.len().cmp(&a.left.len())).then(b.right.len().cmp(&a.right.len()))
+    });
     for pair in made.windows(2) {
         let a = &pair[0];
         let b = &pair[1];
-        let first = format!("{}{}", a.1, a.2);
-        let second = format!("{}{}", b.1, b.2);
-        if a.0 == b.0 && first != second && !(is_run(&first) && is_run(&second)) {
+        let first = format!("{}{}", a.left, a.right);
+        let second = format!("{}{}", b.left, b.right);
+        if a.score == b.score && first != second && !(is_run(&first) && is_run(&second)) {
             let what = format!(
                 "gives the pieces {first:?} and {second:?} the same score, so the order of merging is not known"
             );
             return Err(GgufError::unsupported(what, "take its safetensors checkpoint"));
         }
     }
-    Ok(made.into_iter().map(|(_, left, right)| [left.to_owned(), right.to_owned()]).collect())
+    Ok(made.into_iter().map(|Merge { left, right, .. }| [left.to_owned(), right.to_owned()]).collect())
 }
 
 /// One character again and again.

@@ -38,6 +38,20 @@ impl Kind {
     }
 }
 
+/// One entry of a [`Vocabulary`].
+pub(super) struct Token<'a> {
+    pub id: u32,
+    pub text: &'a str,
+    pub kind: Kind,
+}
+
+impl Token<'_> {
+    /// Whether it is left out of answers.
+    pub fn is_special(&self) -> bool {
+        matches!(self.kind, Kind::Control | Kind::Unknown)
+    }
+}
+
 /// Tokens by id and ids by text, without the unused ones.
 pub(super) struct Vocabulary<'a> {
     tokens: Vec<(&'a str, Kind)>,
@@ -88,26 +102,19 @@ impl<'a> Vocabulary<'a> {
         self.ids.get(text).copied()
     }
 
-    /// Id, text and kind of every token in use, in the order of the ids.
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &'a str, Kind)> {
-        (0u32..)
-            .zip(&self.tokens)
-            .map(|(id, (text, kind))| (id, *text, *kind))
-            .filter(|(_, _, kind)| *kind != Kind::Unused)
+    /// Every token in use, in the order of the ids.
+    pub fn iter(&self) -> impl Iterator<Item = Token<'a>> {
+        let all = (0u32..).zip(&self.tokens).map(|(id, &(text, kind))| Token { id, text, kind });
+        all.filter(|token| token.kind != Kind::Unused)
     }
 
-    /// Id and text of the tokens that are found in a text before anything else, and whether they are special (left out
-    /// of answers).
-    pub fn added(&self) -> impl Iterator<Item = (u32, &'a str, bool)> {
-        self.iter().filter_map(|(id, text, kind)| match kind {
-            Kind::Control | Kind::Unknown => Some((id, text, true)),
-            Kind::UserDefined => Some((id, text, false)),
-            Kind::Normal | Kind::Byte | Kind::Unused => None,
-        })
+    /// The tokens that are found in a text before anything else.
+    pub fn added(&self) -> impl Iterator<Item = Token<'a>> {
+        self.iter().filter(|token| token.is_special() || token.kind == Kind::UserDefined)
     }
 
     /// `vocab` of tokenizer.json. Added tokens are in it too, so that each keeps its id wherever it lies.
     pub fn json(&self) -> Map<String, Value> {
-        self.iter().map(|(id, text, _)| (text.to_owned(), Value::from(id))).collect()
+        self.iter().map(|token| (token.text.to_owned(), Value::from(token.id))).collect()
     }
 }

@@ -87,7 +87,11 @@ const CASES: [(&str, Break, &str); 45] = [
 
 /// The same for the tokenizer's lists.
 const TOKENIZER_CASES: [(&str, Break, &str); 10] = [
-    ("fewer tokens", |b| _ = b.set("tokenizer.ggml.tokens", texts(&bpe_tokens().0[1..])), "rows of token_embd.weight"),
+    (
+        "fewer tokens",
+        |b| _ = b.set("tokenizer.ggml.tokens", texts(&bpe_tokens().tokens[1..])),
+        "rows of token_embd.weight",
+    ),
     (
         "fewer types",
         |b| _ = b.set("tokenizer.ggml.token_type", Meta::I32s(vec![1])),
@@ -95,7 +99,7 @@ const TOKENIZER_CASES: [(&str, Break, &str); 10] = [
     ),
     (
         "token type",
-        |b| _ = b.set("tokenizer.ggml.token_type", Meta::I32s(vec![7; bpe_tokens().0.len()])),
+        |b| _ = b.set("tokenizer.ggml.token_type", Meta::I32s(vec![7; bpe_tokens().tokens.len()])),
         "unknown token type 7",
     ),
     ("merge", |b| _ = b.set("tokenizer.ggml.merges", texts(&["h zz".to_owned()])), "needs the token \"zz\""),
@@ -124,7 +128,7 @@ fn each_broken_file_has_its_own_error() {
     }
     // The lists of the whole tokenizer still name the same ids twice.
     let mut b = model("llama");
-    let mut tokens = bpe_tokens().0;
+    let mut tokens = bpe_tokens().tokens;
     tokens[3] = tokens[4].clone();
     b.set("tokenizer.ggml.tokens", texts(&tokens));
     let error = refusal(dir.path(), &b.bytes().0).unwrap_err();

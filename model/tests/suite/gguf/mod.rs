@@ -20,8 +20,15 @@ const HEAD_DIM: usize = 64;
 const TEMPLATE: &str = "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}{% if \
                         add_generation_prompt %}<|im_start|>assistant\n{% endif %}";
 
-/// Byte-level BPE: a token for every byte, a few words, three digits, special tokens. Text and type of each.
-fn bpe_tokens() -> (Vec<String>, Vec<i32>, Vec<String>) {
+struct Bpe {
+    tokens: Vec<String>,
+    /// GGUF's type of each token.
+    kinds: Vec<i32>,
+    merges: Vec<String>,
+}
+
+/// Byte-level BPE: a token for every byte, a few words, three digits, special tokens.
+fn bpe_tokens() -> Bpe {
     let merges = ["h e", "l l", "he ll", "hell o", "Ġ w", "1 2", "12 3", "Ã ©"];
     let mut tokens: Vec<String> = ["<|endoftext|>", "<|im_start|>", "<|im_end|>"].map(str::to_owned).to_vec();
     let mut hidden = 256;
@@ -36,7 +43,7 @@ fn bpe_tokens() -> (Vec<String>, Vec<i32>, Vec<String>) {
     kinds[..3].fill(3);
     tokens.extend(["<tool>".to_owned(), "[PAD]".to_owned()]);
     kinds.extend([4, 5]);
-    (tokens, kinds, merges.map(str::to_owned).to_vec())
+    Bpe { tokens, kinds, merges: merges.map(str::to_owned).to_vec() }
 }
 
 fn texts(items: &[String]) -> Meta {
@@ -46,7 +53,7 @@ fn texts(items: &[String]) -> Meta {
 /// Metadata of a model of `architecture` with the tokenizer of [`bpe_tokens`].
 fn metadata(architecture: &str) -> Builder {
     let mut b = Builder::new();
-    let (tokens, kinds, merges) = bpe_tokens();
+    let Bpe { tokens, kinds, merges } = bpe_tokens();
     b.set("general.architecture", architecture);
     for (key, value) in [
         ("block_count", LAYERS),
@@ -68,12 +75,23 @@ fn metadata(architecture: &str) -> Builder {
     b
 }
 
-/// Names (GGUF's and the hub's) and shapes of a model's tensors without biases and head norms; tied.
-fn shapes(vocabulary: usize) -> Vec<(String, String, Vec<usize>)> {
+struct TensorShape {
+    /// GGUF's name for the tensor.
+    name: String,
+    /// The hub's name for it.
+    hub: String,
+    shape: Vec<usize>,
+}
+
+/// Names and shapes of a model's tensors without biases and head norms; tied.
+fn shapes(vocabulary: usize) -> Vec<TensorShape> {
     let q = HEADS * HEAD_DIM;
     let kv = KV_HEADS * HEAD_DIM;
-    let mut list =
-        vec![("token_embd.weight".to_owned(), "model.embed_tokens.weight".to_owned(), vec![vocabulary, HIDDEN])];
+    let mut list = vec![TensorShape {
+        name: "token_embd.weight".to_owned(),
+        hub: "model.embed_tokens.weight".to_owned(),
+        shape: vec![vocabulary, HIDDEN],
+    }];
     for layer in 0..LAYERS {
         for (theirs, hub, shape) in [
             ("attn_norm", "input_layernorm", vec![HIDDEN]),
@@ -86,10 +104,18 @@ fn shapes(vocabulary: usize) -> Vec<(String, String, Vec<usize>)> {
             ("ffn_up", "mlp.up_proj", vec![HIDDEN, HIDDEN]),
             ("ffn_down", "mlp.down_proj", vec![HIDDEN, HIDDEN]),
         ] {
-            list.push((format!("blk.{layer}.{theirs}.weight"), format!("model.layers.{layer}.{hub}.weight"), shape));
+            list.push(TensorShape {
+                name: format!("blk.{layer}.{theirs}.weight"),
+                hub: format!("model.layers.{layer}.{hub}.weight"),
+                shape,
+            });
         }
     }
-    list.push(("output_norm.weight".to_owned(), "model.norm.weight".to_owned(), vec![HIDDEN]));
+    list.push(TensorShape {
+        name: "output_norm.weight".to_owned(),
+        hub: "model.norm.weight".to_owned(),
+        shape: vec![HIDDEN],
+    });
     list
 }
 
@@ -102,17 +128,17 @@ fn values(name: &str, n: usize) -> Vec<f32> {
 /// A whole model in F32 with the architecture's extra tensors.
 fn model(architecture: &str) -> Builder {
     let mut b = metadata(architecture);
-    for (name, _, shape) in shapes(bpe_tokens().0.len()) {
+    for TensorShape { name, shape, .. } in shapes(bpe_tokens().tokens.len()) {
         b.f32(&name, &shape, &values(&name, shape.iter().product()));
     }
-    for (name, _, shape) in extras(architecture) {
+    for TensorShape { name, shape, .. } in extras(architecture) {
         b.f32(&name, &shape, &values(&name, shape[0]));
     }
     b
 }
 
 /// Biases of qwen2 and head norms of qwen3.
-fn extras(architecture: &str) -> Vec<(String, String, Vec<usize>)> {
+fn extras(architecture: &str) -> Vec<TensorShape> {
     let list: &[(&str, &str, usize)] = match architecture {
         "qwen2" => &[
             ("attn_q.bias", "q_proj.bias", HEADS * HEAD_DIM),
@@ -125,8 +151,10 @@ fn extras(architecture: &str) -> Vec<(String, String, Vec<usize>)> {
         _ => &[],
     };
     let of_layer = |layer: usize| {
-        list.iter().map(move |(theirs, hub, n)| {
-            (format!("blk.{layer}.{theirs}"), format!("model.layers.{layer}.self_attn.{hub}"), vec![*n])
+        list.iter().map(move |(theirs, hub, n)| TensorShape {
+            name: format!("blk.{layer}.{theirs}"),
+            hub: format!("model.layers.{layer}.self_attn.{hub}"),
+            shape: vec![*n],
         })
     };
     (0..LAYERS).flat_map(of_layer).collect()

@@ -3,7 +3,7 @@
 
 use super::builder::Meta;
 use super::quants::{TYPES, blocks, dequantize};
-use super::{HEAD_DIM, HEADS, HIDDEN, bpe_tokens, extras, import, metadata, model, shapes, values};
+use super::{HEAD_DIM, HEADS, HIDDEN, TensorShape, bpe_tokens, extras, import, metadata, model, shapes, values};
 use quorum_model::{Checkpoint, RopeScaling, SaveDtype, gguf};
 use std::collections::BTreeMap;
 
@@ -28,9 +28,11 @@ fn weights(checkpoint: &Checkpoint) -> BTreeMap<String, Vec<f32>> {
 fn every_architecture_comes_out_as_it_was_before_the_conversion() {
     for architecture in ["llama", "qwen2", "qwen3"] {
         let mut b = model(architecture);
-        let all: Vec<_> = shapes(bpe_tokens().0.len()).into_iter().chain(extras(architecture)).collect();
+        let all: Vec<_> = shapes(bpe_tokens().tokens.len()).into_iter().chain(extras(architecture)).collect();
         if architecture == "llama" {
-            for (name, _, shape) in all.iter().filter(|(n, ..)| n.contains("attn_q") || n.contains("attn_k")) {
+            for TensorShape { name, shape, .. } in
+                all.iter().filter(|t| t.name.contains("attn_q") || t.name.contains("attn_k"))
+            {
                 let original = values(name, shape.iter().product());
                 b.find(name).data = interleave(&original, HIDDEN).iter().flat_map(|x| x.to_le_bytes()).collect();
             }
@@ -43,7 +45,7 @@ fn every_architecture_comes_out_as_it_was_before_the_conversion() {
         assert_eq!((text.rms_norm_eps, text.rope_theta), (1e-5, 100_000.0));
         let found = weights(&checkpoint);
         assert_eq!(found.len(), all.len());
-        for (name, hub, shape) in all {
+        for TensorShape { name, hub, shape } in all {
             assert!(found[&hub] == values(&name, shape.iter().product()), "{architecture}: {hub}");
         }
     }
@@ -54,7 +56,7 @@ fn a_model_of_all_types_has_their_values() {
     let mut b = metadata("qwen2");
     let mut expected = BTreeMap::new();
     let mut next = 0;
-    for (name, hub, shape) in shapes(bpe_tokens().0.len()).into_iter().chain(extras("qwen2")) {
+    for TensorShape { name, hub, shape } in shapes(bpe_tokens().tokens.len()).into_iter().chain(extras("qwen2")) {
         let n: usize = shape.iter().product();
         // Norms and biases are F32 in real files; the matrices go round all types.
         let (id, quant, _, halves) = if shape.len() == 1 { TYPES[0] } else { TYPES[next % TYPES.len()] };
@@ -78,7 +80,7 @@ fn a_model_of_all_types_has_their_values() {
 #[test]
 fn an_output_matrix_of_its_own_unties_the_embedding() {
     let mut b = model("qwen2");
-    let shape = [bpe_tokens().0.len(), HIDDEN];
+    let shape = [bpe_tokens().tokens.len(), HIDDEN];
     b.f32("output.weight", &shape, &values("output", shape[0] * shape[1]));
     let dir = tempfile::tempdir().unwrap();
     let checkpoint = import(&b, dir.path()).unwrap();

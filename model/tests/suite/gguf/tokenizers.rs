@@ -58,7 +58,7 @@ fn special_tokens_keep_their_ids_roles_and_flags() {
     let mut b = model("llama");
     b.set("tokenizer.ggml.bos_token_id", Meta::U32(0)).set("tokenizer.ggml.unknown_token_id", Meta::U32(0));
     let (checkpoint, tokenizer) = imported(&b);
-    let (tokens, ..) = bpe_tokens();
+    let tokens = bpe_tokens().tokens;
     let tool = tokens.len() - 2;
     let pad = tokens.len() - 1;
     assert_eq!(tokenizer.token_to_id("<tool>"), Some(tool as u32));
