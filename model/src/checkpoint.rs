@@ -23,23 +23,18 @@ const CONFIG: &str = "config.json";
 /// It is made when a directory is opened, and never exported.
 const LISTED: &str = "quorum_tensors.json";
 const TIED: &str = "tie_word_embeddings";
+const TOKENIZER: &str = "tokenizer.json";
 /// Files that travel with the weights. A fixed list, because directories also hold things that are no part of a model.
-const SIDE_FILES: [&str; 15] = [
-    CONFIG,
-    "generation_config.json",
-    "tokenizer.json",
-    "tokenizer_config.json",
-    "special_tokens_map.json",
-    "added_tokens.json",
-    "vocab.json",
-    "merges.txt",
+const SIDE_FILES: [&[&str]; 4] =
+    [&[CONFIG, "generation_config.json"], &TOKENIZER_FILES, &PROCESSOR_FILES, &["LICENSE", "NOTICE"]];
+const TOKENIZER_FILES: [&str; 6] =
+    [TOKENIZER, "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json", "vocab.json", "merges.txt"];
+const PROCESSOR_FILES: [&str; 5] = [
     "chat_template.jinja",
     "chat_template.json",
     "preprocessor_config.json",
     "processor_config.json",
     "video_preprocessor_config.json",
-    "LICENSE",
-    "NOTICE",
 ];
 /// Bytes a side file may have; Qwen's largest, tokenizer.json, has 7 MB.
 const MAX_SIDE_FILE: u64 = 64 << 20;
@@ -67,6 +62,8 @@ pub struct Checkpoint {
     pub layout: Arc<Layout>,
     pub processor: Processor,
     dir: Option<PathBuf>,
+    /// The sub-folders of `dir` that held an adapter when it was opened.
+    inner_adapters: Vec<PathBuf>,
     side_files: BTreeMap<String, Vec<u8>>,
     notes: Vec<String>,
     pruned: Option<pruned::Pruned>,
@@ -86,7 +83,7 @@ impl Checkpoint {
             return Err(refused(std::io::ErrorKind::InvalidInput, what));
         }
         let mut files = BTreeMap::new();
-        for name in SIDE_FILES {
+        for name in SIDE_FILES.concat() {
             let path = dir.join(name);
             let Ok(meta) = std::fs::metadata(&path) else { continue };
             if meta.len() > MAX_SIDE_FILE {
@@ -103,7 +100,7 @@ impl Checkpoint {
             let remedy = hints::without_config(dir);
             return Err(ModelError::MissingFile { place: location, file: CONFIG.to_owned(), remedy });
         }
-        if let Some(what) = hints::broken_link(dir, |name| name == "tokenizer.json") {
+        if let Some(what) = hints::broken_link(dir, |name| name == TOKENIZER) {
             return Err(refused(std::io::ErrorKind::NotFound, what));
         }
         let family = ModelConfig::from_json(&files[CONFIG]).map_err(|e| e.in_dir(&location))?.family;
@@ -121,9 +118,10 @@ impl Checkpoint {
                  matrices: both are kept, as in transformers 5 (version 4 drops lm_head.weight)"
             ));
         }
-        let adapter = hints::inner_adapters(dir).pop();
-        this.notes
-            .extend(adapter.map(|inner| format!("{location}: the adapter in {} is not applied", inner.display())));
+        this.inner_adapters = hints::inner_adapters(dir);
+        if let Some(inner) = this.inner_adapters.last() {
+            this.notes.push(format!("{location}: the adapter in {} is not applied", inner.display()));
+        }
         this.dir = Some(dir.to_path_buf());
         Ok(this)
     }
@@ -132,12 +130,13 @@ impl Checkpoint {
     /// the same.
     pub(crate) fn with_config(self, key: &str, value: Value) -> Result<Self, ModelError> {
         let mut files = self.side_files;
-        let mut map = parse_object(CONFIG, files.get(CONFIG).map(Vec::as_slice).unwrap_or_default())?;
-        map.insert(key.to_owned(), value.clone());
-        if let Some(nested) = map.get_mut("text_config").and_then(|t| t.get_mut(key)) {
-            *nested = value;
-        }
-        files.insert(CONFIG.to_owned(), to_text(&map).into_bytes());
+        edit_config(&mut files, |config| {
+            config.insert(key.to_owned(), value.clone());
+            if let Some(nested) = config.get_mut("text_config").and_then(|text| text.get_mut(key)) {
+                *nested = value;
+            }
+            Ok(())
+        })?;
         Self::build(files)
     }
 
@@ -167,7 +166,7 @@ impl Checkpoint {
                 "of chat_template.json and chat_template.jinja the former is used, as in transformers".to_owned(),
             );
         }
-        Ok(Self { config, layout, processor, dir: None, side_files, notes, pruned: None })
+        Ok(Self { config, layout, processor, dir: None, inner_adapters: Vec::new(), side_files, notes, pruned: None })
     }
 
     /// What is worth knowing about the side files and stops nothing, one line each.
@@ -188,8 +187,9 @@ impl Checkpoint {
     /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder.
     /// Runs of earlier `data.rules` go on without it.
     pub fn configured(self, config: &RunConfig) -> Result<Self, ModelError> {
-        if let Some(dir) = self.dir.as_deref().filter(|_| config.data.behaviours().refuses_inner_adapters)
-            && let Some(inner) = hints::inner_adapters(dir).iter().find(|inner| !hints::is_checkpoint(inner))
+        if config.data.behaviours().refuses_inner_adapters
+            && let Some(dir) = &self.dir
+            && let Some(inner) = self.inner_adapters.iter().find(|inner| !hints::is_checkpoint(inner))
         {
             return Err(ModelError::io(dir, "open the model", std::io::Error::other(hints::unapplied(inner))));
         }
@@ -256,6 +256,17 @@ impl Checkpoint {
             write_model(temporary, &self.layout, weights, dtype, ShardLimit(options.shard_bytes))
         })
     }
+}
+
+/// Rewrites the config.json among `files`.
+fn edit_config(
+    files: &mut BTreeMap<String, Vec<u8>>,
+    edit: impl FnOnce(&mut Map<String, Value>) -> Result<(), ModelError>,
+) -> Result<(), ModelError> {
+    let mut config = parse_object(CONFIG, files.get(CONFIG).map(Vec::as_slice).unwrap_or_default())?;
+    edit(&mut config)?;
+    files.insert(CONFIG.to_owned(), to_text(&config).into_bytes());
+    Ok(())
 }
 
 /// config.json with its dtype keys set to `dtype`. `None` if they already match.

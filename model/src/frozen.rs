@@ -93,15 +93,8 @@ impl FrozenSource {
     /// SHA-256 hex of the stream.
     pub fn digest(&self) -> String {
         let mut hash = Sha256::new();
-        let mut bytes = Vec::new();
         for e in self.layout.entries() {
-            self.stored.pieces(e, |raw| {
-                for from in (0..raw.len()).step_by(PIECE) {
-                    bytes.clear();
-                    encode(raw, held(e, self.bf16), from, PIECE.min(raw.len() - from), &mut bytes);
-                    hash.update(&bytes);
-                }
-            });
+            hash_tensor(&self.stored, e, held(e, self.bf16), &mut hash);
         }
         hash.finish_hex()
     }
@@ -123,6 +116,18 @@ impl FrozenSource {
         }
         out
     }
+}
+
+/// Adds a stored tensor to `hash` as `dtype`, which is bf16 or f32. The tensor is never held whole.
+pub(crate) fn hash_tensor(stored: &StoredWeights, entry: &Entry, dtype: SaveDtype, hash: &mut Sha256) {
+    let mut bytes = Vec::new();
+    stored.pieces(entry, |raw| {
+        for from in (0..raw.len()).step_by(PIECE) {
+            bytes.clear();
+            encode(raw, dtype, from, PIECE.min(raw.len() - from), &mut bytes);
+            hash.update(&bytes);
+        }
+    });
 }
 
 /// Appends elements `from..from + n` as `dtype`.
@@ -212,8 +217,7 @@ mod tests {
         let params: Vec<f32> = (0..layout.total()).map(|i| i as f32 * 0.37 - 50.0).collect();
         save_safetensors(&dir.path().join("model.safetensors"), &layout, &params).unwrap();
         for precision in [Precision::F32, Precision::Bf16] {
-            let partition =
-                Partition { frozen: layout.clone(), trainable: Arc::new(Layout::new([])), lora: None, precision };
+            let partition = Partition { precision, ..Partition::all_frozen(layout.clone()) };
             let stored = StoredWeights::open(dir.path(), &layout, false).unwrap();
             let source = FrozenSource::new(stored, &partition);
             assert_eq!(source.bf16(), precision == Precision::Bf16);

@@ -60,6 +60,11 @@ impl Partition {
         Self { frozen: Arc::new(Layout::new([])), trainable: layout, lora: None, precision: Precision::F32 }
     }
 
+    /// Nothing learns. The precision is f32.
+    pub fn all_frozen(layout: Arc<Layout>) -> Self {
+        Self { frozen: layout, trainable: Arc::new(Layout::new([])), lora: None, precision: Precision::F32 }
+    }
+
     /// As configured. `layout` is the model's.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::kernels::packs::{AttentionScratch, attend_packs};
 use crate::plan::contrast::{AttentionPool, Contrast};
+use crate::plan::frozen_tower::Embeddings;
 use crate::plan::vision_rows::{VisionRows, run};
 use crate::plan::{Block, Plan, VisionPlan};
 use crate::schedule::side_by_side;
@@ -20,8 +21,6 @@ use quorum_model::EncodedImage;
 /// Rows that pass the layers together: enough to outweigh reading the weights, and few enough to stay in the
 /// processor's cache.
 const BATCH_ROWS: usize = 512;
-
-type Embeddings = Result<Vec<Vec<f32>>, EngineError>;
 
 impl Engine {
     fn contrast(&self) -> Result<(&Contrast, &VisionPlan), EngineError> {

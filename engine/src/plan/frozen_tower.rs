@@ -17,7 +17,8 @@ const INT8_ARITHMETIC: &str = "b25be854eabe7a65";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
 
-type Outputs = Result<Vec<Vec<f32>>, EngineError>;
+/// Vectors of embeddings, or why they could not be computed.
+pub type Embeddings = Result<Vec<Vec<f32>>, EngineError>;
 
 /// The frozen tower of an engine.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub struct FrozenTower {
 impl FrozenTower {
     /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one.
     /// `run` computes the same for each image that is not cached, projector after projector.
-    pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
+    pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Embeddings) -> Embeddings {
         let v = &self.config;
         let projectors = 1 + self.config.deepstack_blocks.len();
         let tokens = |image: &EncodedImage| image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2);
@@ -44,7 +45,7 @@ impl FrozenTower {
     }
 
     /// The embedding of each image by a contrastive model. `run` computes those that are not cached.
-    pub fn embeddings(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
+    pub fn embeddings(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Embeddings) -> Embeddings {
         self.cached(images, |_| self.config.out_hidden_size, run)
     }
 
@@ -53,8 +54,8 @@ impl FrozenTower {
         &self,
         images: &[&EncodedImage],
         len: impl Fn(&EncodedImage) -> usize,
-        run: impl FnOnce(&[&EncodedImage]) -> Outputs,
-    ) -> Outputs {
+        run: impl FnOnce(&[&EncodedImage]) -> Embeddings,
+    ) -> Embeddings {
         let entry = |image: &&EncodedImage| self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
         let entries = Vec::from_iter(images.iter().map(entry));
         let read = |i: usize| entries[i].and_then(|(cache, key)| cache.get(&key, len(images[i])));
@@ -66,10 +67,16 @@ impl FrozenTower {
                 None => missing.push(vec![i]),
             }
         }
-        for (equal, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|equal| images[equal[0]])))?) {
+        let distinct = Vec::from_iter(missing.iter().map(|equal| images[equal[0]]));
+        for (equal, values) in missing.iter().zip(run(&distinct)?) {
             self.passes.fetch_add(1, Ordering::Relaxed);
-            entries[equal[0]].inspect(|(cache, key)| cache.put(key, &values));
-            equal.iter().for_each(|&i| all[i] = Some(values.clone()));
+            if let Some((cache, key)) = entries[equal[0]] {
+                cache.put(&key, &values);
+            }
+            for &duplicate in &equal[1..] {
+                all[duplicate] = Some(values.clone());
+            }
+            all[equal[0]] = Some(values);
         }
         Ok(all.into_iter().flatten().collect())
     }
@@ -140,7 +147,7 @@ impl TowerLoader {
 mod tests {
     use super::*;
     use crate::Engine;
-    use quorum_model::{Checkpoint, FrozenSource, Layout};
+    use quorum_model::{Checkpoint, FrozenSource};
     use std::path::Path;
 
     fn digest_of_outputs(int8: bool) -> String {
@@ -150,7 +157,7 @@ mod tests {
                 .unwrap();
             let image = image::RgbImage::from_fn(300, 280, |x, y| [x as u8, y as u8, (x * y) as u8].into());
             let image = model.processor.image_processor().unwrap().encode(&image).unwrap();
-            let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
+            let parts = Partition::all_frozen(model.layout.clone());
             let source = FrozenSource::new(model.stored().unwrap(), &parts);
             let mut loader = Engine::loader(&model.config, parts, false, 1).unwrap().with_int8(int8);
             source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(Box::<dyn std::error::Error>::from)).unwrap();

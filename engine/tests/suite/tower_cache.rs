@@ -102,7 +102,7 @@ fn a_tower_that_is_trained_is_not_cached() {
 fn a_model_that_is_frozen_as_a_whole_samples_on_both_backends() {
     let m = model_of("smolvlm");
     let Checkpoint { config, layout, .. } = &m.checkpoint;
-    let parts = Partition { frozen: layout.clone(), ..Partition::full(quorum_model::Layout::new([]).into()) };
+    let parts = Partition::all_frozen(layout.clone());
     let source = quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts);
     let request = [m.request(3, 1, 6)];
     for on in [Device::Cpu, Device::CandleCpu] {

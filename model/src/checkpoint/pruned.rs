@@ -1,24 +1,16 @@
 //! A contrastive model with only the tokens that a run's captions use.
 //! SigLIP 2's 256,000 token embeddings are half of its weights, and its tokenizer takes 400 MB, so workers get neither.
 
-use super::{CONFIG, Checkpoint};
+use super::{CONFIG, Checkpoint, TOKENIZER, TOKENIZER_FILES, edit_config};
 use crate::error::ModelError;
-use crate::json::{parse_object, to_text};
 use crate::layout::Layout;
 use crate::weights::StoredWeights;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A tokenizer's files, and the empty tokenizer that replaces them, since leases carry their captions as token ids.
-const TOKENIZER: [&str; 6] = [
-    "tokenizer.json",
-    "tokenizer_config.json",
-    "special_tokens_map.json",
-    "added_tokens.json",
-    "vocab.json",
-    "merges.txt",
-];
+/// The empty tokenizer that replaces the model's own, since leases carry their captions as token ids.
 const NO_TOKENS: &str = r#"{"model": {"type": "BPE", "vocab": {}, "merges": []}}"#;
 
 /// Where a pruned model's weights come from.
@@ -46,19 +38,26 @@ impl Checkpoint {
     /// The model is not contrastive, or there are no tokens.
     pub fn pruned_to(self, tokens: BTreeSet<u32>) -> Result<Self, ModelError> {
         let mut files = self.side_files;
-        let mut config = parse_object(CONFIG, files.get(CONFIG).map(Vec::as_slice).unwrap_or_default())?;
-        let text = config.get_mut("text_config").and_then(|text| text.as_object_mut());
-        let text = text.filter(|_| self.processor.is_contrastive() && self.pruned.is_none());
-        let problem = "only the whole vocabulary of a contrastive model can be pruned";
-        text.ok_or_else(|| ModelError::key(CONFIG, "text_config", problem))?
-            .insert("vocab_size".into(), tokens.len().into());
-        files.retain(|name, _| !TOKENIZER.contains(&name.as_str()));
-        files.extend([(CONFIG.into(), to_text(&config).into()), (TOKENIZER[0].into(), NO_TOKENS.into())]);
+        let can_prune = self.processor.is_contrastive() && self.pruned.is_none();
+        edit_config(&mut files, |config| match config.get_mut("text_config") {
+            Some(Value::Object(text)) if can_prune => {
+                text.insert("vocab_size".into(), tokens.len().into());
+                Ok(())
+            }
+            _ => {
+                let problem = "only the whole vocabulary of a contrastive model can be pruned";
+                Err(ModelError::key(CONFIG, "text_config", problem))
+            }
+        })?;
+        files.retain(|name, _| !TOKENIZER_FILES.contains(&name.as_str()));
+        files.insert(TOKENIZER.into(), NO_TOKENS.into());
+
         let table = self.config.spec().embedding.name.clone();
         let tokens = Arc::<[u32]>::from_iter(tokens);
         Ok(Self {
             processor: self.processor.pruned_to(tokens.clone()),
             dir: self.dir,
+            inner_adapters: self.inner_adapters,
             notes: self.notes,
             pruned: Some(Pruned { whole: self.layout, table, tokens }),
             ..Self::build(files)?

@@ -1,10 +1,11 @@
 //! How weights are cut into files that ranks write and hash side by side.
 //! Digests in ledgers and checkpoints of format 2 depend on it.
 
-use super::StoredWeights;
+use super::{SaveDtype, StoredWeights};
+use crate::frozen::hash_tensor;
 use crate::layout::{Entry, Layout};
 use quorum_core::config::Precision;
-use quorum_core::digest::{Sha256, combined, policy_digest, policy_to_le};
+use quorum_core::digest::{Sha256, combined, policy_digest};
 use quorum_core::parallel::each;
 use std::ops::Range;
 
@@ -33,26 +34,25 @@ pub fn shards<'a>(stem: &str, layout: &'a Layout) -> Vec<Shard<'a>> {
 
 /// The digest of flat weights when they are published as shards.
 pub fn sharded_digest(layout: &Layout, weights: &[f32], precision: Precision) -> String {
-    let of = |shard: &Shard| policy_digest(weights.get(shard.range.clone()).unwrap_or_default(), precision);
-    combined(&each(&shards("", layout), of, String::new))
+    let digest = |shard: &Shard| policy_digest(weights.get(shard.range.clone()).unwrap_or_default(), precision);
+    combined(&each(&shards("", layout), digest, String::new))
 }
 
 impl StoredWeights {
     /// The [`sharded_digest`] of the tensors of `layout`, which are read piece by piece.
     pub fn sharded_digest(&self, layout: &Layout, precision: Precision) -> String {
-        let of = |shard: &Shard| {
+        let dtype = match precision {
+            Precision::F32 => SaveDtype::F32,
+            Precision::Bf16 => SaveDtype::Bf16,
+        };
+        let digest = |shard: &Shard| {
             let mut hash = Sha256::new();
-            let mut values = Vec::new();
             for entry in shard.tensors {
-                self.pieces(entry, |raw| {
-                    values.resize(raw.len(), 0.0);
-                    raw.read(0, &mut values);
-                    hash.update(&policy_to_le(&values, precision));
-                });
+                hash_tensor(self, entry, dtype, &mut hash);
             }
             hash.finish_hex()
         };
-        combined(&each(&shards("", layout), of, String::new))
+        combined(&each(&shards("", layout), digest, String::new))
     }
 }
 
@@ -69,6 +69,17 @@ mod tests {
         let stored = StoredWeights::open(dir.path(), &layout, false).unwrap();
         for precision in [Precision::F32, Precision::Bf16] {
             assert_eq!(stored.sharded_digest(&layout, precision), sharded_digest(&layout, &weights, precision));
+        }
+    }
+
+    #[test]
+    fn weights_stored_as_bf16_have_the_digest_of_loaded_ones() {
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen2_text");
+        let model = crate::Checkpoint::open(dir.as_ref()).unwrap();
+        let weights = model.load_weights().unwrap();
+        for precision in [Precision::F32, Precision::Bf16] {
+            let digest = model.stored().unwrap().sharded_digest(&model.layout, precision);
+            assert_eq!(digest, sharded_digest(&model.layout, &weights, precision));
         }
     }
 
