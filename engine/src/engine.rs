@@ -297,7 +297,7 @@ impl Loader {
         if let (Holder::Panels(filler), Some(tower), Some(vision)) = parts {
             vision.use_int8();
             tower.int8 = true;
-            **filler = Filler::new(&self.plan, &self.parts, tower.bf16, self.threads);
+            filler.use_int8(&self.plan);
         }
         self
     }

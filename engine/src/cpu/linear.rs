@@ -28,7 +28,7 @@ impl Matrix {
     /// y (rows `ld` apart) = init + x·Wᵀ.
     fn apply(&self, w: &Weights, x: &[f32], rows: usize, y: &mut [f32], ld: usize, init: Init) {
         if let Some(weights) = w.frozen.int8(self) {
-            return int8::linear(rows, self.n_in, x, weights, y, init);
+            return int8::linear(rows, self.n_in, x, weights, y, ld, init);
         }
         let panels = Panels::from_values(self.panels(w), self.n_in);
         gemm(rows, self.n_out, self.n_in, Left::rows(x, self.n_in), panels, y, ld, init);
@@ -143,6 +143,66 @@ impl Linear {
         }
         for a in self.adapters.iter().filter(|_| rows > 0) {
             a.backward(w, x, dy, no, rows, grads, s);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cpu::store::{Filler, Frozen};
+    use crate::plan::Plan;
+    use quorum_model::{Checkpoint, Partition};
+
+    /// A model whose tower is in 8 bits. `edit` changes the plan before the weights are loaded.
+    fn load_int8(edit: impl FnOnce(&mut Plan)) -> (Plan, Frozen) {
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/smolvlm");
+        let model = Checkpoint::open(dir.as_ref()).unwrap();
+        let parts = Partition::all_frozen(model.layout.clone());
+        let mut plan = Plan::new(&model.config, &parts).unwrap();
+        plan.vision.as_mut().unwrap().use_int8();
+        edit(&mut plan);
+
+        let mut filler = Filler::new(&plan, &parts, false, 1);
+        filler.use_int8(&plan);
+        let stored = model.stored().unwrap();
+        for entry in model.layout.entries() {
+            filler.put(entry, &stored.raw(entry).unwrap()).unwrap();
+        }
+        (plan, filler.finish(&parts).unwrap())
+    }
+
+    /// The product with three fixed rows, `ld` apart, with zeros between them.
+    fn multiply(matrix: &Matrix, frozen: &Frozen, ld: usize) -> Vec<f32> {
+        let weights =
+            Weights { flat: &[], panels: &Default::default(), rounded: None, frozen, workspaces: &Default::default() };
+        let x = Vec::from_iter((0..3 * matrix.n_in).map(|i| (i as f32).sin()));
+        let mut y = vec![0.0; 2 * ld + matrix.n_out];
+        matrix.apply(&weights, &x, 3, &mut y, ld, Init::Zero);
+        assert!(y.iter().any(|&value| value != 0.0));
+        y
+    }
+
+    #[test]
+    fn an_int8_matrix_writes_its_rows_ld_apart() {
+        let (plan, frozen) = load_int8(|_| {});
+        let matrix = plan.matrices().find(|matrix| matrix.int8).unwrap();
+        let dense = multiply(matrix, &frozen, matrix.n_out);
+        let spaced = Vec::from_iter(dense.chunks(matrix.n_out)).join(&0.0);
+        assert_eq!(multiply(matrix, &frozen, matrix.n_out + 1), spaced);
+    }
+
+    #[test]
+    fn int8_matrices_do_not_depend_on_their_order_in_the_plan() {
+        let (plan, frozen) = load_int8(|_| {});
+        let (_, reordered) = load_int8(|plan| {
+            let block = &mut plan.vision.as_mut().unwrap().blocks[0];
+            std::mem::swap(&mut block.qkv, &mut block.mlp.down);
+        });
+        let matrices = Vec::from_iter(plan.matrices().filter(|matrix| matrix.int8));
+        assert_eq!(matrices.len(), 8);
+        for matrix in matrices {
+            assert_eq!(multiply(matrix, &reordered, matrix.n_out), multiply(matrix, &frozen, matrix.n_out));
         }
     }
 }

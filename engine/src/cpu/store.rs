@@ -4,11 +4,11 @@
 use crate::error::EngineError;
 use crate::kernels::gemm::NR;
 use crate::kernels::int8::{Basis, Columns};
-use crate::kernels::numbers::{Element, Numbers, Values};
+use crate::kernels::numbers::{Element, Numbers, Values, through_bf16};
 use crate::kernels::panels::pack_panel;
 use crate::plan::{Matrix, Plan};
 use quorum_model::{Entry, Part, Partition, RawTensor};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
 /// Small tensors, keyed by their start offset in the flat layout.
@@ -62,7 +62,8 @@ pub struct Frozen {
     vectors: Table,
     /// The part of a matrix that is held in `int8` is never written, so it takes no memory.
     panels: Numbers,
-    int8: Vec<Columns>,
+    /// The matrices that are held in 8 bits, by their start in the frozen layout.
+    int8: BTreeMap<usize, Columns>,
     /// Rows of the token embedding where no linear layer shares it.
     rows: Numbers,
     embedding: Embedding,
@@ -87,7 +88,7 @@ impl Frozen {
 
     /// A matrix that is held in 8 bits.
     pub fn int8(&self, m: &Matrix) -> Option<&Columns> {
-        m.int8.map(|i| &self.int8[i])
+        m.int8.then(|| &self.int8[&m.param.range.start])
     }
 
     pub fn vector(&self, range: &Range<usize>) -> &[f32] {
@@ -135,7 +136,6 @@ impl Filler {
     /// Allocates storage for all frozen parameters, with matrices in bf16 if `bf16` is set.
     pub fn new(plan: &Plan, partition: &Partition, bf16: bool, threads: usize) -> Self {
         let mut linears: Vec<Matrix> = plan.matrices().filter(|m| m.param.part == Part::Frozen).cloned().collect();
-        let int8 = linears.iter().filter(|m| m.int8.is_some()).map(|m| Columns::new(m.n_out, m.n_in)).collect();
         linears.sort_by_key(|m| m.param.range.start);
         let embedding = if plan.embed.trained() { 0..0 } else { plan.embed.range.clone() };
         let within = |e: &Entry| linears.iter().any(|m| m.param.range.contains(&e.range.start));
@@ -151,12 +151,20 @@ impl Filler {
         let frozen = Frozen {
             vectors,
             panels: Numbers::zeros(plan.sizes.frozen_panels, bf16),
-            int8,
+            int8: BTreeMap::new(),
             rows: Numbers::zeros(rows, bf16),
             embedding: location,
             tokens: embedding,
         };
         Self { frozen, linears, bf16, seen: HashSet::new(), threads }
+    }
+
+    /// Allocates the matrices that `plan` holds in 8 bits. Tensors that were put before must be put again.
+    pub fn use_int8(&mut self, plan: &Plan) {
+        for matrix in plan.matrices().filter(|matrix| matrix.int8) {
+            self.frozen.int8.insert(matrix.param.range.start, Columns::new(matrix.n_out, matrix.n_in));
+        }
+        self.seen.clear();
     }
 
     /// Takes one tensor over. With bf16, values are rounded to the nearest (exact for what is bf16 already).
@@ -169,8 +177,8 @@ impl Filler {
         let linear = self.linears.iter().find(|m| m.param.range.contains(&entry.range.start));
         if let Some(m) = linear {
             let first = (entry.range.start - m.param.range.start) / m.n_in;
-            match (m.int8, &mut self.frozen.panels) {
-                (Some(i), _) => quantise(m, first, tensor, self.bf16, &mut self.frozen.int8[i]),
+            match (self.frozen.int8.get_mut(&m.param.range.start), &mut self.frozen.panels) {
+                (Some(columns), _) => quantise(m, first, tensor, self.bf16, columns),
                 (_, Numbers::F32(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
                 (_, Numbers::Bf16(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
             }
@@ -213,12 +221,16 @@ impl Filler {
 /// Rows `first..` of a matrix into 8 bits. With `bf16` they are rounded to that first, as workers receive them.
 fn quantise(m: &Matrix, first: usize, tensor: &RawTensor, bf16: bool, columns: &mut Columns) {
     let mut row = vec![0.0; m.n_in];
+    let mut rounded = vec![0.0; m.n_in];
     for i in 0..tensor.len() / m.n_in {
         tensor.read(i * m.n_in, &mut row);
-        if bf16 {
-            row.iter_mut().for_each(|x| *x = u16::round(*x).widen());
-        }
-        columns.set(first + i, &row, Basis::Hadamard);
+        let values = if bf16 {
+            through_bf16(&row, &mut rounded);
+            &rounded
+        } else {
+            &row
+        };
+        columns.set(first + i, values, Basis::Hadamard);
     }
 }
 

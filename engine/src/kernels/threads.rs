@@ -51,8 +51,9 @@ pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sy
 }
 
 /// As [`share`], for the rows of `width` elements in `out`. `job` gets the number of its first row, and its rows.
+/// The last row may be shorter.
 pub fn share_rows(out: &mut [f32], width: usize, unit: usize, work: usize, job: impl Fn(usize, &mut [f32]) + Sync) {
-    let n = out.len() / width;
+    let n = out.len().div_ceil(width);
     let rows = n.div_ceil(worth(|| n / unit, work)).max(1).next_multiple_of(unit);
     all(out.chunks_mut(rows * width).enumerate(), &|(i, part)| job(i * rows, part));
 }

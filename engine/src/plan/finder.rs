@@ -173,7 +173,7 @@ impl<'a> Finder<'a> {
 
     fn matrix(&mut self, param: Param, n_out: usize, n_in: usize) -> Matrix {
         let next = if param.trained() { &mut self.sizes.panels } else { &mut self.sizes.frozen_panels };
-        let m = Matrix { param, n_out, n_in, at: *next, int8: None };
+        let m = Matrix { param, n_out, n_in, at: *next, int8: false };
         *next += m.panel_len();
         m
     }

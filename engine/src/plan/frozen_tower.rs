@@ -92,7 +92,7 @@ pub struct TowerLoader {
     config: VisionConfig,
     pub cache: Option<FeatureCache>,
     /// Whether matrices are held as bf16.
-    pub bf16: bool,
+    bf16: bool,
     pub int8: bool,
     backend: String,
     tensors: BTreeMap<String, Option<Key>>,

@@ -32,8 +32,8 @@ pub struct Matrix {
     pub n_in: usize,
     /// Where its panels start.
     pub at: usize,
-    /// Its number among the matrices that are held in 8 bits instead.
-    pub int8: Option<usize>,
+    /// Whether it is held in 8 bits instead of in panels.
+    pub int8: bool,
 }
 
 impl Matrix {
@@ -175,7 +175,7 @@ impl Block {
 
     /// Whether its linear layers and its attention compute in 8 bits.
     pub fn is_int8(&self) -> bool {
-        self.qkv.weight.int8.is_some()
+        self.qkv.weight.int8
     }
 }
 
@@ -214,8 +214,11 @@ impl VisionPlan {
     /// Has the blocks compute in 8 bits, for which they must be frozen.
     /// The patch embedding and the projectors are a small part of the work.
     pub fn use_int8(&mut self) {
-        let linears = self.blocks.iter_mut().flat_map(|b| [&mut b.qkv, &mut b.out, &mut b.mlp.up, &mut b.mlp.down]);
-        linears.enumerate().for_each(|(i, linear)| linear.weight.int8 = Some(i));
+        for block in &mut self.blocks {
+            for linear in [&mut block.qkv, &mut block.out, &mut block.mlp.up, &mut block.mlp.down] {
+                linear.weight.int8 = true;
+            }
+        }
     }
 
     /// The steps of all projectors.

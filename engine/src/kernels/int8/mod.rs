@@ -13,13 +13,17 @@ pub use quantise::{Basis, Columns};
 
 use super::gemm::Init;
 use super::micro::NR;
-use super::micro::int8::{BLOCK, HEIGHT, Int8Kernel, Int8Tiles, WIDTH, kernels};
+use super::micro::int8::{BLOCK, HEIGHT, Int8Kernel, Int8Tiles, WIDTH, fastest_kernel};
 use super::threads::share_rows;
 use quantise::QuantisedRows;
 use std::cell::RefCell;
+use std::sync::LazyLock;
 
 /// Bytes of the rows that are quantised at once. They stay in the second cache while the columns pass.
 const CACHED: usize = 160 << 10;
+
+/// The kernel in use, with its name.
+static KERNEL: LazyLock<(&str, Int8Kernel)> = LazyLock::new(fastest_kernel);
 
 thread_local! {
     static ROWS: RefCell<QuantisedRows> = RefCell::default();
@@ -27,19 +31,23 @@ thread_local! {
 
 /// Name of the 8-bit kernel in use, such as `avx2`, `avx512-vnni` or `neon-dotprod`.
 pub fn int8_kernel() -> &'static str {
-    kernels().next().map_or("", |(name, _)| name)
+    let (name, _) = *KERNEL;
+    name
 }
 
-/// y\[m, n\] = init + x\[m, k\] · W, the columns of W being in [`Basis::Hadamard`].
-pub fn linear(m: usize, k: usize, x: &[f32], weights: &Columns, y: &mut [f32], init: Init) {
+/// y\[m, n\] (rows `ldy` apart) = init + x\[m, k\] · W, the columns of W being in [`Basis::Hadamard`].
+pub fn linear(m: usize, k: usize, x: &[f32], weights: &Columns, y: &mut [f32], ldy: usize, init: Init) {
+    if m == 0 {
+        return;
+    }
     let n = weights.n;
     let at_once = (CACHED / (weights.blocks * BLOCK)).max(1).next_multiple_of(HEIGHT);
-    share_rows(&mut y[..m * n], n, HEIGHT, m * n * k / 4, |first, y| {
+    share_rows(&mut y[..(m - 1) * ldy + n], ldy, HEIGHT, m * n * k / 4, |first, y| {
         ROWS.with_borrow_mut(|rows| {
-            for (x, y) in x[first * k..].chunks(at_once * k).zip(y.chunks_mut(at_once * n)) {
-                rows.reset(y.len() / n, k);
+            for (x, y) in x[first * k..].chunks(at_once * k).zip(y.chunks_mut(at_once * ldy)) {
+                rows.reset(y.len().div_ceil(ldy), k);
                 x.chunks_exact(k).take(rows.m).enumerate().for_each(|(i, x)| rows.set(i, x, 1.0, Basis::Hadamard));
-                product(rows, weights, y, n, init);
+                product(rows, weights, y, ldy, init);
             }
         });
     });
@@ -47,7 +55,8 @@ pub fn linear(m: usize, k: usize, x: &[f32], weights: &Columns, y: &mut [f32], i
 
 /// C (rows `ldc` apart) = init + A · B.
 fn product(a: &QuantisedRows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {
-    kernels().take(1).for_each(|(_, kernel)| product_by(kernel, a, b, c, ldc, init));
+    let (_, kernel) = *KERNEL;
+    product_by(kernel, a, b, c, ldc, init);
 }
 
 fn product_by(kernel: Int8Kernel, a: &QuantisedRows, b: &Columns, c: &mut [f32], ldc: usize, init: Init) {

@@ -1,5 +1,6 @@
 use super::*;
 use crate::kernels::attention::Heads;
+use crate::kernels::micro::int8::kernels;
 use crate::kernels::packs::{self, AttentionScratch, Geometry};
 use crate::kernels::threads::with_threads;
 use crate::plan::vision_rows::run;
@@ -79,13 +80,31 @@ fn a_linear_layer_is_close_despite_outliers_and_its_rows_do_not_depend_on_each_o
     let weights = columns(&w, k, Basis::Hadamard);
     let apply = |x: &[f32]| {
         let mut y = vec![f32::NAN; x.len() / k * n];
-        linear(x.len() / k, k, x, &weights, &mut y, Init::Bias(&bias));
+        linear(x.len() / k, k, x, &weights, &mut y, n, Init::Bias(&bias));
         y
     };
     let got = apply(&x);
     assert!(relative_error(&got, &want) < 0.03, "{}", relative_error(&got, &want));
     assert!(bits(&got) == bits(&Vec::from_iter(x.chunks(k).flat_map(apply))));
     assert!(bits(&got) == bits(&with_threads(3, || apply(&x))));
+}
+
+#[test]
+fn a_linear_layer_leaves_the_gaps_between_its_rows_alone() {
+    let k = 700;
+    let n = 130;
+    let ld = n + 5;
+    let weights = columns(&noise(n * k, 5), k, Basis::Hadamard);
+    for (m, threads) in [(1, 1), (253, 1), (253, 3)] {
+        let x = noise(m * k, 4);
+        let mut dense = vec![7.0; m * n];
+        linear(m, k, &x, &weights, &mut dense, n, Init::Keep);
+        let want = Vec::from_iter(dense.chunks(n)).join(&[7.0; 5][..]);
+
+        let mut got = vec![7.0; (m - 1) * ld + n];
+        with_threads(threads, || linear(m, k, &x, &weights, &mut got, ld, Init::Keep));
+        assert!(bits(&got) == bits(&want), "{m} rows on {threads} threads");
+    }
 }
 
 #[test]

@@ -166,8 +166,15 @@ pub struct Candidate {
     pub kernel: Int8Kernel,
 }
 
+const PORTABLE: (&str, Int8Kernel) = ("portable", portable);
+
 /// The kernels that this CPU can run with their names, fastest first.
 pub fn kernels() -> impl Iterator<Item = (&'static str, Int8Kernel)> {
     let usable = super::integer_kernels().into_iter().filter(|candidate| candidate.supported);
-    usable.map(|candidate| (candidate.name, candidate.kernel)).chain([("portable", portable as Int8Kernel)])
+    usable.map(|candidate| (candidate.name, candidate.kernel)).chain([PORTABLE])
+}
+
+/// The first of [`kernels`].
+pub fn fastest_kernel() -> (&'static str, Int8Kernel) {
+    kernels().next().unwrap_or(PORTABLE)
 }

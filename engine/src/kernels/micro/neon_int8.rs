@@ -1,7 +1,7 @@
 //! 8-bit tiles on NEON, with the dot product of Armv8.2 where the CPU has it.
 
 use super::int8::{Candidate, Int8Tiles, Integers, all};
-use crate::kernels::isa::{Isa, isa};
+use crate::kernels::isa::{Isa, available};
 use std::arch::aarch64::*;
 use std::arch::{asm, is_aarch64_feature_detected};
 
@@ -70,7 +70,7 @@ unsafe fn plain(t: &Int8Tiles) {
 
 /// The kernels for this architecture, fastest first.
 pub fn integer_kernels() -> [Candidate; 2] {
-    let neon = isa() == Isa::Neon;
+    let neon = available()[0] == Isa::Neon;
     [
         Candidate {
             name: "neon-dotprod",

@@ -2,7 +2,7 @@
 //! Without, it sums the block's two halves in 16 bits each, which may wrap on the way but end in range.
 
 use super::int8::{Candidate, Int8Tiles, Integers, OFFSET, all};
-use crate::kernels::isa::{Isa, isa};
+use crate::kernels::isa::{Isa, available};
 use std::arch::asm;
 use std::arch::x86_64::*;
 
@@ -81,8 +81,9 @@ macro_rules! kernel {
 
 /// The kernels for this architecture, fastest first.
 pub fn integer_kernels() -> [Candidate; 4] {
-    let wide = isa() == Isa::Avx512;
-    let narrow = isa() != Isa::Baseline;
+    let best = available()[0];
+    let wide = best == Isa::Avx512;
+    let narrow = best != Isa::Baseline;
     let wide_vnni = is_x86_feature_detected!("avx512vnni");
     let narrow_vnni = is_x86_feature_detected!("avxvnni");
     [
