@@ -200,8 +200,11 @@ mod tests {
             }
             let s = settings(number("temperature") as f32, number("top_p") as f32, number("top_k") as u32);
             let want: Vec<Vec<f64>> = serde_json::from_value(case["probs"].clone()).unwrap();
+            assert_eq!(rows.len(), want.len());
             for (z, want) in rows.iter().zip(&want) {
-                for (i, (a, b)) in probabilities(z, &s).iter().zip(want).enumerate() {
+                let got = probabilities(z, &s);
+                assert_eq!(got.len(), want.len());
+                for (i, (a, b)) in got.iter().zip(want).enumerate() {
                     assert!((a - b).abs() < 2e-6, "{s:?}: token {i} has {a} against {b}");
                 }
                 compared += 1;

@@ -219,6 +219,7 @@ mod tests {
         assert_eq!(merged(&model, &parts, &params).unwrap(), base, "B is zero");
         params.iter_mut().enumerate().for_each(|(i, x)| *x += (i % 7) as f32 * 0.01);
         let whole = merged(&model, &parts, &params).unwrap();
+        assert!(whole != base, "no adapter was merged");
         for e in model.layout.entries() {
             let old = &base[e.range.clone()];
             let new = &whole[e.range.clone()];

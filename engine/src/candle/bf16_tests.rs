@@ -48,6 +48,16 @@ fn norm(x: impl Iterator<Item = f32>) -> f64 {
     x.map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt()
 }
 
+fn logprobs(scores: &[PackScores]) -> Vec<f32> {
+    scores.iter().flat_map(|pack| pack.logprobs.concat()).collect()
+}
+
+/// NaN if any value is.
+fn largest_difference(got: &[f32], want: &[f32]) -> f32 {
+    assert_eq!(got.len(), want.len());
+    got.iter().zip(want).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap()
+}
+
 #[test]
 fn bf16_stays_near_f32_in_every_family() {
     for family in ["qwen2_5_vl", "qwen3_vl", "qwen2_vl", "llama_rope"] {
@@ -63,11 +73,8 @@ fn bf16_stays_near_f32_in_every_family() {
         };
         let (narrow, scores) = run(DType::BF16);
         let (wide, expected) = run(DType::F32);
-        let pairs = scores
-            .iter()
-            .zip(&expected)
-            .flat_map(|(a, b)| a.logprobs.iter().flatten().zip(b.logprobs.iter().flatten()));
-        let worst = pairs.map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+        let worst = largest_difference(&logprobs(&scores), &logprobs(&expected));
+        assert_eq!(narrow.len(), wide.len());
         let off = norm(narrow.iter().zip(&wide).map(|(a, b)| a - b)) / norm(wide.iter().copied());
         println!("{family}: log-probs {worst:.1e} nats, gradient {off:.1e} relative");
         assert!(worst > 0.0 && worst < 0.4, "{family}: a log-prob is {worst} nats off");
@@ -90,9 +97,8 @@ fn bf16_rollout_and_training_agree_to_its_rounding() {
     let packs: Vec<Pack> =
         s.prompts.iter().enumerate().map(|(i, prompt)| Pack { prompt, completions: completions(i) }).collect();
     let scores = engine.score(&s.weights, &packs, &PolicyDist::unmasked()).unwrap();
-    let trained = scores.iter().flat_map(|s| s.logprobs.iter().flatten());
-    let pairs = samples.iter().flatten().flat_map(|s| &s.logprobs).zip(trained);
-    let worst = pairs.map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+    let sampled = Vec::from_iter(samples.iter().flatten().flat_map(|s| &s.logprobs).copied());
+    let worst = largest_difference(&sampled, &logprobs(&scores));
     println!("mismatch {worst:.1e} nats");
     assert!(worst < 0.15, "{worst}");
 }

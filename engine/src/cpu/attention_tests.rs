@@ -69,7 +69,9 @@ fn packs_agree_with_the_definition() {
         let (p, rows) = pack(prefix, &branches);
         let qkv = numbers(rows * GEO.ld(), rows);
         let (att, _) = forward(&p, rows, &qkv);
-        let off = att.iter().zip(naive(&p, rows, &qkv)).map(|(a, b)| (f64::from(*a) - b).abs()).fold(0.0, f64::max);
+        let want = naive(&p, rows, &qkv);
+        assert_eq!(att.len(), want.len());
+        let off = att.iter().zip(want).map(|(a, b)| (f64::from(*a) - b).abs()).max_by(f64::total_cmp).unwrap();
         assert!(off < 2e-6, "prefix {prefix}, branches {branches:?}: off by {off}");
     }
 }

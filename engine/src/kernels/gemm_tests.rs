@@ -157,7 +157,7 @@ fn agrees_with_the_gemm_crate() {
                 ::gemm::Parallelism::None,
             );
         }
-        let off = c.iter().zip(&want).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
+        let off = c.iter().zip(&want).map(|(x, y)| (x - y).abs()).max_by(f32::total_cmp).unwrap();
         assert!(off < 1e-5 * k as f32, "{m}×{n}×{k} differs by {off}");
     }
 }

@@ -16,7 +16,9 @@ fn the_tokenizer_equals_the_reference() {
         assert_eq!(checkpoint.processor.decode(&got, false).unwrap(), case["decoded"].as_str().unwrap());
         assert_eq!(checkpoint.processor.decode(&got, true).unwrap(), case["decoded_skip_special"].as_str().unwrap());
     }
-    for case in expected["decode_random_ids"].as_array().unwrap() {
+    let random_ids = expected["decode_random_ids"].as_array().unwrap();
+    assert!(!random_ids.is_empty());
+    for case in random_ids {
         let given = ids(&case["ids"]);
         assert_eq!(checkpoint.processor.decode(&given, false).unwrap(), case["decoded"].as_str().unwrap(), "{given:?}");
         assert_eq!(
@@ -25,7 +27,9 @@ fn the_tokenizer_equals_the_reference() {
             "{given:?}"
         );
     }
-    for (token, id) in expected["special_ids"].as_object().unwrap() {
+    let special_ids = expected["special_ids"].as_object().unwrap();
+    assert!(!special_ids.is_empty());
+    for (token, id) in special_ids {
         assert_eq!(checkpoint.processor.tokenizer().id(token).map(u64::from), id.as_u64(), "{token}");
     }
 }

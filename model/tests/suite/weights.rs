@@ -84,7 +84,9 @@ fn saved_as_f32_or_f16_the_config_says_so() {
         assert_eq!(again.config, checkpoint.config);
         let config: serde_json::Value = serde_json::from_slice(&again.side_files()["config.json"]).unwrap();
         assert_eq!(config["torch_dtype"], name);
-        let worst = again.load_weights().unwrap().iter().zip(&params).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
+        let loaded = again.load_weights().unwrap();
+        assert_eq!(loaded.len(), params.len());
+        let worst = loaded.iter().zip(&params).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
         assert!(worst <= tolerance, "{name}: {worst}");
     }
 }

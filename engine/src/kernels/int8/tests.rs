@@ -21,6 +21,7 @@ fn bits(x: &[f32]) -> Vec<u32> {
 }
 
 fn relative_error(got: &[f32], want: &[f32]) -> f32 {
+    assert_eq!(got.len(), want.len());
     let squares = got.iter().zip(want).map(|(got, want)| (got - want).powi(2));
     (squares.sum::<f32>() / want.iter().map(|x| x * x).sum::<f32>()).sqrt()
 }

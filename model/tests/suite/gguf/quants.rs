@@ -56,6 +56,7 @@ fn every_type_equals_candles_bit_for_bit() {
         assert_eq!(Quant::from_id(id).unwrap(), quant);
         let bytes = blocks(quant, halves, BLOCKS);
         let ours = dequantize(quant, &bytes);
+        assert_eq!(ours.len(), BLOCKS * quant.block(), "{quant}");
         assert!(ours.iter().all(|x| x.is_finite()), "{quant}");
         let Some(candle) = candle else { continue };
         assert_eq!((candle.block_size(), candle.type_size()), (quant.block(), quant.bytes()), "{quant}");

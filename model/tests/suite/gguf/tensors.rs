@@ -71,9 +71,11 @@ fn a_model_of_all_types_has_their_values() {
     let found = gguf::import(&dir.path().join("model.gguf"), &dir.path().join("bf16"), SaveDtype::Bf16).unwrap();
     assert_eq!(found.types.len(), TYPES.len());
     assert_eq!(found.parameters, expected.values().map(Vec::len).sum::<usize>());
-    for (name, values) in weights(&Checkpoint::open(&dir.path().join("bf16")).unwrap()) {
-        let same = values.iter().zip(&expected[&name]).all(|(a, b)| *a == half::bf16::from_f32(*b).to_f32());
-        assert!(same, "{name}");
+    let rounded = weights(&Checkpoint::open(&dir.path().join("bf16")).unwrap());
+    assert_eq!(rounded.len(), expected.len());
+    for (name, values) in expected {
+        let want = Vec::from_iter(values.into_iter().map(|x| half::bf16::from_f32(x).to_f32()));
+        assert!(rounded[&name] == want, "{name}");
     }
 }
 
