@@ -1,4 +1,5 @@
-//! Linear layers with adapters, norms and MLPs of the plan on device tensors: forward, and backward into [`DeviceGrads`].
+//! Linear layers with adapters, norms and MLPs of the plan on device tensors: forward, and backward into
+//! [`DeviceGrads`].
 
 use super::Result;
 use super::ops;

@@ -7,7 +7,7 @@ use super::group::Peer;
 use super::rows::DeviceRows;
 use super::store::{DeviceGrads, DeviceWeights};
 use super::vision::Seen;
-use crate::cpu::weights::DeviceGrads as HostGrads;
+use crate::cpu::weights::Grads;
 use crate::plan::Plan;
 use crate::plan::batch::TokenBatch;
 use candle_core::{DType, Device, Tensor};
@@ -28,7 +28,7 @@ impl DeviceReach {
 
     /// Computes the reach for a batch. With `checkpointing`, only the blocks' inputs are saved.
     pub fn for_batch(plan: &Plan, batch: &TokenBatch, checkpointing: bool) -> Self {
-        let nothing = HostGrads::new(&mut []);
+        let nothing = Grads::new(&mut []);
         let vision = !batch.images.is_empty() && plan.vision.as_ref().is_some_and(|v| v.trained(&nothing));
         let lowest = plan.blocks.iter().position(|b| b.trained(&nothing)).unwrap_or(plan.blocks.len());
         let keep = if checkpointing { Keeping::Input } else { Keeping::All };

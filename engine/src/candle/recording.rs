@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[derive(Debug, PartialEq)]
-    struct Outcome {
+    struct StepLog {
         /// The result of each step, NaN for an error.
         results: Vec<f32>,
         /// How often the step itself ran.
@@ -166,7 +166,7 @@ mod tests {
     }
 
     /// Runs eight steps.
-    fn steps(kind: Kind, enabled: bool) -> Outcome {
+    fn steps(kind: Kind, enabled: bool) -> StepLog {
         let out = Tensor::zeros(2, DType::F32, &Device::Cpu).unwrap();
         let input = Cell::new(0.0);
         let runs = Cell::new(0);
@@ -186,7 +186,7 @@ mod tests {
                 results.push(done.map_or(f32::NAN, |()| out.to_vec1::<f32>().unwrap()[1]));
             }
         }
-        Outcome { results, runs: runs.get(), launches: device.launches.get() }
+        StepLog { results, runs: runs.get(), launches: device.launches.get() }
     }
 
     #[test]
@@ -199,14 +199,14 @@ mod tests {
             // Steps 2 (compared) and 3 are launched, step 4 is refused.
             (Kind::Fleeting, true, 7, 3),
         ] {
-            assert_eq!(steps(kind, enabled), Outcome { results: right.clone(), runs, launches }, "{kind:?}");
+            assert_eq!(steps(kind, enabled), StepLog { results: right.clone(), runs, launches }, "{kind:?}");
         }
     }
 
     #[test]
     fn a_recording_that_computes_something_else_is_an_error_once() {
         for kind in [Kind::Wrong, Kind::Idle, Kind::NotANumber] {
-            let Outcome { results, runs, launches } = steps(kind, true);
+            let StepLog { results, runs, launches } = steps(kind, true);
             assert!(results[1].is_nan() && results.iter().filter(|r| r.is_nan()).count() == 1, "{kind:?}: {results:?}");
             assert_eq!((runs, launches), (8, 1), "{kind:?}");
         }

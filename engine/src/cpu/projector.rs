@@ -11,13 +11,13 @@ use crate::plan::{Projector, Step};
 #[derive(Default)]
 pub struct ProjectorBuffers {
     /// The input of each step, then the output of the last.
-    stages: Vec<Activations>,
+    stages: Vec<StageBuffers>,
     /// Merged tokens in raster order \[units, out_hidden\]; on the way back, their gradient.
     pub out: Buffer,
 }
 
 #[derive(Default)]
-struct Activations {
+struct StageBuffers {
     values: Buffer,
     len: usize,
     /// Of the norm that reads the values.
@@ -34,7 +34,7 @@ impl Step {
         }
     }
 
-    fn forward(&self, w: &Weights, from: &mut Activations, to: &mut Activations) {
+    fn forward(&self, w: &Weights, from: &mut StageBuffers, to: &mut StageBuffers) {
         let x = &from.values[..from.len];
         let n = from.len;
         to.len = n;
@@ -49,7 +49,15 @@ impl Step {
     }
 
     /// dx += gradient of the input.
-    fn backward(&self, w: &Weights, from: &Activations, dy: &[f32], dx: &mut [f32], grads: &mut Grads, s: &mut Buffer) {
+    fn backward(
+        &self,
+        w: &Weights,
+        from: &StageBuffers,
+        dy: &[f32],
+        dx: &mut [f32],
+        grads: &mut Grads,
+        s: &mut Buffer,
+    ) {
         let x = &from.values[..from.len];
         let n = from.len;
         match self {
@@ -70,7 +78,7 @@ impl Step {
 impl Projector {
     /// `b.out` ← merged tokens of the states `x`; unit i of the states is row `raster[i]` of `b.out`.
     pub fn forward(&self, w: &Weights, x: &[f32], raster: &[usize], b: &mut ProjectorBuffers) {
-        b.stages.resize_with(self.steps.len() + 1, Activations::default);
+        b.stages.resize_with(self.steps.len() + 1, StageBuffers::default);
         let (Some((mut from, later)), false) = (b.stages.split_first_mut(), raster.is_empty()) else { return };
         keep(&mut from.values, x);
         from.len = x.len();
