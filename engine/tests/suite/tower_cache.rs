@@ -48,9 +48,15 @@ fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
             assert!(step(&m, &engine) == expected, "{family} on {on}");
             engine.frozen_tower_passes()
         };
-        let cold = passes(roomy(dir));
+        // The prompts show images A, B, none, and C with A. Sampling and training each compute every batch's distinct
+        // images. SmolVLM cuts A, B and C into 10, 10 and 7 tiles, which pushes the last prompt into a second batch.
+        let distinct = if family == "smolvlm" { 10 + 10 + 7 } else { 3 };
+        let in_two_batches = if family == "smolvlm" { 10 } else { 0 };
+        let without_cache = 2 * (distinct + in_two_batches);
+        assert_eq!(uncached.frozen_tower_passes(), without_cache, "{family} on {on}");
+        assert_eq!(passes(roomy(dir)), distinct, "{family} on {on}");
         let files = entries(dir);
-        assert!(cold == files.len() as u64 && 2 * cold <= uncached.frozen_tower_passes());
+        assert_eq!(files.len() as u64, distinct);
         assert_eq!(passes(roomy(dir)), 0);
 
         let mut flipped = fs::read(&files[0]).unwrap();
@@ -60,8 +66,10 @@ fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
         fs::write(&files[2], "torn").unwrap();
         assert_eq!([passes(roomy(dir)), passes(roomy(dir))], [3, 0]);
 
-        assert!(passes(Some(FeatureCache::new(dir.join("full"), 8192))) > cold);
-        assert_eq!(passes(roomy(&files[0].join("below a file"))), uncached.frozen_tower_passes());
+        // Only the last entry that sampling wrote is left for training.
+        let full = Some(FeatureCache::new(dir.join("full"), 8192));
+        assert_eq!(passes(full), without_cache - 1, "{family} on {on}");
+        assert_eq!(passes(roomy(&files[0].join("below a file"))), without_cache);
     }
 }
 
