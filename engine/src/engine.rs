@@ -40,7 +40,7 @@ pub(crate) enum Backend {
     Cpu,
     /// Tensors of candle, which hold the weights themselves.
     #[cfg(feature = "candle")]
-    Candle(Arc<crate::candle::Backend>),
+    Candle(Arc<crate::candle::CandleBackend>),
 }
 
 impl Engine {
@@ -297,7 +297,7 @@ impl Loader {
         if let (Holder::Panels(filler), Some(tower), Some(vision)) = parts {
             vision.use_int8();
             tower.int8 = true;
-            **filler = Filler::new(&self.plan, &self.parts, tower.bf16, self.threads);
+            filler.use_int8(&self.plan);
         }
         self
     }

@@ -60,11 +60,16 @@ impl Partition {
         Self { frozen: Arc::new(Layout::new([])), trainable: layout, lora: None, precision: Precision::F32 }
     }
 
+    /// Nothing learns. The precision is f32.
+    pub fn all_frozen(layout: Arc<Layout>) -> Self {
+        Self { frozen: layout, trainable: Arc::new(Layout::new([])), lora: None, precision: Precision::F32 }
+    }
+
     /// As configured. `layout` is the model's.
     ///
     /// # Errors
     /// A model on which the settings leave nothing to learn.
-    pub fn of(config: &ModelConfig, layout: &Arc<Layout>, train: &TrainSection) -> Result<Self, ModelError> {
+    pub fn from_config(config: &ModelConfig, layout: &Arc<Layout>, train: &TrainSection) -> Result<Self, ModelError> {
         if train.lora.rank > 0 {
             return Self::with_adapters(config, layout, train);
         }

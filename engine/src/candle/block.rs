@@ -1,15 +1,14 @@
 //! One transformer block of the plan on device tensors, forward and explicit backward.
 
+use super::Result;
 use super::layers::{activate, heads};
 use super::ops;
-use super::rows::Rows;
-use super::store::{Grads, Weights};
+use super::rows::DeviceRows;
+use super::store::{DeviceGrads, DeviceWeights};
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
 use crate::plan::{Block, Param};
 use candle_core::Tensor;
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// q `[n, heads, hd]`, k and v `[n, kv_heads, hd]`, q and k normed and rotated.
 pub struct Projected {
@@ -36,8 +35,18 @@ impl Saved {
     }
 }
 
+/// What a block computes after its attention has mixed the values.
+pub struct BlockOutput {
+    /// The rows after attention.
+    x_mid: Tensor,
+    /// The hidden rows of the MLP.
+    hidden: Tensor,
+    /// The rows after the block.
+    pub out: Tensor,
+}
+
 /// What one block saves between the forward and backward passes.
-pub enum Tape {
+pub enum BlockTape {
     Nothing,
     /// The input; the forward pass is done again.
     Input(Tensor),
@@ -54,16 +63,16 @@ pub enum Keeping {
 
 impl Keeping {
     /// Keeps as much of a block's forward pass on x.
-    pub fn of(self, saved: Saved, x: &Tensor) -> Tape {
+    pub fn record(self, saved: Saved, x: &Tensor) -> BlockTape {
         match self {
-            Self::Nothing => Tape::Nothing,
-            Self::Input => Tape::Input(x.clone()),
-            Self::All => Tape::All(Box::new(saved)),
+            Self::Nothing => BlockTape::Nothing,
+            Self::Input => BlockTape::Input(x.clone()),
+            Self::All => BlockTape::All(Box::new(saved)),
         }
     }
 }
 
-impl Weights<'_> {
+impl DeviceWeights<'_> {
     /// q, k and v of rows x, from their own norm on.
     pub fn project(&self, b: &Block, x: &Tensor, cos: &Tensor, sin: &Tensor) -> Result<Projected> {
         let qkv = self.linear(&b.qkv, &self.norm(&b.norm1, x)?)?;
@@ -85,12 +94,12 @@ impl Weights<'_> {
         Ok(ops::rms_norm(&x.reshape((n * heads, hd))?, self.get(weight)?, eps)?.reshape((n, heads, hd))?)
     }
 
-    /// (x behind attention, hidden rows of the MLP, x behind the block) from the mixed values `[n, heads, hd]`.
-    pub fn finish(&self, b: &Block, x: &Tensor, mixed: &Tensor) -> Result<(Tensor, Tensor, Tensor)> {
+    /// Computes the rest of the block from the mixed values `[n, heads, hd]`.
+    pub fn finish(&self, b: &Block, x: &Tensor, mixed: &Tensor) -> Result<BlockOutput> {
         let x_mid = (x + self.scaled(b, 0, &self.linear_sum(&b.out, &mixed.flatten_from(1)?)?)?)?;
         let (y, hidden) = self.mlp(&b.mlp, &self.norm(&b.norm2, &x_mid)?)?;
         let out = (&x_mid + self.scaled(b, 1, &y)?)?;
-        Ok((x_mid, hidden, out))
+        Ok(BlockOutput { x_mid, hidden, out })
     }
 
     /// y times the layer scale, if any, of the attention (0) or of the MLP (1).
@@ -99,19 +108,26 @@ impl Weights<'_> {
     }
 
     /// Rows behind the block, and everything its backward pass reads.
-    pub fn block(&self, b: &Block, x: &Tensor, rows: &Rows) -> Result<(Tensor, Saved)> {
+    pub fn block(&self, b: &Block, x: &Tensor, rows: &DeviceRows) -> Result<(Tensor, Saved)> {
         let p = self.project(b, x, &rows.cos, &rows.sin)?;
         let mixed = ops::attend(&p.q, &p.k, &p.v, &rows.index, f64::from(b.scale()))?;
-        let (x_mid, hidden, out) = self.finish(b, x, &mixed)?;
+        let BlockOutput { x_mid, hidden, out } = self.finish(b, x, &mixed)?;
         Ok((out, Saved { x_in: x.clone(), projected: p, mixed, x_mid, hidden }))
     }
 
     /// Gradient of the block's input from that of its output.
-    pub fn block_backward(&self, b: &Block, rows: &Rows, tape: Tape, dy: &Tensor, grads: &mut Grads) -> Result<Tensor> {
+    pub fn block_backward(
+        &self,
+        b: &Block,
+        rows: &DeviceRows,
+        tape: BlockTape,
+        dy: &Tensor,
+        grads: &mut DeviceGrads,
+    ) -> Result<Tensor> {
         let saved = match tape {
-            Tape::All(saved) => *saved,
-            Tape::Input(x) => self.block(b, &x, rows)?.1,
-            Tape::Nothing => {
+            BlockTape::All(saved) => *saved,
+            BlockTape::Input(x) => self.block(b, &x, rows)?.1,
+            BlockTape::Nothing => {
                 return Err(EngineError::Device("a block was passed backward without its forward pass".into()));
             }
         };
@@ -131,16 +147,17 @@ impl Weights<'_> {
     fn attention_backward(
         &self,
         b: &Block,
-        rows: &Rows,
+        rows: &DeviceRows,
         saved: &Saved,
         dx: &Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let p = &saved.projected;
         let dy = self.scaled(b, 0, dx)?;
         self.linear_weights(&b.out, &saved.mixed.flatten_from(1)?, &dy, grads)?;
         let d_mixed = heads(&self.linear_input(&b.out, &dy)?, b.heads.heads)?;
-        let (dq, dk, dv) = ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
+        let ops::AttentionGrads { dq, dk, dv } =
+            ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
         let mut dq = ops::rotate(&dq, &rows.cos, &rows.sin, -1.0)?;
         let mut dk = ops::rotate(&dk, &rows.cos, &rows.sin, -1.0)?;
         if let (Some(n), Some((q, k))) = (&b.qk_norm, &p.raw) {
@@ -159,7 +176,7 @@ impl Weights<'_> {
         eps: f32,
         x: &Tensor,
         dy: &Tensor,
-        grads: &mut Grads,
+        grads: &mut DeviceGrads,
     ) -> Result<Tensor> {
         let (n, heads, hd) = x.dims3()?;
         let flat = (n * heads, hd);

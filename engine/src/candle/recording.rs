@@ -2,11 +2,10 @@
 //! A recording is compared with the step itself before it is trusted; where it cannot be had, the step goes on
 //! unrecorded.
 
+use super::Result;
 use crate::error::EngineError;
 use candle_core::{DType, Tensor};
 use std::sync::atomic::{AtomicBool, Ordering};
-
-type Result<T> = std::result::Result<T, EngineError>;
 
 /// Largest sum of differences between recorded and unrecorded results, as a share of the sum of the results themselves:
 /// what other kernels of the same library differ by, in f32 and in bf16.
@@ -156,8 +155,18 @@ mod tests {
         }
     }
 
-    /// (results of eight steps, NaN for an error; times the step itself ran; times its recording did).
-    fn steps(kind: Kind, enabled: bool) -> (Vec<f32>, usize, usize) {
+    #[derive(Debug, PartialEq)]
+    struct StepLog {
+        /// The result of each step, NaN for an error.
+        results: Vec<f32>,
+        /// How often the step itself ran.
+        runs: usize,
+        /// How often its recording ran.
+        launches: usize,
+    }
+
+    /// Runs eight steps.
+    fn steps(kind: Kind, enabled: bool) -> StepLog {
         let out = Tensor::zeros(2, DType::F32, &Device::Cpu).unwrap();
         let input = Cell::new(0.0);
         let runs = Cell::new(0);
@@ -177,7 +186,7 @@ mod tests {
                 results.push(done.map_or(f32::NAN, |()| out.to_vec1::<f32>().unwrap()[1]));
             }
         }
-        (results, runs.get(), device.launches.get())
+        StepLog { results, runs: runs.get(), launches: device.launches.get() }
     }
 
     #[test]
@@ -190,14 +199,14 @@ mod tests {
             // Steps 2 (compared) and 3 are launched, step 4 is refused.
             (Kind::Fleeting, true, 7, 3),
         ] {
-            assert_eq!(steps(kind, enabled), (right.clone(), runs, launches), "{kind:?}");
+            assert_eq!(steps(kind, enabled), StepLog { results: right.clone(), runs, launches }, "{kind:?}");
         }
     }
 
     #[test]
     fn a_recording_that_computes_something_else_is_an_error_once() {
         for kind in [Kind::Wrong, Kind::Idle, Kind::NotANumber] {
-            let (results, runs, launches) = steps(kind, true);
+            let StepLog { results, runs, launches } = steps(kind, true);
             assert!(results[1].is_nan() && results.iter().filter(|r| r.is_nan()).count() == 1, "{kind:?}: {results:?}");
             assert_eq!((runs, launches), (8, 1), "{kind:?}");
         }

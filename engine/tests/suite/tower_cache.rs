@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 fn engine(m: &Model, on: Device, train: &TrainSection, cache: Option<FeatureCache>) -> Engine {
     let Checkpoint { config, layout, .. } = &m.checkpoint;
-    let parts = Partition::of(config, layout, train).unwrap();
+    let parts = Partition::from_config(config, layout, train).unwrap();
     filled(Engine::loader_on(on, config, parts, false, 1).unwrap().with_cache(cache), &m.checkpoint, &m.weights)
         .unwrap()
 }
@@ -48,9 +48,15 @@ fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
             assert!(step(&m, &engine) == expected, "{family} on {on}");
             engine.frozen_tower_passes()
         };
-        let cold = passes(roomy(dir));
+        // The prompts show images A, B, none, and C with A. Sampling and training each compute every batch's distinct
+        // images. SmolVLM cuts A, B and C into 10, 10 and 7 tiles, which pushes the last prompt into a second batch.
+        let distinct = if family == "smolvlm" { 10 + 10 + 7 } else { 3 };
+        let in_two_batches = if family == "smolvlm" { 10 } else { 0 };
+        let without_cache = 2 * (distinct + in_two_batches);
+        assert_eq!(uncached.frozen_tower_passes(), without_cache, "{family} on {on}");
+        assert_eq!(passes(roomy(dir)), distinct, "{family} on {on}");
         let files = entries(dir);
-        assert!(cold == files.len() as u64 && 2 * cold <= uncached.frozen_tower_passes());
+        assert_eq!(files.len() as u64, distinct);
         assert_eq!(passes(roomy(dir)), 0);
 
         let mut flipped = fs::read(&files[0]).unwrap();
@@ -60,8 +66,10 @@ fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
         fs::write(&files[2], "torn").unwrap();
         assert_eq!([passes(roomy(dir)), passes(roomy(dir))], [3, 0]);
 
-        assert!(passes(Some(FeatureCache::new(dir.join("full"), 8192))) > cold);
-        assert_eq!(passes(roomy(&files[0].join("below a file"))), uncached.frozen_tower_passes());
+        // Only the last entry that sampling wrote is left for training.
+        let full = Some(FeatureCache::new(dir.join("full"), 8192));
+        assert_eq!(passes(full), without_cache - 1, "{family} on {on}");
+        assert_eq!(passes(roomy(&files[0].join("below a file"))), without_cache);
     }
 }
 
@@ -102,7 +110,7 @@ fn a_tower_that_is_trained_is_not_cached() {
 fn a_model_that_is_frozen_as_a_whole_samples_on_both_backends() {
     let m = model_of("smolvlm");
     let Checkpoint { config, layout, .. } = &m.checkpoint;
-    let parts = Partition { frozen: layout.clone(), ..Partition::full(quorum_model::Layout::new([]).into()) };
+    let parts = Partition::all_frozen(layout.clone());
     let source = quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts);
     let request = [m.request(3, 1, 6)];
     for on in [Device::Cpu, Device::CandleCpu] {

@@ -2,6 +2,7 @@
 
 use super::input;
 use super::launch::{File, Kernel, Number, count, launch};
+use crate::candle::attention::AttentionGrads;
 use crate::kernels::packs::{PackRows, Run};
 use candle_core::{DType, Device, Result, Tensor};
 
@@ -38,7 +39,7 @@ pub fn spans(packs: &[PackRows], n: usize, causal: bool, device: &Device) -> Res
 }
 
 /// Sizes of a call: rows, query heads, kv heads, elements of a head.
-struct Shape {
+struct AttentionShape {
     n: usize,
     heads: usize,
     kv_heads: usize,
@@ -46,8 +47,8 @@ struct Shape {
     dtype: DType,
 }
 
-impl Shape {
-    fn of(q: &Tensor, k: &Tensor) -> Result<Self> {
+impl AttentionShape {
+    fn new(q: &Tensor, k: &Tensor) -> Result<Self> {
         let (n, heads, size) = q.dims3()?;
         let kv_heads = k.dim(1)?;
         if size > LONGEST || kv_heads == 0 || heads % kv_heads != 0 {
@@ -84,11 +85,11 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, spans: &Tensor, scale: f64) ->
     let q = &q.contiguous()?;
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
-    Ok(forward(&Shape::of(q, k)?, [q, k, v], spans, scale)?.0)
+    Ok(forward(&AttentionShape::new(q, k)?, [q, k, v], spans, scale)?.0)
 }
 
 /// The mixed values and log Σ exp(score) of each head and row.
-fn forward(shape: &Shape, [q, k, v]: [&Tensor; 3], spans: &Tensor, scale: f64) -> Result<(Tensor, Tensor)> {
+fn forward(shape: &AttentionShape, [q, k, v]: [&Tensor; 3], spans: &Tensor, scale: f64) -> Result<(Tensor, Tensor)> {
     let t = shape.dtype;
     let inputs = [
         input(q, t, shape.queries()),
@@ -112,12 +113,12 @@ pub fn attend_backward(
     d_out: &Tensor,
     spans: &Tensor,
     scale: f64,
-) -> Result<(Tensor, Tensor, Tensor)> {
+) -> Result<AttentionGrads> {
     let q = &q.contiguous()?;
     let k = &k.contiguous()?;
     let v = &v.contiguous()?;
     let d_out = &d_out.contiguous()?;
-    let shape = Shape::of(q, k)?;
+    let shape = AttentionShape::new(q, k)?;
     let t = shape.dtype;
     let f32 = DType::F32;
     let n = shape.n;
@@ -140,5 +141,5 @@ pub fn attend_backward(
     let keys: &[usize] = &[n, shape.kv_heads, shape.size];
     let [dk, dv] =
         launch(&shape.kernel("attend_dkv", shape.kv_heads, 4, 2), &inputs, [(t, keys), (t, keys)], &numbers)?;
-    Ok((dq, dk, dv))
+    Ok(AttentionGrads { dq, dk, dv })
 }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::kernels::attention::Heads;
+use crate::kernels::micro::int8::kernels;
 use crate::kernels::packs::{self, AttentionScratch, Geometry};
 use crate::kernels::threads::with_threads;
 use crate::plan::vision_rows::run;
@@ -20,6 +21,7 @@ fn bits(x: &[f32]) -> Vec<u32> {
 }
 
 fn relative_error(got: &[f32], want: &[f32]) -> f32 {
+    assert_eq!(got.len(), want.len());
     let squares = got.iter().zip(want).map(|(got, want)| (got - want).powi(2));
     (squares.sum::<f32>() / want.iter().map(|x| x * x).sum::<f32>()).sqrt()
 }
@@ -37,11 +39,11 @@ fn extreme_vectors(k: usize) -> Vec<f32> {
 }
 
 /// Panics unless `kernel` gives the bits of the portable one, whose sums cannot overflow.
-pub fn assert_exact(name: &str, kernel: Kernel) {
+pub fn assert_exact(name: &str, kernel: Int8Kernel) {
     let (_, portable) = kernels().last().unwrap();
     for (k, basis) in [7, 64, 200].into_iter().flat_map(|k| [(k, Basis::Plain), (k, Basis::Hadamard)]) {
         let x = extreme_vectors(k);
-        let mut a = Rows::default();
+        let mut a = QuantisedRows::default();
         let n = x.len() / k;
         let b = columns(&x, k, basis);
         a.reset(n, k);
@@ -79,7 +81,7 @@ fn a_linear_layer_is_close_despite_outliers_and_its_rows_do_not_depend_on_each_o
     let weights = columns(&w, k, Basis::Hadamard);
     let apply = |x: &[f32]| {
         let mut y = vec![f32::NAN; x.len() / k * n];
-        linear(x.len() / k, k, x, &weights, &mut y, Init::Bias(&bias));
+        linear(x.len() / k, k, x, &weights, &mut y, n, Init::Bias(&bias));
         y
     };
     let got = apply(&x);
@@ -89,11 +91,29 @@ fn a_linear_layer_is_close_despite_outliers_and_its_rows_do_not_depend_on_each_o
 }
 
 #[test]
+fn a_linear_layer_leaves_the_gaps_between_its_rows_alone() {
+    let k = 700;
+    let n = 130;
+    let ld = n + 5;
+    let weights = columns(&noise(n * k, 5), k, Basis::Hadamard);
+    for (m, threads) in [(1, 1), (253, 1), (253, 3)] {
+        let x = noise(m * k, 4);
+        let mut dense = vec![7.0; m * n];
+        linear(m, k, &x, &weights, &mut dense, n, Init::Keep);
+        let want = Vec::from_iter(dense.chunks(n)).join(&[7.0; 5][..]);
+
+        let mut got = vec![7.0; (m - 1) * ld + n];
+        with_threads(threads, || linear(m, k, &x, &weights, &mut got, ld, Init::Keep));
+        assert!(bits(&got) == bits(&want), "{m} rows on {threads} threads");
+    }
+}
+
+#[test]
 fn a_value_that_is_not_finite_shows_in_the_result() {
     for (bad, at) in [f32::NAN, f32::INFINITY].into_iter().flat_map(|bad| [0, 2, 69].map(|at| (bad, at))) {
         let sound = noise(70, 7);
         let mut broken = noise(70, 7);
-        let mut a = Rows::default();
+        let mut a = QuantisedRows::default();
         broken[at] = bad;
         for (x, w) in [(&sound, &broken), (&broken, &sound)] {
             let mut y = [0.0];
