@@ -3,17 +3,19 @@
 use crate::Seconds;
 use std::collections::HashMap;
 
-/// Maximum log lines per caller in each `SPAN`.
-const LINES: u32 = 5;
-const SPAN: Seconds = 60.0;
+/// Maximum log lines per caller in each `WINDOW_SECONDS`.
+const MAX_LINES: u32 = 5;
+const WINDOW_SECONDS: Seconds = 60.0;
 /// Maximum number of callers tracked separately; the rest share one limit.
-const CALLERS: usize = 1024;
+const MAX_CALLERS: usize = 1024;
+/// The key of the window that those other callers share.
+const OTHER_CALLERS: &str = "";
 
 #[derive(Debug, Default)]
 struct LogWindow {
     since: Seconds,
     lines: u32,
-    left_out: u64,
+    suppressed: u64,
 }
 
 /// Rate-limit state by caller id.
@@ -24,18 +26,20 @@ impl Complaints {
     /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise
     /// `None`.
     pub fn about(&mut self, now: Seconds, id: &str) -> Option<u64> {
-        let known = self.0.contains_key(id) || self.0.len() < CALLERS;
-        let window = self.0.entry(if known { id } else { "" }.to_owned()).or_default();
-        if window.lines == 0 || now - window.since >= SPAN {
+        let has_own_window = self.0.contains_key(id) || self.0.len() < MAX_CALLERS;
+        let key = if has_own_window { id } else { OTHER_CALLERS };
+        let window = self.0.entry(key.to_owned()).or_default();
+
+        if window.lines == 0 || now - window.since >= WINDOW_SECONDS {
             window.since = now;
             window.lines = 0;
         }
-        if window.lines >= LINES {
-            window.left_out += 1;
+        if window.lines >= MAX_LINES {
+            window.suppressed += 1;
             return None;
         }
         window.lines += 1;
-        Some(std::mem::take(&mut window.left_out))
+        Some(std::mem::take(&mut window.suppressed))
     }
 }
 
@@ -57,6 +61,6 @@ mod tests {
     fn inventing_names_does_not_help() {
         let mut complaints = Complaints::default();
         let logged = (0..100_000).filter(|i| complaints.about(0.0, &format!("w{i}")).is_some()).count();
-        assert_eq!((logged, complaints.0.len()), (CALLERS + LINES as usize, CALLERS + 1));
+        assert_eq!((logged, complaints.0.len()), (MAX_CALLERS + MAX_LINES as usize, MAX_CALLERS + 1));
     }
 }

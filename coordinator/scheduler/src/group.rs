@@ -23,7 +23,7 @@ impl RunState {
     /// Whether all ranks have formed the group.
     pub fn group_formed(&self) -> bool {
         match self.terms.ranks {
-            0 | 1 => self.members.rank(0).is_some(),
+            0 | 1 => self.members.holder_of_rank(0).is_some(),
             _ => self.group.formed,
         }
     }
@@ -31,11 +31,11 @@ impl RunState {
     /// Ranks that have not yet requested to form the group, ascending.
     pub fn missing_ranks(&self) -> Vec<u32> {
         let ranks = 0..self.terms.ranks.max(1);
-        let there = |rank: &u32| match self.terms.ranks {
-            0 | 1 => self.members.rank(*rank).is_some(),
+        let is_present = |rank: &u32| match self.terms.ranks {
+            0 | 1 => self.members.holder_of_rank(*rank).is_some(),
             _ => self.group.arrived.contains_key(rank),
         };
-        ranks.filter(|rank| !there(rank)).collect()
+        ranks.filter(|rank| !is_present(rank)).collect()
     }
 
     /// Handles a joined rank's request to form the group. Idempotent.
@@ -44,9 +44,10 @@ impl RunState {
     /// The caller is not joined, or is not a learner.
     pub fn form_group(&mut self, now: Seconds, id: &str, meeting: Meeting) -> Result<Formation, Refusal> {
         let rank = self.touch_rank(now, id)?;
-        if let Some(reason) = self.unfit(rank, &meeting) {
+        if let Some(reason) = self.find_meeting_error(rank, &meeting) {
             return Ok(Formation::Refused(reason));
         }
+
         let group = &mut self.group;
         if rank == 0 {
             if group.formed && group.collective_id != meeting.collective_id {
@@ -58,13 +59,16 @@ impl RunState {
         }
         group.transport = meeting.transport;
         group.arrived.insert(rank, id.to_owned());
+
         let missing = self.missing_ranks();
         if !missing.is_empty() {
             return Ok(Formation::Pending { missing });
         }
-        if !std::mem::replace(&mut self.group.formed, true) {
-            self.progress_at = self.progress_at.max(now);
+        if !self.group.formed {
+            self.group.formed = true;
+            self.record_progress(now);
         }
+        // In a colocated run, a complete group still waits for the workers to free the GPUs.
         if !self.learner_may_compute(now) {
             return Ok(Formation::Pending { missing });
         }
@@ -73,25 +77,26 @@ impl RunState {
     }
 
     /// Returns the reason why a rank's request is invalid, if it is.
-    fn unfit(&self, rank: u32, meeting: &Meeting) -> Option<String> {
+    fn find_meeting_error(&self, rank: u32, meeting: &Meeting) -> Option<String> {
         let ranks = self.terms.ranks.max(1);
-        let others = &self.group;
-        let alone = others.arrived.keys().all(|other| *other == rank);
         if meeting.rank != rank {
             return Some(format!("joined as rank {rank}, asks as rank {}", meeting.rank));
         }
         if meeting.world != ranks {
             return Some(format!("this run has learner.ranks = {ranks}, the caller counts {}", meeting.world));
         }
-        if !alone && others.transport != meeting.transport {
+        let others_arrived = self.group.arrived.keys().any(|other| *other != rank);
+        if others_arrived && self.group.transport != meeting.transport {
             return Some(format!(
                 "rank {rank} comes with transport `{}`, the others with `{}`: start all ranks with the same \
                  --transport",
-                meeting.transport, others.transport
+                meeting.transport, self.group.transport
             ));
         }
-        (meeting.transport == "nccl" && rank == 0 && meeting.collective_id.is_empty())
-            .then(|| "rank 0 of an NCCL group must bring the collective id".to_owned())
+        if meeting.transport == "nccl" && rank == 0 && meeting.collective_id.is_empty() {
+            return Some("rank 0 of an NCCL group must bring the collective id".to_owned());
+        }
+        None
     }
 
     /// Checks that `rank` exists and that no caller other than `id` holds it.
@@ -102,30 +107,39 @@ impl RunState {
                 "there is no learner rank {rank}: this run has learner.ranks = {ranks}"
             )));
         }
-        match self.members.rank(rank) {
-            Some(other) if other != id => Err(Refusal::Forbidden(match ranks {
+        if let Some(other) = self.members.holder_of_rank(rank)
+            && other != id
+        {
+            let reason = match ranks {
                 1 => format!("learner `{other}` has already joined; a run has one"),
                 _ => format!("learner `{other}` has already joined as rank {rank} and is not lost"),
-            })),
-            _ => Ok(()),
+            };
+            return Err(Refusal::Forbidden(reason));
         }
+        Ok(())
     }
 
     /// Called when a learner rank has joined.
-    pub(super) fn rank_joined(&mut self) {
-        self.turns.iter_mut().for_each(|turns| turns.loaded = false);
+    pub(super) fn record_rank_joined(&mut self) {
+        if let Some(turns) = &mut self.turns {
+            turns.learner_loaded = false;
+        }
         self.group.generation += 1;
     }
 
     /// Called when a rank is gone. Removes the other ranks of a formed group too, unless nothing is left to train.
-    pub(super) fn rank_gone(&mut self, now: Seconds, rank: u32) {
+    pub(super) fn record_rank_gone(&mut self, now: Seconds, rank: u32) {
         self.learner_gone_at = now;
         self.group.generation += 1;
         self.group.arrived.remove(&rank);
-        if std::mem::take(&mut self.group.formed) && self.needs_learner() {
+
+        let was_formed = std::mem::take(&mut self.group.formed);
+        if was_formed && self.needs_learner() {
             self.group.arrived.clear();
             self.group.collective_id = Bytes::new();
-            self.learners().iter().for_each(|id| drop(self.members.remove(id)));
+            for id in self.learners() {
+                self.members.remove(&id);
+            }
         }
     }
 
@@ -147,7 +161,7 @@ impl RunState {
     /// As for `touch_rank`, or the group has not formed.
     pub fn touch_learner(&mut self, now: Seconds, id: &str, step: u64) -> Result<(), Refusal> {
         self.touch_rank(now, id)?;
-        self.met(id)?;
+        self.require_group(id)?;
         if let Some(member) = self.members.get_mut(id) {
             member.version = step;
         }
@@ -160,12 +174,13 @@ impl RunState {
     /// As for `touch_rank`, or the caller is not rank 0, or the group has not formed.
     pub fn touch_first(&mut self, now: Seconds, id: &str) -> Result<(), Refusal> {
         match self.touch_rank(now, id)? {
-            0 => self.met(id),
+            0 => self.require_group(id),
             rank => Err(Refusal::Forbidden(format!("`{id}` is rank {rank}; only rank 0 publishes and commits"))),
         }
     }
 
-    fn met(&self, id: &str) -> Result<(), Refusal> {
+    /// Refuses the call of a rank whose group has not formed, unless the run needs no learner any more.
+    fn require_group(&self, id: &str) -> Result<(), Refusal> {
         if self.group_formed() || !self.needs_learner() {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Rules for what the learner may publish and commit, and in which order.
 //! A version in the ledger must keep its digest (INV-8, INV-10).
 
+use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
 use quorum_core::Task;
@@ -33,15 +34,13 @@ pub enum CommitOutcome {
 impl RunState {
     /// Checks a published `version` and its `digest` before the weights are stored.
     pub fn judge_publish(&self, version: u64, digest: &str) -> PublishOutcome {
-        if let Some(known) = self.digests.get(&version) {
-            if known != digest {
-                return PublishOutcome::Diverged(diverged(version, known, digest));
-            }
-            let newest = version >= self.served.unwrap_or(0);
-            let missing = version >= self.needed() && !self.has(version);
-            return if newest || missing { PublishOutcome::Keep } else { PublishOutcome::Known };
+        let Some(known) = self.digests.get(&version) else { return self.judge_new_version(version) };
+        if known != digest {
+            return PublishOutcome::Diverged(describe_divergence(version, known, digest));
         }
-        self.judge_new(version)
+        let is_newest = version >= self.served.unwrap_or(0);
+        let is_missing = version >= self.oldest_needed_version() && !self.has_version(version);
+        if is_newest || is_missing { PublishOutcome::Keep } else { PublishOutcome::Known }
     }
 
     /// Checks a teacher's weights at `version`. The ledger fixes the teacher's answers, not its digest.
@@ -49,36 +48,44 @@ impl RunState {
         match version.cmp(&self.committed) {
             Ordering::Less => PublishOutcome::Known,
             Ordering::Equal => PublishOutcome::Keep,
-            Ordering::Greater => self.judge_new(version),
+            Ordering::Greater => self.judge_new_version(version),
         }
     }
 
-    fn judge_new(&self, version: u64) -> PublishOutcome {
-        match self.phase {
-            _ if version == 0 && self.committed == 0 => PublishOutcome::Keep,
-            Phase::Train { step } if version == step + 1 => PublishOutcome::Keep,
-            phase => PublishOutcome::Refused(format!(
-                "version {version} cannot be published now: {} steps are committed and the run is {}",
-                self.committed,
-                phase.describe()
-            )),
+    /// Checks a version that the ledger does not know yet.
+    fn judge_new_version(&self, version: u64) -> PublishOutcome {
+        let is_start_model = version == 0 && self.committed == 0;
+        let is_result_of_open_step = matches!(self.phase, Phase::Train { step } if version == step + 1);
+        if is_start_model || is_result_of_open_step {
+            return PublishOutcome::Keep;
         }
+        PublishOutcome::Refused(format!(
+            "version {version} cannot be published now: {} steps are committed and the run is {}",
+            self.committed,
+            self.phase.describe()
+        ))
     }
 
     /// Called once the store holds `version`.
     /// The digest of version 0 becomes binding now, and later ones when they are committed.
-    pub fn published(&mut self, now: f64, version: u64, digest: &str) {
-        self.progress_at = self.progress_at.max(now);
+    pub fn published(&mut self, now: Seconds, version: u64, digest: &str) {
+        self.record_progress(now);
         if version == 0 {
             self.digests.entry(0).or_insert_with(|| digest.to_owned());
         }
-        self.served = Some(self.served.map_or(version, |s| s.max(version)));
+
+        self.served = self.served.max(Some(version));
         self.stored.insert(version);
-        while self.stored.len() > self.terms.versions() {
+        while self.stored.len() > self.terms.versions_kept() {
             self.stored.pop_first();
         }
-        self.turns.iter_mut().for_each(|turns| turns.loaded |= version >= self.committed);
-        self.offered = Some((version, digest.to_owned()));
+
+        if let Some(turns) = &mut self.turns
+            && version >= self.committed
+        {
+            turns.learner_loaded = true;
+        }
+        self.last_published = Some((version, digest.to_owned()));
     }
 
     /// Checks a request to commit `step`.
@@ -92,7 +99,7 @@ impl RunState {
         if step < self.committed {
             return match self.digests.get(&version) {
                 Some(known) if known == digest => CommitOutcome::Replayed,
-                Some(known) => CommitOutcome::Diverged(diverged(version, known, digest)),
+                Some(known) => CommitOutcome::Diverged(describe_divergence(version, known, digest)),
                 None => CommitOutcome::Refused(format!("the ledger has no digest of version {version}")),
             };
         }
@@ -103,35 +110,38 @@ impl RunState {
                 self.phase.describe()
             ));
         }
-        match &self.offered {
-            Some((v, d)) if *v == version && d == digest => CommitOutcome::Fresh,
+        match &self.last_published {
+            Some((last_version, last_digest)) if *last_version == version && last_digest == digest => {
+                CommitOutcome::Fresh
+            }
             _ => CommitOutcome::Refused(format!("version {version} with digest {digest} was not published")),
         }
     }
 
     /// Records learner progress that changes no other state, such as a replay.
-    pub fn learner_lives(&mut self, now: f64) {
-        self.progress_at = self.progress_at.max(now);
+    pub fn learner_lives(&mut self, now: Seconds) {
+        self.record_progress(now);
     }
 
     /// Called once the commit of `step` is durable; opens the next phase.
-    pub fn commit(&mut self, now: f64, step: u64, digest: &str) {
+    pub fn commit(&mut self, now: Seconds, step: u64, digest: &str) {
         if step != self.committed {
             return;
         }
         self.digests.insert(step + 1, digest.to_owned());
         self.committed += 1;
-        self.progress_at = self.progress_at.max(now);
+        self.record_progress(now);
+
         // Groups and anchors of later steps may already be recorded.
-        let later = |task: &Task| task.purpose.is_of_step() && task.step > step;
-        self.done.retain(later);
-        self.invalid_groups.retain(|task, _| later(task));
-        self.no_signal.retain(later);
+        let is_of_later_step = |task: &Task| task.purpose.is_of_step() && task.step > step;
+        self.done.retain(is_of_later_step);
+        self.invalid_groups.retain(|task, _| is_of_later_step(task));
+        self.no_signal.retain(is_of_later_step);
         self.advance(now);
     }
 }
 
-fn diverged(version: u64, known: &str, digest: &str) -> String {
+fn describe_divergence(version: u64, known: &str, digest: &str) -> String {
     if version == 0 {
         return format!(
             "the start weights have digest {digest}, but this run began with {known}: the model directory changed"

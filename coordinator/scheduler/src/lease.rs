@@ -6,6 +6,9 @@ use quorum_core::Task;
 /// The end reason of a lease whose prompt another worker answered first.
 pub const OVERTAKEN: &str = "overtaken";
 
+/// The end reason of a lease that never reached its holder.
+pub(super) const NOT_DELIVERED: &str = "not delivered";
+
 /// A granted lease.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Grant {
@@ -40,18 +43,20 @@ pub struct Unusable {
 /// A live lease.
 #[derive(Debug, Clone)]
 pub(super) struct Lease {
+    /// Index of its task among the board's entries.
     pub(super) entry: usize,
     pub(super) fence: u64,
     pub(super) holder: String,
+    /// Infinite while the holder's answer is being checked.
     pub(super) deadline: Seconds,
-    pub(super) granted: Seconds,
+    pub(super) granted_at: Seconds,
     /// Number of prompts granted to the holder in the same call; for a top-up, the size of a full batch.
-    pub(super) together: usize,
+    pub(super) batch_size: usize,
 }
 
 impl Lease {
     /// Seconds since it was granted.
     pub(super) fn age(&self, now: Seconds) -> Seconds {
-        (now - self.granted).max(0.0)
+        (now - self.granted_at).max(0.0)
     }
 }

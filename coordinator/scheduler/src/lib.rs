@@ -3,58 +3,68 @@
 //!
 //! It handles prompt indices, not prompts: the row at an index is a pure function of (seed, step, index), computed in
 //! `inputs`.
+//!
+//! [`RunState`] is defined in `run`, and most other modules add the transitions of one topic to it. To follow a step,
+//! read `membership` (a worker joins), `grants` (it gets leases), `answers` (it submits groups) and `learner` (the step
+//! is committed).
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod answers;
 mod board;
-#[cfg(test)]
-mod cases;
 pub mod complaints;
 mod deprecated;
-#[cfg(test)]
-mod edges;
-#[cfg(test)]
-mod fixtures;
 mod grants;
 mod group;
-#[cfg(test)]
-mod histories;
+mod hedging;
 mod late;
 mod learner;
 mod lease;
 mod meeting;
 mod members;
+mod membership;
 mod phase;
-#[cfg(test)]
-mod props;
 mod refill;
 mod rewind;
 mod run;
 mod sample_only;
-#[cfg(test)]
-mod seconds;
 mod speed;
 mod turns;
 mod unusable;
+mod waiting;
+
+#[cfg(test)]
+mod cases;
+#[cfg(test)]
+mod edges;
+#[cfg(test)]
+mod fixtures;
+#[cfg(test)]
+mod histories;
+#[cfg(test)]
+mod props;
+#[cfg(test)]
+mod seconds;
 #[cfg(test)]
 mod verdicts;
-mod waiting;
 #[cfg(test)]
 mod world;
 
+pub use answers::Failure;
 pub use deprecated::*;
 pub use grants::TopUp;
-pub use late::Waiting;
 pub use learner::{CommitOutcome, PublishOutcome};
 pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
 pub use meeting::{Formation, Meeting};
 pub use members::{Beat, Member, Refusal};
+pub use membership::Expired;
 pub use phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms, model_after};
 pub use quorum_core::Task;
-pub use run::{Expired, Failure, RunState};
+pub use run::RunState;
 pub use speed::Speed;
 pub use unusable::{InvalidGroupAction, ONE_BUILD};
+pub use waiting::Waiting;
 
 /// Seconds since the coordinator started.
 pub type Seconds = f64;

@@ -8,7 +8,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 /// Maximum peers considered when computing a worker's share.
 /// With a thousand, granting a lease would cost the owner task more than handling its groups.
-const PEERS: usize = 64;
+const MAX_PEERS: usize = 64;
 
 /// A joined process.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub struct Member {
 }
 
 /// `id (process 12)`, for messages.
-pub(super) fn named(id: &str, pid: u32) -> String {
+pub(super) fn describe_process(id: &str, pid: u32) -> String {
     if pid == 0 { format!("`{id}`") } else { format!("`{id}` (process {pid})") }
 }
 
@@ -65,7 +65,7 @@ impl Member {
     }
 
     /// Whether this is a rollout worker that is not barred.
-    fn works(&self) -> bool {
+    fn is_eligible_worker(&self) -> bool {
         self.role == Role::RolloutWorker && self.unfit.is_none()
     }
 }
@@ -97,28 +97,39 @@ pub struct Beat {
 pub(super) struct Members {
     by_id: BTreeMap<String, Member>,
     /// Number of rollout workers that are not barred; cached because every lease request reads it.
-    workers: usize,
+    worker_count: usize,
 }
 
 impl Members {
+    /// Adds a member, in place of any other with that id.
     pub(super) fn insert(&mut self, id: &str, member: Member) {
-        self.workers += usize::from(member.works());
-        let before = self.by_id.insert(id.to_owned(), member);
-        self.workers -= usize::from(before.is_some_and(|m| m.works()));
+        self.remove(id);
+        if member.is_eligible_worker() {
+            self.worker_count += 1;
+        }
+        self.by_id.insert(id.to_owned(), member);
     }
 
     pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
         let member = self.by_id.remove(id)?;
-        self.workers -= usize::from(member.works());
+        if member.is_eligible_worker() {
+            self.worker_count -= 1;
+        }
         Some(member)
     }
 
     /// Bars the workers `ids` from further prompts. Returns how many were newly barred.
     pub(super) fn bar(&mut self, ids: &[String], reason: &str) -> usize {
-        let barred = self.by_id.iter_mut().filter(|(id, m)| m.works() && ids.contains(id));
-        let n = barred.map(|(_, m)| (m.unfit, m.speed) = (Some(reason.to_owned()), Speed::default())).count();
-        self.workers -= n;
-        n
+        let mut newly_barred = 0;
+        for (id, member) in &mut self.by_id {
+            if member.is_eligible_worker() && ids.contains(id) {
+                member.unfit = Some(reason.to_owned());
+                member.speed = Speed::default();
+                newly_barred += 1;
+            }
+        }
+        self.worker_count -= newly_barred;
+        newly_barred
     }
 
     pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Member> {
@@ -129,74 +140,90 @@ impl Members {
         self.by_id.iter()
     }
 
-    /// Up to `PEERS` other members: those that follow `id` in sorted order, wrapping around.
+    /// Up to `MAX_PEERS` other members: those that follow `id` in sorted order, wrapping around.
     pub(super) fn peers(&self, id: &str) -> impl Iterator<Item = &Member> {
         let after = self.by_id.range::<str, _>((Excluded(id), Unbounded));
-        after.chain(self.by_id.range::<str, _>((Unbounded, Excluded(id)))).map(|(_, m)| m).take(PEERS)
+        let before = self.by_id.range::<str, _>((Unbounded, Excluded(id)));
+        after.chain(before).map(|(_, member)| member).take(MAX_PEERS)
     }
 
     /// The part of `prompts` that a member and its peers should handle together.
     pub(super) fn share_of_peers(&self, prompts: usize) -> usize {
-        (prompts * (PEERS + 1)).div_ceil(self.by_id.len().max(PEERS + 1))
+        let with_peers = MAX_PEERS + 1;
+        (prompts * with_peers).div_ceil(self.by_id.len().max(with_peers))
     }
 
     /// Counts the members with `role`, excluding barred workers.
     pub(super) fn count(&self, role: Role) -> usize {
         if role == Role::RolloutWorker {
-            return self.workers;
+            return self.worker_count;
         }
-        self.by_id.values().filter(|m| m.role == role).count()
+        self.by_id.values().filter(|member| member.role == role).count()
     }
 
     /// A worker's estimated cost. A worker that has not answered yet is assumed to match the fastest of the others.
     pub(super) fn cost(&self, id: &str) -> Option<Cost> {
-        self.get(id).and_then(|m| m.speed.cost()).or_else(|| {
-            let known = self.by_id.values().filter_map(|m| m.speed.cost());
-            known.min_by(|a, b| a.of(1).total_cmp(&b.of(1)))
-        })
+        self.measured_cost(id).or_else(|| self.fastest_cost())
+    }
+
+    /// A worker's cost according to its own answers; `None` if it has not answered yet.
+    pub(super) fn measured_cost(&self, id: &str) -> Option<Cost> {
+        self.get(id)?.speed.cost()
+    }
+
+    /// The cost of the worker that answers a single prompt soonest; `None` if none has answered yet.
+    pub(super) fn fastest_cost(&self) -> Option<Cost> {
+        let measured = self.by_id.values().filter_map(|member| member.speed.cost());
+        measured.min_by(|a, b| a.duration(1).total_cmp(&b.duration(1)))
+    }
+
+    /// The id of each worker that is barred from further prompts, and the reason.
+    pub(super) fn barred_workers(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.by_id.iter().filter_map(|(id, member)| Some((id.as_str(), member.unfit.as_deref()?)))
     }
 
     /// Ids of the rollout workers that are not barred.
-    pub(super) fn workers(&self) -> impl Iterator<Item = &str> {
-        self.by_id.iter().filter(|(_, m)| m.works()).map(|(id, _)| id.as_str())
+    pub(super) fn eligible_workers(&self) -> impl Iterator<Item = &str> {
+        self.by_id.iter().filter(|(_, member)| member.is_eligible_worker()).map(|(id, _)| id.as_str())
     }
 
     /// Learners by caller id.
     pub(super) fn learners(&self) -> impl Iterator<Item = (&String, &Member)> {
-        self.by_id.iter().filter(|(_, m)| m.role == Role::Learner)
+        self.by_id.iter().filter(|(_, member)| member.role == Role::Learner)
     }
 
     /// Caller id of the learner that holds `rank`.
-    pub(super) fn rank(&self, rank: u32) -> Option<&String> {
-        self.learners().find(|(_, m)| m.rank == rank).map(|(id, _)| id)
+    pub(super) fn holder_of_rank(&self, rank: u32) -> Option<&String> {
+        self.learners().find(|(_, member)| member.rank == rank).map(|(id, _)| id)
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&Member> {
         self.by_id.get(id)
     }
 
-    pub(super) fn with_pid(&self, pid: u32) -> Option<String> {
-        self.by_id.iter().find(|(_, m)| pid != 0 && m.pid == pid).map(|(id, _)| id.clone())
+    pub(super) fn find_by_pid(&self, pid: u32) -> Option<String> {
+        self.by_id.iter().find(|(_, member)| pid != 0 && member.pid == pid).map(|(id, _)| id.clone())
     }
 
     /// Updates a member's last-seen time.
     pub(super) fn touch(&mut self, id: &str, now: Seconds) -> Result<&mut Member, Refusal> {
-        match self.by_id.get_mut(id) {
-            Some(m) => {
-                m.last_seen = m.last_seen.max(now);
-                Ok(m)
-            }
-            None => Err(Refusal::Rejoin(format!("`{id}` is not joined (any more): join again"))),
-        }
+        let Some(member) = self.by_id.get_mut(id) else {
+            return Err(Refusal::Rejoin(format!("`{id}` is not joined (any more): join again")));
+        };
+        member.last_seen = member.last_seen.max(now);
+        Ok(member)
     }
 
     /// Moves every member's last-seen time forward by `seconds`.
     pub(super) fn forgive(&mut self, seconds: Seconds) {
-        self.by_id.values_mut().for_each(|m| m.last_seen += seconds);
+        for member in self.by_id.values_mut() {
+            member.last_seen += seconds;
+        }
     }
 
-    /// Ids of the members not seen since `before`.
-    pub(super) fn silent(&self, before: Seconds) -> Vec<String> {
-        self.by_id.iter().filter(|(_, m)| m.last_seen < before).map(|(id, _)| id.clone()).collect()
+    /// The caller id and process id of each member that has not been seen since `time`.
+    pub(super) fn silent_since(&self, time: Seconds) -> Vec<(String, u32)> {
+        let silent = self.by_id.iter().filter(|(_, member)| member.last_seen < time);
+        silent.map(|(id, member)| (id.clone(), member.pid)).collect()
     }
 }

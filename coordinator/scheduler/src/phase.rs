@@ -41,8 +41,8 @@ pub const MISSED_HEARTBEATS: f64 = 5.0;
 impl Terms {
     /// Whether the policy of `version` is evaluated.
     pub fn evaluates(&self, version: u64) -> bool {
-        let inner = self.eval_every > 0 && version.is_multiple_of(self.eval_every);
-        self.questions > 0 && (version == 0 || version == self.steps || inner)
+        let is_periodic = self.eval_every > 0 && version.is_multiple_of(self.eval_every);
+        self.questions > 0 && (version == 0 || version == self.steps || is_periodic)
     }
 
     /// Total number of questions for teacher versions after `committed`.
@@ -73,47 +73,52 @@ impl Terms {
     }
 
     /// Number of versions that the store keeps.
-    pub(super) fn versions(&self) -> usize {
+    pub(super) fn versions_kept(&self) -> usize {
         footprint::versions(u32::try_from(self.max_lag).unwrap_or(u32::MAX))
     }
 
     /// Tasks of later steps that may be sampled during `phase`. Stops at the first step that needs new teacher answers.
-    pub(super) fn ahead(&self, phase: Phase) -> Vec<Task> {
-        let (open, first) = match phase {
+    pub(super) fn tasks_ahead(&self, phase: Phase) -> Vec<Task> {
+        let (open_step, first_ahead) = match phase {
             Phase::Evaluate { version } => (version, version),
             Phase::Sample { step } | Phase::Train { step } => (step, step + 1),
             Phase::Spell | Phase::Teach { .. } | Phase::Answer | Phase::Complete => return Vec::new(),
         };
-        let end = if self.max_lag == 0 { first } else { (open + self.max_lag + 1).min(self.steps) };
-        let free = |step: &u64| self.lessons.range(first..=*step).next().is_none();
-        (first..end).take_while(free).flat_map(|step| self.tasks(Phase::Sample { step })).collect()
+        if self.max_lag == 0 {
+            return Vec::new();
+        }
+
+        let end = (open_step + self.max_lag + 1).min(self.steps);
+        let steps = (first_ahead..end).take_while(|step| !self.lessons.contains_key(step));
+        steps.flat_map(|step| self.tasks(Phase::Sample { step })).collect()
     }
 
     /// The tasks of a phase in canonical order.
     pub fn tasks(&self, phase: Phase) -> Vec<Task> {
         match phase {
             Phase::Sample { step } => {
-                let of = |kind| move |index| Task { purpose: kind, step, slot: index };
-                let blind = (0..self.blind).map(of(TaskKind::Blind));
-                let anchors = (0..self.anchors.of_step(step)).map(of(TaskKind::Anchor));
-                (0..self.leased_slots).map(of(TaskKind::Train)).chain(blind).chain(anchors).collect()
+                let train = enumerate_tasks(TaskKind::Train, step, self.leased_slots);
+                let blind = enumerate_tasks(TaskKind::Blind, step, self.blind);
+                let anchors = enumerate_tasks(TaskKind::Anchor, step, self.anchors.of_step(step));
+                train.chain(blind).chain(anchors).collect()
             }
-            Phase::Evaluate { version } => TaskKind::EVALUATION
-                .into_iter()
-                .flat_map(|kind| {
-                    (0..self.questions).map(move |index| Task { purpose: kind, step: version, slot: index })
-                })
-                .collect(),
+            Phase::Evaluate { version } => {
+                let kinds = TaskKind::EVALUATION.into_iter();
+                kinds.flat_map(|kind| enumerate_tasks(kind, version, self.questions)).collect()
+            }
             Phase::Teach { version } => {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
-                (0..questions).map(|index| Task { purpose: TaskKind::Teach, step: version, slot: index }).collect()
+                enumerate_tasks(TaskKind::Teach, version, questions).collect()
             }
-            Phase::Spell => {
-                (0..self.spelled).map(|index| Task { purpose: TaskKind::Spell, step: 0, slot: index }).collect()
-            }
+            Phase::Spell => enumerate_tasks(TaskKind::Spell, 0, self.spelled).collect(),
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
     }
+}
+
+/// The first `count` tasks of one kind in a step.
+fn enumerate_tasks(kind: TaskKind, step: u64, count: u32) -> impl Iterator<Item = Task> {
+    (0..count).map(move |slot| Task { purpose: kind, step, slot })
 }
 
 /// What the run is doing.
@@ -139,10 +144,8 @@ impl Phase {
     /// The open step, or the version that is answering; `None` once the run is complete.
     pub fn number(self) -> Option<u64> {
         match self {
-            Phase::Evaluate { version: n }
-            | Phase::Teach { version: n }
-            | Phase::Sample { step: n }
-            | Phase::Train { step: n } => Some(n),
+            Phase::Evaluate { version } | Phase::Teach { version } => Some(version),
+            Phase::Sample { step } | Phase::Train { step } => Some(step),
             Phase::Spell | Phase::Answer => Some(0),
             Phase::Complete => None,
         }

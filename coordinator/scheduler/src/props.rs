@@ -7,16 +7,16 @@ use proptest::prelude::*;
 use quorum_core::anchor::Anchors;
 use quorum_core::{RunConfig, TaskKind};
 
-fn op() -> impl Strategy<Value = Op> {
-    let w = 0..WORKERS.len();
+fn any_op() -> impl Strategy<Value = Op> {
+    let worker = 0..WORKERS.len();
     prop_oneof![
-        2 => w.clone().prop_map(Op::Join),
-        2 => w.clone().prop_map(Op::Beat),
-        1 => w.clone().prop_map(Op::Leave),
-        6 => (w.clone(), 0u32..4).prop_map(|(w, n)| Op::Grant(w, n)),
-        8 => (w.clone(), 0usize..40).prop_map(|(w, n)| Op::Submit(w, n)),
-        1 => (w.clone(), 0usize..40).prop_map(|(w, n)| Op::Fail(w, n)),
-        2 => (w, 0usize..40).prop_map(|(w, n)| Op::Reject(w, n)),
+        2 => worker.clone().prop_map(Op::Join),
+        2 => worker.clone().prop_map(Op::Beat),
+        1 => worker.clone().prop_map(Op::Leave),
+        6 => (worker.clone(), 0u32..4).prop_map(|(worker, capacity)| Op::Grant(worker, capacity)),
+        8 => (worker.clone(), 0usize..40).prop_map(|(worker, age)| Op::Submit(worker, age)),
+        1 => (worker.clone(), 0usize..40).prop_map(|(worker, age)| Op::Fail(worker, age)),
+        2 => (worker, 0usize..40).prop_map(|(worker, age)| Op::Reject(worker, age)),
         1 => (0u32..4).prop_map(Op::SendBack),
         8 => Just(Op::Durable),
         3 => (0.0f64..4.0).prop_map(Op::Tick),
@@ -33,24 +33,30 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_interleaving_keeps_the_invariants_and_ends(ranks in 1..4usize, lag in 0..4u64, anchors in 0..3usize, ops in prop::collection::vec(op(), 0..250)) {
+    fn any_interleaving_keeps_the_invariants_and_ends(
+        ranks in 1..4usize,
+        lag in 0..4u64,
+        anchors in 0..3usize,
+        ops in prop::collection::vec(any_op(), 0..250),
+    ) {
         // The first step samples all anchors, and each later step samples one.
         let mut config = RunConfig::default();
         config.rollout.anchor_share = 0.25;
         config.rollout.prompts_per_step = 4;
-        let mut world = World::anchored(ranks, lag, Anchors::of(&config, anchors));
+        let mut world = World::with_anchors(ranks, lag, Anchors::of(&config, anchors));
         for op in &ops {
             world.apply(op);
         }
-        world.settle();
+        world.run_to_completion();
         // INV-1 over the whole run: every prompt of every step once, every question of every evaluation once.
-        prop_assert!(world.durable.values().all(|n| *n == 1));
+        prop_assert!(world.durable.values().all(|writes| *writes == 1));
         for step in 0..3 {
             prop_assert_eq!(world.groups_of(step).count(), 4);
         }
-        let anchored = |step: u64| world.durable.keys().filter(|w| w.purpose == TaskKind::Anchor && w.step == step).count();
+        let tasks_of = |step: u64| world.durable.keys().filter(move |task| task.step == step);
+        let anchored = |step| tasks_of(step).filter(|task| task.purpose == TaskKind::Anchor).count();
         prop_assert_eq!([0, 1, 2, 3].map(anchored), [anchors, anchors.min(1), anchors.min(1), 0]);
-        let evaluated = |v: u64| world.durable.keys().filter(|w| !w.purpose.is_of_step() && w.step == v).count();
+        let evaluated = |version| tasks_of(version).filter(|task| !task.purpose.is_of_step()).count();
         // Two questions in three evaluation modes each, plus the teacher's questions.
         prop_assert_eq!([0, 1, 2, 3].map(evaluated), [6 + 3, 0, 6 + 1, 6]);
         prop_assert_eq!(world.digests.len(), 4);

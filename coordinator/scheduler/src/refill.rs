@@ -22,13 +22,13 @@ impl RunState {
     }
 
     /// The phase's tasks known so far. Refill tasks are added once the step's own tasks are done.
-    pub(super) fn tasks(&self) -> Vec<Task> {
+    pub(super) fn phase_tasks(&self) -> Vec<Task> {
         let mut tasks = self.terms.tasks(self.phase);
         let Phase::Sample { step } = self.phase else { return tasks };
         if self.terms.refill > 0 && tasks.iter().all(|task| self.done.contains(task)) {
             let no_signal = tasks.iter().filter(|task| self.no_signal.contains(task)).count();
-            let further = (self.terms.leased_slots..).take(no_signal.min(self.terms.refill as usize));
-            tasks.extend(further.map(|index| Task { purpose: TaskKind::Train, step, slot: index }));
+            let refill_slots = (self.terms.leased_slots..).take(no_signal.min(self.terms.refill as usize));
+            tasks.extend(refill_slots.map(|slot| Task { purpose: TaskKind::Train, step, slot }));
         }
         tasks
     }
@@ -49,28 +49,28 @@ mod tests {
         Task { purpose: TaskKind::Train, step: 0, slot: index }
     }
 
-    fn state(refill: u32, done: &[u32]) -> RunState {
+    fn start_run(refill: u32, done: &[u32]) -> RunState {
         let recovered =
-            Recovered { epoch: 1, done: done.iter().map(|s| train_task(*s)).collect(), ..Recovered::default() };
-        let mut s = RunState::new(Terms { questions: 0, refill, ..terms() }, recovered);
-        s.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
-        s.join(0.0, LEARNER, Member::new(Role::Learner, 0.0)).unwrap();
-        s.published(0.0, 0, &digest(0));
-        s
+            Recovered { epoch: 1, done: done.iter().copied().map(train_task).collect(), ..Recovered::default() };
+        let mut state = RunState::new(Terms { questions: 0, refill, ..terms() }, recovered);
+        state.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
+        state.join(0.0, LEARNER, Member::new(Role::Learner, 0.0)).unwrap();
+        state.published(0.0, 0, &digest(0));
+        state
     }
 
     /// Leases and answers all tasks in reverse order; the listed prompts have no reward signal. Returns the leased
     /// prompt indices.
-    fn answer(s: &mut RunState, no_signal: &[u32]) -> Vec<u32> {
-        let grants = s.grant(1.0, "w", 100).unwrap();
-        for g in grants.iter().rev() {
-            s.submit(1.0, "w", g.lease, g.fence, g.version).unwrap();
-            if no_signal.contains(&g.task.slot) {
-                s.mark_no_signal(g.task);
+    fn answer(state: &mut RunState, no_signal: &[u32]) -> Vec<u32> {
+        let grants = state.grant(1.0, "w", 100).unwrap();
+        for grant in grants.iter().rev() {
+            state.submit(1.0, "w", grant.lease, grant.fence, grant.version).unwrap();
+            if no_signal.contains(&grant.task.slot) {
+                state.mark_no_signal(grant.task);
             }
-            assert!(s.recorded(1.0, g.task));
+            assert!(state.recorded(1.0, grant.task));
         }
-        grants.iter().map(|g| g.task.slot).collect()
+        grants.iter().map(|grant| grant.task.slot).collect()
     }
 
     #[test]
@@ -78,50 +78,50 @@ mod tests {
         for (refill, no_signal, further) in
             [(0, &[0, 1][..], &[][..]), (3, &[], &[]), (3, &[2], &[4]), (3, &[0, 3], &[4, 5]), (1, &[0, 1, 2, 3], &[4])]
         {
-            let mut s = state(refill, &[]);
-            assert_eq!(answer(&mut s, no_signal), [0, 1, 2, 3]);
+            let mut state = start_run(refill, &[]);
+            assert_eq!(answer(&mut state, no_signal), [0, 1, 2, 3]);
             if !further.is_empty() {
-                assert_eq!(s.phase(), STEP, "{no_signal:?}");
+                assert_eq!(state.phase(), STEP, "{no_signal:?}");
                 // A step is refilled only once: the rewards of refill groups do not matter.
-                assert_eq!(answer(&mut s, &[4, 5]), further);
+                assert_eq!(answer(&mut state, &[4, 5]), further);
             }
-            assert_eq!(s.phase(), TRAIN, "{no_signal:?}");
+            assert_eq!(state.phase(), TRAIN, "{no_signal:?}");
         }
     }
 
     #[test]
     fn a_new_coordinator_goes_on_where_the_last_one_was() {
         for (done, left) in [(&[0, 1, 2, 3][..], &[4, 5][..]), (&[0, 1, 2, 3, 5], &[4]), (&[0, 1, 2, 3, 4, 5], &[])] {
-            let mut s = state(2, done);
-            s.recall(0.0, &[train_task(1), train_task(2)]);
-            assert_eq!(answer(&mut s, &[]), left);
-            assert_eq!(s.phase(), TRAIN);
+            let mut state = start_run(2, done);
+            state.recall(0.0, &[train_task(1), train_task(2)]);
+            assert_eq!(answer(&mut state, &[]), left);
+            assert_eq!(state.phase(), TRAIN);
         }
-        let mut s = state(2, &[0, 1, 2]);
-        s.recall(0.0, &[train_task(1)]);
-        assert_eq!((answer(&mut s, &[3]), answer(&mut s, &[])), (vec![3], vec![4, 5]));
-        assert_eq!(s.phase(), TRAIN);
+        let mut state = start_run(2, &[0, 1, 2]);
+        state.recall(0.0, &[train_task(1)]);
+        assert_eq!((answer(&mut state, &[3]), answer(&mut state, &[])), (vec![3], vec![4, 5]));
+        assert_eq!(state.phase(), TRAIN);
     }
 
     #[test]
     fn a_group_that_is_sampled_again_is_counted_again() {
-        let mut s = state(2, &[]);
-        assert_eq!((answer(&mut s, &[1, 2]).len(), answer(&mut s, &[]).len()), (4, 2));
-        let again = |s: &mut RunState, n: u32| {
+        let mut state = start_run(2, &[]);
+        assert_eq!((answer(&mut state, &[1, 2]).len(), answer(&mut state, &[]).len()), (4, 2));
+        let send_back = |state: &mut RunState, slot: u32| {
             let unusable = Unusable { worker: "w".into(), reason: "no group".into() };
-            s.reopen(2.0, 0, &[(n, unusable)]).unwrap();
-            assert_eq!(s.phase(), STEP);
+            state.reopen(2.0, 0, &[(slot, unusable)]).unwrap();
+            assert_eq!(state.phase(), STEP);
         };
-        again(&mut s, 5);
-        assert_eq!((answer(&mut s, &[]), s.phase()), (vec![5], TRAIN));
+        send_back(&mut state, 5);
+        assert_eq!((answer(&mut state, &[]), state.phase()), (vec![5], TRAIN));
         // The reward signal is unchanged, and the refill groups are already recorded.
-        again(&mut s, 1);
-        assert_eq!((answer(&mut s, &[1]), s.phase()), (vec![1], TRAIN));
-        again(&mut s, 1);
-        assert_eq!((answer(&mut s, &[]), s.phase()), (vec![1], TRAIN));
-        s.published(3.0, 1, &digest(1));
-        s.commit(3.0, 0, &digest(1));
-        let open: HashSet<u32> = answer(&mut s, &[]).into_iter().collect();
-        assert_eq!((open.len(), s.phase()), (4, Phase::Train { step: 1 }), "another step, another count");
+        send_back(&mut state, 1);
+        assert_eq!((answer(&mut state, &[1]), state.phase()), (vec![1], TRAIN));
+        send_back(&mut state, 1);
+        assert_eq!((answer(&mut state, &[]), state.phase()), (vec![1], TRAIN));
+        state.published(3.0, 1, &digest(1));
+        state.commit(3.0, 0, &digest(1));
+        let open: HashSet<u32> = answer(&mut state, &[]).into_iter().collect();
+        assert_eq!((open.len(), state.phase()), (4, Phase::Train { step: 1 }), "another step, another count");
     }
 }

@@ -14,15 +14,17 @@ impl RunState {
         for id in &workers {
             self.remove(now, id);
         }
+
         self.committed = recovered.committed;
         self.digests = recovered.digests;
         self.done = recovered.done;
-        self.answered = Default::default();
-        self.served = Default::default();
-        self.stored = Default::default();
-        self.offered = Default::default();
-        self.no_signal = Default::default();
-        self.invalid_groups = Default::default();
+        self.finished_phases.clear();
+        self.served = None;
+        self.stored.clear();
+        self.last_published = None;
+        self.no_signal.clear();
+        self.invalid_groups.clear();
+
         // Keep the board, so that no lease id is reused.
         self.board.load(Vec::new(), 0, &self.done);
         self.advance(now);

@@ -9,30 +9,35 @@ impl RunState {
     /// all steps.
     pub fn sample_only(terms: Terms, recovered: Recovered, kinds: &[TaskKind]) -> Self {
         // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
-        let of_question = |index| kinds.iter().map(move |&kind| Task { purpose: kind, step: 0, slot: index });
+        let mut tasks = Vec::new();
+        for question in 0..terms.questions {
+            tasks.extend(kinds.iter().map(|&kind| Task { purpose: kind, step: 0, slot: question }));
+        }
         // A run that was started with a learner may have committed steps.
-        let groups = (recovered.committed..terms.steps).flat_map(|step| terms.tasks(Phase::Sample { step }));
-        let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).collect();
+        for step in recovered.committed..terms.steps {
+            tasks.extend(terms.tasks(Phase::Sample { step }));
+        }
+
         // With no steps to train and version 0 in the store, the run does not wait for a learner.
         let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
         state.queued = tasks;
         state.served = Some(0);
         state.stored = [0].into();
         if state.phase != Phase::Spell {
-            state.answer_queued();
+            state.open_answer_phase();
         }
         state
     }
 
     /// Opens the `Answer` phase with all queued tasks.
-    pub(super) fn answer_queued(&mut self) {
+    pub(super) fn open_answer_phase(&mut self) {
         let tasks: Vec<_> = self.queued.drain(..).map(|task| (task, 0)).collect();
         let count = tasks.len();
         self.phase = Phase::Answer;
-        self.idle = None;
+        self.fastest_idle = None;
         self.board.load(tasks, count, &self.done);
-        if self.board.open() == 0 {
-            self.close();
+        if self.board.open_count() == 0 {
+            self.close_phase();
         }
     }
 }
@@ -55,7 +60,8 @@ mod tests {
         assert!(state.late(1e9, &[]).unwrap().starts_with("no rollout worker has joined"));
         state.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
         let grants = state.grant(0.0, "w", 99).unwrap();
-        let leased: Vec<_> = grants.iter().map(|g| (g.task.purpose, g.task.step, g.task.slot)).collect();
+        let leased: Vec<_> =
+            grants.iter().map(|grant| (grant.task.purpose, grant.task.step, grant.task.slot)).collect();
         assert_eq!(
             leased,
             [(EvalGreedy, 0, 0), (EvalSampled, 0, 0), (EvalGreedy, 0, 1), (EvalSampled, 0, 1), (Train, 2, 0)]

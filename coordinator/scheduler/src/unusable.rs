@@ -4,15 +4,14 @@
 use super::Seconds;
 use super::lease::{Admission, Unusable};
 use super::members::Refusal;
-use super::phase::Phase;
+use super::phase::{Phase, model_after};
 use super::run::RunState;
 use quorum_core::{Task, TaskKind};
-use quorum_proto::v1::Role;
 
 /// Number of invalid groups for one prompt after which their senders are barred, if no other worker is available.
-const LEAST: usize = 3;
+const ATTEMPTS_TO_BAR: usize = 3;
 /// Number of invalid groups for one prompt, from any workers, after which the run fails.
-const MOST: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 /// Advice for the most common cause of invalid groups.
 pub const ONE_BUILD: &str = "Run one build with the same model files everywhere";
 
@@ -47,8 +46,9 @@ impl RunState {
             return Ok(None);
         }
         self.board.release(lease);
-        let action = self.record_invalid(now, task, Unusable { worker: id.to_owned(), reason: reason.to_owned() });
-        self.steer();
+        let unusable = Unusable { worker: id.to_owned(), reason: reason.to_owned() };
+        let action = self.record_invalid(now, task, &unusable);
+        self.update_exclusions();
         Ok(Some(action))
     }
 
@@ -57,100 +57,121 @@ impl RunState {
     /// left the store.
     pub fn reopen(&mut self, now: Seconds, step: u64, groups: &[(u32, Unusable)]) -> Option<InvalidGroupAction> {
         let version = self.terms.version(Task { purpose: TaskKind::Train, step, slot: 0 });
-        if self.phase != (Phase::Train { step }) || self.served != Some(step) || !self.has(version) || groups.is_empty()
-        {
+        let is_training = self.phase == Phase::Train { step };
+        let can_resample = is_training && self.served == Some(step) && self.has_version(version);
+        if !can_resample || groups.is_empty() {
             return None;
         }
+
         let mut worst = InvalidGroupAction::Again;
         for (prompt_index, unusable) in groups {
             let task = Task { purpose: TaskKind::Train, step, slot: *prompt_index };
             self.done.remove(&task);
             self.no_signal.remove(&task);
-            match self.record_invalid(now, task, unusable.clone()) {
-                InvalidGroupAction::Again => {}
-                _ if matches!(worst, InvalidGroupAction::Hopeless(_)) => {}
-                found => worst = found,
+            let action = self.record_invalid(now, task, unusable);
+            let is_already_hopeless = matches!(worst, InvalidGroupAction::Hopeless(_));
+            if action != InvalidGroupAction::Again && !is_already_hopeless {
+                worst = action;
             }
         }
         self.advance(now);
-        self.steer();
+        self.update_exclusions();
         Some(worst)
     }
 
     /// Records an invalid group and decides whether to retry, bar workers or fail the run.
-    fn record_invalid(&mut self, now: Seconds, task: Task, unusable: Unusable) -> InvalidGroupAction {
-        let last = unusable.clone();
-        let tries = self.invalid_groups.entry(task).or_default();
-        tries.push(unusable);
-        let n = tries.len();
-        if n < LEAST || n < MOST && !self.all_failed(task) {
+    fn record_invalid(&mut self, now: Seconds, task: Task, unusable: &Unusable) -> InvalidGroupAction {
+        let groups = self.invalid_groups.entry(task).or_default();
+        groups.push(unusable.clone());
+        let attempts = groups.len();
+        let is_hopeless = attempts >= MAX_ATTEMPTS;
+        let should_bar = attempts >= ATTEMPTS_TO_BAR && self.has_every_worker_failed(task);
+        if !is_hopeless && !should_bar {
             return InvalidGroupAction::Again;
         }
-        let of = match task.purpose {
-            kind if kind.is_of_step() => format!("step {}", task.step + 1),
-            TaskKind::Teach => format!("the labelling with {}", crate::model_after(task.step)),
-            _ => format!("the evaluation of {}", crate::model_after(task.step)),
-        };
-        let prompt_index = task.slot;
-        let worker = self.who(&last.worker);
+
         let reason = format!(
-            "{n} groups for slot {prompt_index} of {of} cannot be used, the last one by worker {worker}: {}",
-            last.reason
+            "{attempts} groups for {} cannot be used, the last one by worker {}: {}",
+            describe_task(task),
+            self.describe_member(&unusable.worker),
+            unusable.reason
         );
-        if n >= MOST {
+        if is_hopeless {
             return InvalidGroupAction::Hopeless(reason);
         }
-        let senders: Vec<String> = self.invalid_groups[&task].iter().map(|u| u.worker.clone()).collect();
+        let senders: Vec<String> = self.invalid_senders(task).cloned().collect();
         self.bar(now, &senders, &reason).map_or(InvalidGroupAction::Again, InvalidGroupAction::Barred)
+    }
+
+    /// The sender of each invalid group of a task.
+    fn invalid_senders(&self, task: Task) -> impl Iterator<Item = &String> {
+        let groups = self.invalid_groups.get(&task).map(Vec::as_slice).unwrap_or_default();
+        groups.iter().map(|group| &group.worker)
     }
 
     /// Bars workers from further prompts. Returns a message to log if any was newly barred.
     fn bar(&mut self, now: Seconds, ids: &[String], reason: &str) -> Option<String> {
-        let barred = self.members.bar(ids, reason);
-        if barred > 0 && self.members.count(Role::RolloutWorker) == 0 {
+        let newly_barred = self.members.bar(ids, reason);
+        if newly_barred == 0 {
+            return None;
+        }
+        if self.worker_count() == 0 {
             self.workers_gone_at = now;
         }
-        (barred > 0).then(|| format!("{reason}; other workers get the prompts from now on"))
+        Some(format!("{reason}; other workers get the prompts from now on"))
     }
 
     /// Whether a failure may be the worker's fault rather than the prompt's: it is the only worker and has answered
     /// nothing yet.
-    pub(super) fn doubtful(&self, id: &str) -> bool {
-        let unproven = self.members.get(id).is_some_and(|m| m.delivered == 0);
-        unproven && self.alone() && self.board.unfinished() >= LEAST
+    pub(super) fn is_suspect(&self, id: &str) -> bool {
+        let unproven = self.members.get(id).is_some_and(|member| member.delivered == 0);
+        unproven && self.is_single_worker() && self.board.unfinished_count() >= ATTEMPTS_TO_BAR
     }
 
-    /// Counts a failure of a `doubtful` worker.
-    /// After two failures per unfinished task (at most `2 * MOST`), bars it and returns a message to log.
-    pub(super) fn doubt(&mut self, now: Seconds, id: &str, reason: &str) -> Option<String> {
-        let most = 2 * self.board.unfinished().min(MOST);
+    /// Counts a failure of a worker for which `is_suspect` holds.
+    /// After two failures per unfinished task (at most `2 * MAX_ATTEMPTS`), bars it and returns a message to log.
+    pub(super) fn count_suspect_failure(&mut self, now: Seconds, id: &str, reason: &str) -> Option<String> {
+        let limit = 2 * self.board.unfinished_count().min(MAX_ATTEMPTS);
         let member = self.members.get_mut(id)?;
         member.doubts += 1;
-        let n = member.doubts;
-        let message = || {
-            format!(
-                "worker {} could answer none of its first {n} prompts, the last one because: {reason}",
-                self.who(id)
-            )
-        };
-        (n >= most).then(message).and_then(|message| self.bar(now, &[id.to_owned()], &message))
+        let failures = member.doubts;
+        if failures < limit {
+            return None;
+        }
+
+        let worker = self.describe_member(id);
+        let message = format!(
+            "worker {worker} could answer none of its first {failures} prompts, the last one because: {reason}"
+        );
+        self.bar(now, &[id.to_owned()], &message)
     }
 
     /// Whether every eligible worker has already failed the task.
-    fn all_failed(&self, task: Task) -> bool {
-        let tries = self.invalid_groups.get(&task).map_or(&[][..], Vec::as_slice);
-        let failed = |id: &str| tries.iter().any(|u| u.worker == id) || self.board.failed(task, id);
-        self.members.workers().all(failed)
+    fn has_every_worker_failed(&self, task: Task) -> bool {
+        let sent_invalid = |id: &str| self.invalid_senders(task).any(|sender| sender == id);
+        self.members.eligible_workers().all(|id| sent_invalid(id) || self.board.has_failed(task, id))
     }
 
     /// Excludes the senders of invalid groups from those tasks while other workers remain.
     /// Call whenever workers join or leave, or tasks are loaded.
-    pub(super) fn steer(&mut self) {
-        let of = |task: &Task| match self.all_failed(*task) {
-            true => Vec::new(),
-            false => self.invalid_groups[task].iter().map(|u| u.worker.clone()).collect(),
-        };
-        let exclusions: Vec<(Task, Vec<String>)> = self.invalid_groups.keys().map(|task| (*task, of(task))).collect();
-        exclusions.into_iter().for_each(|(task, from)| self.board.exclude(task, &from));
+    pub(super) fn update_exclusions(&mut self) {
+        for &task in self.invalid_groups.keys() {
+            let excluded = if self.has_every_worker_failed(task) {
+                Vec::new()
+            } else {
+                self.invalid_senders(task).cloned().collect()
+            };
+            self.board.exclude(task, excluded);
+        }
     }
+}
+
+/// Names a task in messages, as in `slot 3 of step 1`.
+fn describe_task(task: Task) -> String {
+    let phase = match task.purpose {
+        kind if kind.is_of_step() => format!("step {}", task.step + 1),
+        TaskKind::Teach => format!("the labelling with {}", model_after(task.step)),
+        _ => format!("the evaluation of {}", model_after(task.step)),
+    };
+    format!("slot {} of {phase}", task.slot)
 }
