@@ -12,7 +12,7 @@ const DRAWS: u64 = 100;
 
 /// Arguments of `adapt`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct AdaptArgs {
     /// The folder that `bench/adapt.sh` writes.
     out: PathBuf,
 }
@@ -49,7 +49,7 @@ fn sorted(dir: &Path, matches: impl Fn(&Path) -> bool) -> anyhow::Result<Vec<Pat
 
 /// Prints CSV, in points. The last two columns count the seeded draws of 60 judgements that `compare` would call
 /// improved, and worse.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &AdaptArgs) -> anyhow::Result<()> {
     let grader = Grader::from(Notation::Text);
     let name = |path: &Path| path.file_stem().unwrap_or_default().display().to_string();
     println!("set,row,n,accuracy,gain,low,high,differing,draws_improved,draws_worse");

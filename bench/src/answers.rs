@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// Arguments of `answers`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct AnswersArgs {
     /// Processor seconds each set of pairs is compared for.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
@@ -24,7 +24,7 @@ struct Pair {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct AnswersLine {
     bench: &'static str,
     answers: &'static str,
     pairs: usize,
@@ -45,7 +45,7 @@ const NESTS: [(&str, &str); 8] = [
 ];
 
 /// Prints the measurements, one JSON line each.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &AnswersArgs) -> anyhow::Result<()> {
     let pairs = pairs()?;
     let (latex, plain): (Vec<Pair>, Vec<Pair>) =
         pairs.into_iter().partition(|p| p.a.contains('\\') || p.b.contains('\\'));
@@ -64,7 +64,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         let bytes_an_answer = bytes as f64 / (2 * pairs.len()) as f64;
         println!(
             "{}",
-            serde_json::to_string(&Line {
+            serde_json::to_string(&AnswersLine {
                 bench: "answers",
                 answers,
                 pairs: pairs.len(),

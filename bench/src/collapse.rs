@@ -26,7 +26,7 @@ const COMMANDS: &str = r#"The rows of the table in docs/results.md:
 /// Arguments of `collapse`.
 #[derive(clap::Args)]
 #[command(after_long_help = COMMANDS)]
-pub struct Args {
+pub struct CollapseArgs {
     /// RL seeds.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
@@ -89,7 +89,7 @@ impl Kind {
 
 /// One JSON line. Accuracies are those of greedy answers, in percent.
 #[derive(Serialize)]
-struct Line {
+struct CollapseLine {
     kind: &'static str,
     seed: u64,
     before: f64,
@@ -118,7 +118,7 @@ struct Tripped {
 }
 
 /// Runs them one after another and prints one JSON line each.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &CollapseArgs) -> anyhow::Result<()> {
     build()?;
     for seed in args.first_seed..args.first_seed + args.seeds {
         for &kind in &args.kinds {
@@ -158,15 +158,24 @@ fn narrow(out: &Path) -> anyhow::Result<PathBuf> {
     Ok(model)
 }
 
-fn opened(dir: &Path) -> anyhow::Result<(RunConfig, History, Recovery)> {
-    let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
-    let history = Ledger::inspect(&dir.join("ledger.db"))?;
-    let recovery = recover(&history, supervised_per_step(&config))?;
-    Ok((config, history, recovery))
+/// What a run's directory records.
+struct StoredRun {
+    config: RunConfig,
+    history: History,
+    recovery: Recovery,
 }
 
-fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
-    let (config, history, recovery) = opened(dir)?;
+impl StoredRun {
+    fn open(dir: &Path) -> anyhow::Result<Self> {
+        let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
+        let history = Ledger::inspect(&dir.join("ledger.db"))?;
+        let recovery = recover(&history, supervised_per_step(&config))?;
+        Ok(Self { config, history, recovery })
+    }
+}
+
+fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<CollapseLine> {
+    let StoredRun { config, history, recovery } = StoredRun::open(dir)?;
     let questions = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let percent = |greedy: f64| (1000.0 * greedy).round() / 10.0;
     let eval_metrics = recovery.evaluations.iter().filter_map(|(version, e)| Some((*version, e.metrics(questions)?)));
@@ -187,7 +196,7 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
         }
     };
     let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
-    Ok(Line {
+    Ok(CollapseLine {
         kind,
         seed,
         before: *before,
@@ -201,7 +210,7 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
 
 /// The step at which the sentinel trips on the run in `dir`, and its rule.
 pub fn trip_of(dir: &Path) -> anyhow::Result<Option<(u64, &'static str)>> {
-    let (config, _, recovery) = opened(dir)?;
+    let StoredRun { config, recovery, .. } = StoredRun::open(dir)?;
     Ok(follow(&recovery.points, &[], &config).1)
 }
 

@@ -19,14 +19,14 @@ const ROW_GROUP: usize = 100;
 const DEADLINE: Duration = Duration::from_secs(1800);
 
 #[derive(clap::Args)]
-pub struct Args {
+pub struct DataMemoryArgs {
     /// Numbers of images. Each takes 500 KB in TMPDIR while its case runs.
     #[arg(long, value_delimiter = ',', default_value = "2000,20000")]
     rows: Vec<usize>,
 }
 
 /// Prints one JSON line a case.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &DataMemoryArgs) -> anyhow::Result<()> {
     for format in ["files", "parquet"] {
         for &rows in &args.rows {
             let dir = tempfile::tempdir()?;
@@ -42,10 +42,14 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             let start = Instant::now();
             let peak = peak_bytes(dir.path())?;
             let seconds = start.elapsed().as_secs_f64();
-            println!(
-                "{}",
-                json!({"format": format, "rows": rows, "peak_mb": peak / 1e6, "plan_mb": planned / 1e6, "seconds": seconds})
-            );
+            let line = json!({
+                "format": format,
+                "rows": rows,
+                "peak_mb": peak / 1e6,
+                "plan_mb": planned / 1e6,
+                "seconds": seconds,
+            });
+            println!("{line}");
         }
     }
     Ok(())

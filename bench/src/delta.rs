@@ -11,14 +11,14 @@ use std::time::Instant;
 
 /// Arguments of `delta`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct DeltaArgs {
     /// Run directory with checkpoints of successive steps (`checkpoint.every = 1`).
     dir: PathBuf,
 }
 
 /// One JSON line a precision: sums over all pairs of successive checkpoints.
 #[derive(Serialize)]
-struct Line {
+struct DeltaLine {
     bench: &'static str,
     precision: &'static str,
     pairs: usize,
@@ -31,7 +31,7 @@ struct Line {
 }
 
 /// Prints a line for f32 and one for bf16.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &DeltaArgs) -> anyhow::Result<()> {
     let versions = checkpoints(&args.dir)?;
     ensure!(versions.len() > 1, "{} has fewer than two checkpoints", args.dir.display());
     for (name, precision) in [("f32", Precision::F32), ("bf16", Precision::Bf16)] {
@@ -41,7 +41,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn measure(name: &'static str, precision: Precision, versions: &[Vec<u8>]) -> anyhow::Result<Line> {
+fn measure(name: &'static str, precision: Precision, versions: &[Vec<u8>]) -> anyhow::Result<DeltaLine> {
     let mut ratios = Vec::new();
     let mut made = 0.0;
     let mut applied = 0.0;
@@ -62,7 +62,7 @@ fn measure(name: &'static str, precision: Precision, versions: &[Vec<u8>]) -> an
     }
     let bytes = versions.first().map_or(0, Vec::len);
     let megabytes = bytes as f64 * ratios.len() as f64 / 1e6;
-    Ok(Line {
+    Ok(DeltaLine {
         bench: "delta",
         precision: name,
         pairs: ratios.len(),

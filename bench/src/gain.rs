@@ -14,7 +14,7 @@ pub const LABELS: &str = "assets/data/unlabelled.labels.jsonl";
 
 /// Arguments of `gain`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct GainArgs {
     /// RL seeds 1..=N.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
@@ -58,7 +58,7 @@ impl Reward {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct GainLine {
     reward: &'static str,
     seed: u64,
     #[serde(flatten)]
@@ -66,7 +66,7 @@ struct Line {
 }
 
 /// Runs them one after another and prints one JSON line each.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &GainArgs) -> anyhow::Result<()> {
     build()?;
     for seed in args.first_seed..args.first_seed + args.seeds {
         for &reward in &args.rewards {
@@ -79,7 +79,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             finish(&dir, seed, &sets, args.config.as_deref(), args.workers)?;
             println!(
                 "{}",
-                serde_json::to_string(&Line { reward: reward.key(), seed, gained: Gained::read(&dir, seed)? })?
+                serde_json::to_string(&GainLine { reward: reward.key(), seed, gained: Gained::read(&dir, seed)? })?
             );
         }
     }

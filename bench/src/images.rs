@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// Arguments of `images`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ImagesArgs {
     /// A folder of images. One that does not exist is made, with photograph-like JPEG files of 1.2 megapixels.
     dir: PathBuf,
     /// Passes over the folder after one that is not counted; the median is printed.
@@ -23,7 +23,7 @@ pub struct Args {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct ImagesLine {
     images: usize,
     images_per_cpu_second: f64,
     /// Of each image.
@@ -36,7 +36,7 @@ struct Line {
 const FILES: u32 = 16;
 
 /// Prints the line.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &ImagesArgs) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
     if !args.dir.exists() {
         make(&args.dir)?;
@@ -74,7 +74,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     times.sort_by(|a, b| (a.0 + a.1).total_cmp(&(b.0 + b.1)));
     let (decoding, encoding) = times[times.len() / 2];
     let n = files.len() as f64;
-    let line = Line {
+    let line = ImagesLine {
         images: files.len(),
         images_per_cpu_second: n / (decoding + encoding),
         cpu_ms_median: (decoding + encoding) / n * 1e3,

@@ -40,72 +40,72 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Pairs of answers compared a second, plain and LaTeX, and the slowest of nested ones.
-    Answers(answers::Args),
+    Answers(answers::AnswersArgs),
     /// Held-out gain of the default recipe over seeds, with ground truth and random reward beside it.
     /// One JSON line a run.
-    Gain(gain::Args),
+    Gain(gain::GainArgs),
     /// The table of bench/adapt.sh, as CSV.
-    Adapt(adapt::Args),
+    Adapt(adapt::AdaptArgs),
     /// Time and memory of the pool stage on synthetic rows. One JSON line a size.
-    Pool(pool::Args),
+    Pool(pool::PoolArgs),
     /// A simulated reviewer on a run's pseudo-labels: their accuracy beside random choice, and how often the estimate
     /// is right. CSV.
-    Review(review::Args),
+    Review(review::ReviewArgs),
     /// Write a large run of `label` on synthetic rows, for timing the review page.
-    ReviewPool(review::PoolArgs),
+    ReviewPool(review::ReviewPoolArgs),
     /// What fusion, the pool's steps and known labels gain or lose on pools drawn from a run's stored scores. CSV.
-    SafeLabels(safe_labels::Args),
+    SafeLabels(safe_labels::SafeLabelsArgs),
     /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that
     /// taught were right. One JSON line a run.
-    Rewards(rewards::Args),
+    Rewards(rewards::RewardsArgs),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs
     /// beside them. One JSON line a run.
-    Collapse(collapse::Args),
+    Collapse(collapse::CollapseArgs),
     /// What `quorum probe` foretells of six data sets, what training then gains on them, and the rank correlation. One
     /// JSON line each.
-    Probe(probe::Args),
+    Probe(probe::ProbeArgs),
     /// Write generated arithmetic word problems: unlabelled training questions, labelled validation and test questions.
-    WordProblems(word_problems::Args),
+    WordProblems(word_problems::WordProblemsArgs),
     /// Convert the unpacked easy-VQA package into warm-up, unlabelled, validation and test parts.
-    EasyVqa(easy_vqa::Args),
+    EasyVqa(easy_vqa::EasyVqaArgs),
     /// The most this processor can do: multiply-adds and reads from memory a second, one core and all.
     Peak,
     /// CPU time of one training step on one thread, and its share of the peak.
-    Train(speed::Args),
+    Train(speed::SpeedArgs),
     /// Training and decoding beside PyTorch, in turn: a table of ratios.
-    Peers(peers::Args),
+    Peers(peers::PeersArgs),
     /// Speed of the engine on several threads against one.
     Threads(peers::ThreadsArgs),
     /// Images a second from JPEG to patches, one thread.
-    Images(images::Args),
+    Images(images::ImagesArgs),
     /// Time of a frozen vision tower for an image: computed, and read from the cache.
-    Tower(tower::Args),
+    Tower(tower::TowerArgs),
     /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their
     /// ratio.
-    Memory(memory::Args),
+    Memory(memory::MemoryArgs),
     /// The coordinator's peak memory with many large images, as files and as Parquet, beside plan's estimate.
-    DataMemory(data_memory::Args),
+    DataMemory(data_memory::DataMemoryArgs),
     /// Time to load a model directory, beside the time of reading its files.
     Load(memory::LoadArgs),
     /// CPU time of batched decoding (prefill included) on one thread, and its share of the peak.
-    Decode(speed::Args),
+    Decode(speed::SpeedArgs),
     /// How long the live page takes to show a history of 10,000 steps.
-    History(page::history::Args),
+    History(page::history::HistoryArgs),
     /// What an open page and Prometheus cost a run: pairs of the same run, watched and not.
-    Watching(page::cost::Args),
+    Watching(page::cost::WatchingArgs),
     /// How new weights reach N simulated workers, with and without relays: the coordinator's bytes, and the time until
     /// the last one holds them.
-    Fanout(fanout::Args),
+    Fanout(fanout::FanoutArgs),
     /// What the difference between successive checkpoints takes beside the whole.
-    Delta(delta::Args),
+    Delta(delta::DeltaArgs),
     /// What sampling ahead of training and continuous batching gain where lengths have a long tail.
-    Async(asynchronous::Args),
+    Async(asynchronous::AsyncArgs),
     /// From 1 to 10,000 workers: the cost model beside a simulation around the coordinator's real state machine.
-    Scale(scale::Args),
+    Scale(scale::ScaleArgs),
     /// The cost model against whole runs with one and two workers on this machine.
-    ScaleRuns(scale::runs::Args),
+    ScaleRuns(scale::runs::ScaleRunsArgs),
     /// Simulated workers against a real coordinator over TCP: durable groups a second, latencies, exactly-once.
-    Swarm(swarm::Args),
+    Swarm(swarm::SwarmArgs),
 }
 
 fn main() -> anyhow::Result<()> {

@@ -3,13 +3,11 @@
 //! Qwen2.5-0.5B, or read from a model directory.
 
 use crate::measure::{median, peak_rss_kb, timings};
-use crate::speed::model_config;
+use crate::speed::{LoadedModel, model_config};
 use anyhow::{Context, ensure};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
 use quorum_engine::{AdamW, Engine, Pack, PackScores, PolicyDist, Trainer, tune_allocator};
-use quorum_model::{
-    Checkpoint, EncodedPrompt, FrozenSource, Layout, ModelConfig, Partition, RawTensor, SaveDtype, StoredWeights,
-};
+use quorum_model::{Checkpoint, EncodedPrompt, FrozenSource, Layout, Partition, RawTensor, SaveDtype, StoredWeights};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::process::Command;
@@ -30,7 +28,7 @@ pub enum Mode {
 
 /// Arguments of `memory`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct MemoryArgs {
     /// One mode in this process; without it, each in a process of its own, and the ratio.
     #[arg(long)]
     mode: Option<Mode>,
@@ -58,7 +56,7 @@ pub struct Args {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct MemoryLine {
     bench: &'static str,
     mode: Mode,
     parameters: usize,
@@ -72,7 +70,7 @@ struct Line {
 }
 
 /// Peak memory of one mode, or of full training and LoRA with their ratio.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &MemoryArgs) -> anyhow::Result<()> {
     if let Some(mode) = args.mode {
         let line = step(args, mode)?;
         println!("{}", serde_json::to_string(&line)?);
@@ -92,10 +90,10 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn step(args: &Args, mode: Mode) -> anyhow::Result<Line> {
+fn step(args: &MemoryArgs, mode: Mode) -> anyhow::Result<MemoryLine> {
     tune_allocator();
     let start = Instant::now();
-    let (config, engine, mut weights) = open(args, mode)?;
+    let LoadedModel { config, engine, mut weights } = open(args, mode)?;
     let load_seconds = start.elapsed().as_secs_f64();
     let layout = Layout::of(&config);
     let parts = engine.partition().clone();
@@ -113,7 +111,7 @@ fn step(args: &Args, mode: Mode) -> anyhow::Result<Line> {
         trainer.accumulate(&weights, &packs, &PolicyDist::unmasked(), &objective)?;
         ensure!(trainer.step(&mut weights, 1e-6)?.finite, "the gradient is not finite");
     }
-    Ok(Line {
+    Ok(MemoryLine {
         bench: "memory",
         mode,
         parameters: layout.total(),
@@ -135,9 +133,9 @@ fn train(mode: Mode, rank: u32) -> TrainSection {
     }
 }
 
-fn open(args: &Args, mode: Mode) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+fn open(args: &MemoryArgs, mode: Mode) -> anyhow::Result<LoadedModel> {
     let train = train(mode, args.rank);
-    let Some(dir) = &args.model else { return made_up(&train, args.threads) };
+    let Some(dir) = &args.model else { return build_synthetic_model(&train, args.threads) };
     let model = Checkpoint::open(dir)?;
     let parts = Partition::of(&model.config, &model.layout, &train)?;
     let source = FrozenSource::new(model.stored()?, &parts);
@@ -147,10 +145,10 @@ fn open(args: &Args, mode: Mode) -> anyhow::Result<(ModelConfig, Engine, Vec<f32
         Some(_) => parts.fresh_adapters(1),
         None => source.stored().load(&parts.trainable)?,
     };
-    Ok((model.config, loader.finish()?, weights))
+    Ok(LoadedModel { config: model.config, engine: loader.finish()?, weights })
 }
 
-fn made_up(train: &TrainSection, threads: usize) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+fn build_synthetic_model(train: &TrainSection, threads: usize) -> anyhow::Result<LoadedModel> {
     let config = model_config("Q05")?;
     let layout = Arc::new(Layout::of(&config));
     let parts = Partition::of(&config, &layout, train)?;
@@ -167,7 +165,7 @@ fn made_up(train: &TrainSection, threads: usize) -> anyhow::Result<(ModelConfig,
             weights[e.range.clone()].iter_mut().enumerate().for_each(|(i, x)| *x = value(i, &e.shape));
         }
     }
-    Ok((config, loader.finish()?, weights))
+    Ok(LoadedModel { config, engine: loader.finish()?, weights })
 }
 
 /// Norms near 1, matrices uniform with deviation 1 / √in.

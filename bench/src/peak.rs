@@ -16,7 +16,7 @@ const CHAINS: usize = if cfg!(target_arch = "aarch64") { 24 } else { 12 };
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct PeakLine {
     cpu: String,
     instruction_set: &'static str,
     cores: usize,
@@ -32,7 +32,7 @@ struct Line {
 pub fn run() -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism()?.get();
     let data = vec![1u64; 1 << 26];
-    let line = Line {
+    let line = PeakLine {
         cpu: cpu_model(),
         instruction_set: instruction_set(),
         cores,

@@ -12,7 +12,7 @@ use std::process::Command;
 
 /// Arguments of `peers`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct PeersArgs {
     /// A Python with torch and transformers (bench/peers/torch_speed.py says how to make one).
     #[arg(long, required_unless_present = "before")]
     python: Option<PathBuf>,
@@ -66,7 +66,7 @@ enum Peer<'a> {
 
 /// What both sides print.
 #[derive(Deserialize)]
-struct Line {
+struct PeersLine {
     cpu_ms_median: f64,
     share_of_peak: Option<f64>,
     #[serde(default)]
@@ -74,7 +74,7 @@ struct Line {
 }
 
 /// Runs everything and prints one row a peer.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &PeersArgs) -> anyhow::Result<()> {
     ensure!(args.rounds > 0, "--rounds must be at least 1");
     println!(
         "{}, {}, one thread; processor time of a step, medians of {} rounds\n",
@@ -190,7 +190,7 @@ fn row(rounds: usize, work: &str, mut ours: Command, peer: &str, mut theirs: Com
 }
 
 /// The last line that a command prints.
-fn line(command: &mut Command) -> anyhow::Result<Line> {
+fn line(command: &mut Command) -> anyhow::Result<PeersLine> {
     let run = command.output().with_context(|| format!("{} does not start", command.get_program().display()))?;
     let errors = String::from_utf8_lossy(&run.stderr);
     ensure!(run.status.success(), "{} ended with {}\n{errors}", command.get_program().display(), run.status);

@@ -11,7 +11,7 @@ const CLASSES: usize = 34;
 
 /// Arguments of `pool`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct PoolArgs {
     /// Sizes of the pool, ascending.
     #[arg(long, value_delimiter = ',', default_value = "25000,100000")]
     rows: Vec<usize>,
@@ -39,7 +39,7 @@ fn rows(count: usize, width: usize) -> Vec<Row> {
 
 /// Prints one JSON line a size. `per_row_ratio` is the CPU time of a row against the first size's: 1 if time grows
 /// linearly.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &PoolArgs) -> anyhow::Result<()> {
     let rule = PoolSection { prior: 1.0, neighbours: 5, keep: 0.7, ..PoolSection::default() };
     let threads = std::thread::available_parallelism()?;
     let mut first = None;

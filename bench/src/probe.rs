@@ -19,7 +19,7 @@ const SHORT: [&str; 4] = ["preset=digits", "run.steps=64", "teacher.every=0", "e
 
 /// Arguments of `probe`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ProbeArgs {
     /// RL seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -69,7 +69,7 @@ const FURTHER: [(&str, Change); 7] = [
 ];
 
 impl Change {
-    fn of(self, mut record: Record) -> anyhow::Result<Record> {
+    fn apply(self, mut record: Record) -> anyhow::Result<Record> {
         for image in &mut record.images {
             let seen = image::load_from_memory(&image.bytes)?.into_rgb8();
             let changed = match self {
@@ -92,7 +92,7 @@ impl Change {
     fn write(self, part: &str, dir: &Path) -> anyhow::Result<PathBuf> {
         let file = format!("{part}.parquet");
         let bundled = Dataset::open(&Path::new("assets/data").join(&file), &OpenOptions::default())?;
-        let changed = bundled.records().iter().take(QUESTIONS).map(|record| self.of(record.clone()));
+        let changed = bundled.records().iter().take(QUESTIONS).map(|record| self.apply(record.clone()));
         std::fs::create_dir_all(dir)?;
         quorum_data::writer::write_parquet(&dir.join(&file), &changed.collect::<Result<Vec<_>, _>>()?)?;
         Ok(dir.join(file))
@@ -101,7 +101,7 @@ impl Change {
 
 /// Prints one JSON line a data set, and one with the rank correlations of the gains with the share of groups that would
 /// teach.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &ProbeArgs) -> anyhow::Result<()> {
     build()?;
     let mut teach = Vec::new();
     let mut greedy = Vec::new();

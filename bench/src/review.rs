@@ -27,7 +27,7 @@ const GOOD_ENOUGH: f64 = 0.05;
 
 /// Arguments of `review`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ReviewArgs {
     /// A run with pseudo-labels.
     run: PathBuf,
     /// The true answers, as for data.train_labels.
@@ -105,7 +105,7 @@ pub fn find_true_answers(inputs: &RunInputs, review: &Review) -> anyhow::Result<
 
 /// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is
 /// that of one such pool.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &ReviewArgs) -> anyhow::Result<()> {
     let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
     config.data.train_labels = args.truth.display().to_string();
     let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
@@ -139,7 +139,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             let draws = args.draws;
             let accuracy = 100.0 * (1.0 - mean / rows as f64);
             println!(
-                "{name},{choice},{labels},{rows},{draws},{mean:.1},{most},{accuracy:.1},{low:.1},{high:.1},{},{estimate}",
+                "{name},{choice},{labels},{rows},{draws},{mean:.1},{most},{accuracy:.1},\
+                 {low:.1},{high:.1},{},{estimate}",
                 intervals.len()
             );
         }
@@ -149,7 +150,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 
 /// Arguments of `review-pool`.
 #[derive(clap::Args)]
-pub struct PoolArgs {
+pub struct ReviewPoolArgs {
     /// A new folder for the data and the run.
     dir: PathBuf,
     #[arg(long, default_value_t = 100_000)]
@@ -162,7 +163,7 @@ const WIDTH: usize = 768;
 
 /// Writes DIR/run, with images of 32 pixels and two voters. Both spread their vote over eight answers, and the second
 /// has features.
-pub fn pool(args: &PoolArgs) -> anyhow::Result<()> {
+pub fn pool(args: &ReviewPoolArgs) -> anyhow::Result<()> {
     let data = args.dir.join("rows.parquet");
     let run = args.dir.join("run");
     let noise = |name, i: usize, n: usize| {

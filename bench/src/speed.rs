@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Arguments of `train` and `decode`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct SpeedArgs {
     /// T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M), Q05 (Qwen2.5-0.5B) or Q35 (four layers of
     /// Qwen3.5-0.8B): a folder of bench/configs.
     #[arg(long)]
@@ -47,7 +47,7 @@ pub struct Args {
     length: Option<u16>,
 }
 
-impl Args {
+impl SpeedArgs {
     fn precision(&self) -> Precision {
         if self.bf16 { Precision::Bf16 } else { Precision::F32 }
     }
@@ -55,7 +55,7 @@ impl Args {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line<'a> {
+struct SpeedLine<'a> {
     bench: &'a str,
     config: &'a str,
     parameters: usize,
@@ -76,26 +76,26 @@ struct Line<'a> {
 
 /// Sequences, tokens a sequence of the training step; prompt and new tokens of decoding.
 #[derive(Clone, Copy)]
-struct Shape {
+struct Workload {
     sequences: usize,
     length: usize,
     prompt: usize,
     new: u32,
 }
 
-fn shape(name: &str) -> Shape {
+fn workload(name: &str) -> Workload {
     match name {
-        "V" => Shape { sequences: 32, length: 64, prompt: 32, new: 48 },
-        "L" | "S135" | "Q05" => Shape { sequences: 8, length: 256, prompt: 32, new: 48 },
-        _ => Shape { sequences: 32, length: 96, prompt: 32, new: 48 },
+        "V" => Workload { sequences: 32, length: 64, prompt: 32, new: 48 },
+        "L" | "S135" | "Q05" => Workload { sequences: 8, length: 256, prompt: 32, new: 48 },
+        _ => Workload { sequences: 32, length: 96, prompt: 32, new: 48 },
     }
 }
 
 /// A training step: forward, backward, clip, AdamW.
-pub fn train(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, mut weights) = open(&args.config, args.threads, args.precision())?;
-    let shape = shape(&args.config);
-    let shape = args.length.map_or(shape, |n| Shape { sequences: 1, length: n.into(), ..shape });
+pub fn train(args: &SpeedArgs) -> anyhow::Result<()> {
+    let LoadedModel { config, engine, mut weights } = open(&args.config, args.threads, args.precision())?;
+    let shape = workload(&args.config);
+    let shape = args.length.map_or(shape, |n| Workload { sequences: 1, length: n.into(), ..shape });
     // The peers' loss covers all but the first token; with an image the text follows it.
     let (first, rest) = if config.vision.is_some() { (0, shape.length) } else { (1, shape.length - 1) };
     let prompts: Vec<_> = (0..shape.sequences).map(|i| prompt(&config, first, i)).collect();
@@ -119,9 +119,9 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Batched sampling, prefill included.
-pub fn decode(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(&args.config, args.threads, args.precision())?;
-    let shape = shape(&args.config);
+pub fn decode(args: &SpeedArgs) -> anyhow::Result<()> {
+    let LoadedModel { config, engine, weights } = open(&args.config, args.threads, args.precision())?;
+    let shape = workload(&args.config);
     let responses = usize::from(args.rows);
     ensure!(args.group > 0 && responses.is_multiple_of(args.group), "--group must divide --rows {responses}");
     let prompts: Vec<_> = (0..responses / args.group).map(|i| prompt(&config, shape.prompt, i)).collect();
@@ -209,17 +209,20 @@ fn patches(prompts: &[EncodedPrompt]) -> usize {
     prompts.iter().flat_map(|p| &p.images).map(|i| i.grid.iter().product::<usize>()).sum()
 }
 
-pub(crate) fn open(
-    name: &str,
-    threads: usize,
-    precision: Precision,
-) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+/// An engine and the trainable weights to run it with.
+pub(crate) struct LoadedModel {
+    pub config: ModelConfig,
+    pub engine: Engine,
+    pub weights: Vec<f32>,
+}
+
+pub(crate) fn open(name: &str, threads: usize, precision: Precision) -> anyhow::Result<LoadedModel> {
     tune_allocator();
     let config = model_config(name)?;
     let parts = Partition { precision, ..Partition::full(Arc::new(Layout::of(&config))) };
     let engine = Engine::loader(&config, parts, false, threads)?.finish()?;
     let weights = random_weights(&config, 1);
-    Ok((config, engine, weights))
+    Ok(LoadedModel { config, engine, weights })
 }
 
 /// `config.json` of a folder of bench/configs.
@@ -255,7 +258,7 @@ pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedP
 
 fn print(
     bench: &str,
-    args: &Args,
+    args: &SpeedArgs,
     parameters: usize,
     tokens: usize,
     operations: f64,
@@ -264,7 +267,7 @@ fn print(
 ) -> anyhow::Result<()> {
     let median = times[times.len() / 2];
     let gflops = operations / median * 1e-6;
-    let line = Line {
+    let line = SpeedLine {
         bench,
         config: &args.config,
         parameters,

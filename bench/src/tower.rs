@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// Arguments of `tower`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct TowerArgs {
     /// A checkpoint directory.
     model: PathBuf,
     /// Different images, each of which is seen whole.
@@ -28,7 +28,7 @@ pub struct Args {
 
 /// Prints one JSON line of seconds an image: CPU time to decode and resize (`encode`), to compute (`cold`) and to read
 /// from the cache (`warm`), and the `wall` time to compute.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &TowerArgs) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
     let model = Checkpoint::open(&args.model)?;
     let dir = tempfile::tempdir()?;
@@ -45,28 +45,43 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         Ok(processor.encode(&decode(&bytes, &Limits::default())?)?)
     };
     let n = args.images.len();
-    let (images, encode, _) = timed(n, || args.images.iter().map(encode).collect::<anyhow::Result<Vec<_>>>())?;
+    let (images, encode) = time_per_image(n, || args.images.iter().map(encode).collect::<anyhow::Result<Vec<_>>>())?;
     let images = Vec::from_iter(&images);
     let see = || match model.processor.is_contrastive() {
         true => Ok(engine.embed_images(&images)?.concat()),
         false => Ok(engine.image_features(&[], &images)?),
     };
-    let (features, cold, wall) = timed(n, see)?;
-    let (_, warm, _) = timed(n, see)?;
+    let (features, cold) = time_per_image(n, see)?;
+    let (_, warm) = time_per_image(n, see)?;
     ensure!(engine.frozen_tower_passes() == n as u64, "two images are equal, or the cache did not keep them");
     if let Some(path) = &args.features {
         let bytes = Vec::from_iter(features.iter().flat_map(|x| x.to_le_bytes()));
         std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))?;
     }
     let kernel = if args.int8 { int8_kernel() } else { instruction_set() };
-    println!("{}", serde_json::json!({"encode": encode, "cold": cold, "warm": warm, "wall": wall, "kernel": kernel}));
+    let line = serde_json::json!({
+        "encode": encode.cpu,
+        "cold": cold.cpu,
+        "warm": warm.cpu,
+        "wall": cold.wall,
+        "kernel": kernel,
+    });
+    println!("{line}");
     Ok(())
 }
 
-/// The result of `work`, and its CPU and wall seconds divided by `n`.
-fn timed<T>(n: usize, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64, f64)> {
-    let cpu = cpu_seconds();
-    let wall = Instant::now();
+/// Seconds an image.
+struct Timing {
+    cpu: f64,
+    wall: f64,
+}
+
+/// Runs `work` on `n` images, and returns its result and how long it took.
+fn time_per_image<T>(n: usize, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Timing)> {
+    let cpu_start = cpu_seconds();
+    let wall_start = Instant::now();
     let result = work()?;
-    Ok((result, (cpu_seconds() - cpu) / n as f64, wall.elapsed().as_secs_f64() / n as f64))
+    let cpu = (cpu_seconds() - cpu_start) / n as f64;
+    let wall = wall_start.elapsed().as_secs_f64() / n as f64;
+    Ok((result, Timing { cpu, wall }))
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 /// Arguments of `word-problems`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct WordProblemsArgs {
     /// Directory for train.jsonl, train.labels.jsonl, validation.jsonl and test.jsonl.
     #[arg(long, default_value = "runs/word-problems/data")]
     out: PathBuf,
@@ -47,9 +47,9 @@ const OBJECTS: [&str; 12] = [
 ];
 
 /// Deals all pairs 1..=9 × 1..=9 (order ignored) to the parts, then draws distinct questions of each part's pairs.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &WordProblemsArgs) -> anyhow::Result<()> {
     fs::create_dir_all(&args.out).with_context(|| format!("cannot make {}", args.out.display()))?;
-    let mut draw = Draw { stream: Stream::named("word problems", &[args.seed]), counter: 0 };
+    let mut draw = Sampler { stream: Stream::named("word problems", &[args.seed]), counter: 0 };
     let mut pairs: Vec<(usize, usize)> = (1..=9).flat_map(|a| (a..=9).map(move |b| (a, b))).collect();
     for i in (1..pairs.len()).rev() {
         pairs.swap(i, draw.below(i + 1));
@@ -83,7 +83,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// `count` different questions over `pairs`, with their sums.
-fn questions(draw: &mut Draw, pairs: &[(usize, usize)], count: usize) -> anyhow::Result<Vec<(String, usize)>> {
+fn questions(draw: &mut Sampler, pairs: &[(usize, usize)], count: usize) -> anyhow::Result<Vec<(String, usize)>> {
     let mut seen = BTreeSet::new();
     let mut out = Vec::with_capacity(count);
     let mut tries = 0;
@@ -107,12 +107,12 @@ fn questions(draw: &mut Draw, pairs: &[(usize, usize)], count: usize) -> anyhow:
     Ok(out)
 }
 
-struct Draw {
+struct Sampler {
     stream: Stream,
     counter: u64,
 }
 
-impl Draw {
+impl Sampler {
     /// Uniform in `0..n`.
     fn below(&mut self, n: usize) -> usize {
         self.counter += 1;

@@ -3,7 +3,7 @@
 
 use super::lengths;
 use crate::measure::cpu_seconds;
-use crate::speed::{open, prompt};
+use crate::speed::{LoadedModel, open, prompt};
 use quorum_core::config::Precision;
 use quorum_core::task::TaskKind;
 use quorum_engine::{GenRequest, PolicyDist, Rollout, SampleKey, Sampling};
@@ -14,7 +14,7 @@ const BATCH_CAPACITY: usize = 16;
 const GROUPS: u32 = 12;
 
 pub fn run(name: &str) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(name, 1, Precision::F32)?;
+    let LoadedModel { config, engine, weights } = open(name, 1, Precision::F32)?;
     let prompt = prompt(&config, 32, 0);
     // Random weights know no end: a request a response, whose limit is its length.
     let request = |(sample, tokens): (u32, usize)| GenRequest {

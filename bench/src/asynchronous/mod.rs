@@ -32,7 +32,7 @@ const WARM_UP: u64 = 2;
 
 /// Arguments of `async`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct AsyncArgs {
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
     workers: u32,
     /// Prompts of a step.
@@ -42,7 +42,12 @@ pub struct Args {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     steps: u64,
     /// Sampled tokens a second that the learner trains on.
-    #[arg(long, value_delimiter = ',', default_values = ["2000", "3500", "6000", "12000"], value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_values = ["2000", "3500", "6000", "12000"],
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     train_rate: Vec<u32>,
     /// Simulated seconds a second. Calls and the ledger are real, so they weigh this much more.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
@@ -60,7 +65,7 @@ fn lengths(step: u64, prompt_index: u32) -> Vec<usize> {
 }
 
 /// Prints a JSON line a run. They run side by side, as they mostly sleep.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &AsyncArgs) -> anyhow::Result<()> {
     if let Some(config) = &args.cpu {
         return cpu::run(config);
     }
@@ -92,7 +97,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Simulated seconds of a step of one run.
-async fn step_seconds(args: &Args, train_rate: u32, batching: Batching, lag: u32) -> anyhow::Result<f64> {
+async fn step_seconds(args: &AsyncArgs, train_rate: u32, batching: Batching, lag: u32) -> anyhow::Result<f64> {
     // One more is sampled, so that the last step that counts has one ahead of it, too.
     let scratch = tempfile::tempdir()?;
     let steps = WARM_UP + args.steps + 1;

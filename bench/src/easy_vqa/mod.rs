@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// Arguments of `easy-vqa`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct EasyVqaArgs {
     /// The package's data directory, with train/questions.json, train/images and the same of test.
     #[arg(long)]
     package: PathBuf,
@@ -53,7 +53,7 @@ struct Picture {
 }
 
 /// Writes all parts, prints a line for each.
-pub fn run(args: &Args) -> Result<()> {
+pub fn run(args: &EasyVqaArgs) -> Result<()> {
     ensure!((0.0..=1.0).contains(&args.wrong_rate), "--wrong-rate must lie in 0..1");
     fs::create_dir_all(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
     let train = read(&args.package.join("train"), "train")?;
@@ -103,7 +103,7 @@ struct Parts<'a> {
 }
 
 /// Splits the images into parts. The warm-up gets images whose content can be derived from their labels.
-fn deal<'a>(train: &'a [Picture], args: &Args) -> Result<Parts<'a>> {
+fn deal<'a>(train: &'a [Picture], args: &EasyVqaArgs) -> Result<Parts<'a>> {
     let order = Stream::named("easy-vqa deck", &[args.seed]).permutation(train.len());
     let mut parts = Parts { warmup: Vec::new(), validation: Vec::new(), unlabelled: Vec::new() };
     for picture in order.into_iter().filter_map(|i| train.get(i)) {
@@ -150,13 +150,13 @@ fn shuffled(records: Vec<Record>, seed: u64, part: u64) -> Vec<Record> {
 }
 
 /// The warm-up part: answer and worked response of annotators who are sometimes careless.
-fn annotated(pictures: &[&Picture], args: &Args) -> Result<Vec<Record>> {
+fn annotated(pictures: &[&Picture], args: &EasyVqaArgs) -> Result<Vec<Record>> {
     let mut out = Vec::new();
     for picture in pictures {
         let truth = fact_of(picture).with_context(|| format!("{}: its labels contradict each other", picture.name))?;
         for record in records(&[picture]) {
             let question = record.question.trim_start_matches("<image>");
-            let kind = QuestionKind::of(question)
+            let kind = QuestionKind::parse(question)
                 .with_context(|| format!("{}: {question:?} is of no known kind", picture.name))?;
             let row = out.len() as u64;
             let seen = careless(truth, args.wrong_rate, &mut Stream::named("easy-vqa annotator", &[args.seed, row]));
@@ -224,7 +224,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         package(dir.path());
         let out = dir.path().join("out");
-        let args = Args {
+        let args = EasyVqaArgs {
             package: dir.path().into(),
             out: out.clone(),
             warmup: 12,
@@ -246,7 +246,7 @@ mod tests {
         let truth = |r: &Record| {
             let number: usize = r.id.as_ref().unwrap().split('-').nth(1).unwrap().parse().unwrap();
             let fact = Fact { shape: SHAPES[number % 3], color: COLORS[number % 8] };
-            QuestionKind::of(r.question.trim_start_matches("<image>")).unwrap().answer(fact)
+            QuestionKind::parse(r.question.trim_start_matches("<image>")).unwrap().answer(fact)
         };
         for part in [&warmup, &validation, &unlabelled, &test] {
             let images: std::collections::HashSet<String> =
@@ -260,7 +260,7 @@ mod tests {
         let first = fs::read(out.join("warmup.parquet")).unwrap();
         run(&args).unwrap();
         assert_eq!(first, fs::read(out.join("warmup.parquet")).unwrap());
-        run(&Args { unlabelled: Some(5), ..args }).unwrap();
+        run(&EasyVqaArgs { unlabelled: Some(5), ..args }).unwrap();
         assert_eq!(open("unlabelled.parquet").len(), 5);
     }
 }

@@ -25,7 +25,7 @@ pub enum QuestionKind {
 
 impl QuestionKind {
     /// `None` for a question of no known pattern.
-    pub fn of(question: &str) -> Option<Self> {
+    pub fn parse(question: &str) -> Option<Self> {
         let words: Vec<&str> = question.split(|c: char| !c.is_ascii_alphabetic()).filter(|w| !w.is_empty()).collect();
         let has = |word: &str| words.contains(&word);
         let named = |list: &[&'static str]| list.iter().copied().find(|w| has(w));
@@ -62,7 +62,7 @@ pub fn fact_behind<'a>(about: impl Iterator<Item = (&'a str, &'a str)> + Clone) 
     let mut fitting = all.filter(|fact| {
         about
             .clone()
-            .all(|(question, answer)| QuestionKind::of(question).is_some_and(|kind| kind.answer(*fact) == answer))
+            .all(|(question, answer)| QuestionKind::parse(question).is_some_and(|kind| kind.answer(*fact) == answer))
     });
     fitting.next().filter(|_| fitting.next().is_none())
 }
@@ -87,10 +87,10 @@ mod tests {
             ("what shape is in the image?", "circle"),
             ("what is the teal shape?", "circle"),
         ] {
-            assert_eq!(QuestionKind::of(question).unwrap().answer(fact), answer, "{question}");
+            assert_eq!(QuestionKind::parse(question).unwrap().answer(fact), answer, "{question}");
         }
-        assert_eq!(QuestionKind::of("how many shapes?"), None);
-        assert_eq!(QuestionKind::of("what is this?"), None);
+        assert_eq!(QuestionKind::parse("how many shapes?"), None);
+        assert_eq!(QuestionKind::parse("what is this?"), None);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 /// Arguments of `fanout`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct FanoutArgs {
     /// Simulated workers, each with its own connections, relay and heartbeats.
     #[arg(long, default_value_t = 64)]
     workers: usize,
@@ -44,7 +44,7 @@ pub struct Args {
 
 /// One JSON line; times are medians over versions.
 #[derive(Serialize)]
-struct Line {
+struct FanoutLine {
     bench: &'static str,
     workers: usize,
     bytes: usize,
@@ -59,7 +59,7 @@ struct Line {
 }
 
 /// Spreads versions and prints a line for each fan-out.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &FanoutArgs) -> anyhow::Result<()> {
     ensure!(args.workers > 0 && args.megabytes > 0 && args.versions > 1, "counts must be above 0, versions above 1");
     quorum_cluster::listen::raise_file_limit();
     let page = PrometheusBuilder::new().install_recorder()?;
@@ -71,7 +71,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn measure(args: &Args, fanout: u32, page: &PrometheusHandle) -> anyhow::Result<Line> {
+async fn measure(args: &FanoutArgs, fanout: u32, page: &PrometheusHandle) -> anyhow::Result<FanoutLine> {
     let elements = args.megabytes * 250_000;
     let rate = (args.mbit > 0.0).then_some(args.mbit * 1e6 / 8.0);
     let dir = std::env::temp_dir().join(format!("quorum-fanout-{}-{fanout}", std::process::id()));
@@ -103,7 +103,7 @@ async fn measure(args: &Args, fanout: u32, page: &PrometheusHandle) -> anyhow::R
         deepest = deepest.max(hops.max().unwrap_or(0));
     }
     let all = ((args.versions - 1) as usize * elements * 4) as f64;
-    Ok(Line {
+    Ok(FanoutLine {
         bench: "fanout",
         workers: args.workers,
         bytes: elements * 4,

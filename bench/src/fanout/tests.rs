@@ -5,6 +5,7 @@ use super::cluster::{Cluster, join};
 use super::proxy::Fault;
 use quorum_cluster::member::LinkOptions;
 use quorum_cluster::weights::{Fetched, Sink as _, fetch_weights};
+use quorum_coordinator::weights::fanout::Whence;
 use quorum_core::digest::{f32_to_le, sha256_hex};
 use quorum_core::seed::Stream as Random;
 use quorum_proto::v1;
@@ -28,9 +29,9 @@ fn test_params(version: u64, values: usize) -> Vec<f32> {
     (0..values).map(|i| (i as f32 * 0.7).sin() * 0.02 + shift * (i as f32).cos()).collect()
 }
 
-fn transport(cluster: &Cluster, id: &str) -> (&'static str, String, usize) {
-    let whence = cluster.weights.fanout.whence(id).0.expect("it reported");
-    (whence.transport, whence.source, whence.hops)
+/// How a worker got its newest weights.
+fn last_delivery(cluster: &Cluster, id: &str) -> Whence {
+    cluster.weights.fanout.whence(id).0.expect("it reported")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +62,7 @@ async fn a_thousand_damaged_transfers_leave_no_mixed_version() {
         let got = child.get(version).await.unwrap();
         assert!(got.version == version && got.slab == params, "version {version} is mixed");
         assert_eq!(got.digest, sha256_hex(&f32_to_le(&params)));
-        match transport(&cluster, "child").0 {
+        match last_delivery(&cluster, "child").transport {
             "relay" => relayed += 1,
             _ => direct += 1,
         }
@@ -114,8 +115,9 @@ async fn a_killed_relay_is_replaced_in_the_middle_of_a_stream() {
     // As by SIGKILL, connections end at once, and the coordinator does not know yet.
     drop(killed);
     assert!(second.await.unwrap().unwrap() && third.await.unwrap().unwrap());
-    assert_eq!(transport(&cluster, "second"), ("relay", "first".into(), 2));
-    assert_eq!(transport(&cluster, "third").0, "grpc", "nobody else had room: the coordinator went on");
+    let second = last_delivery(&cluster, "second");
+    assert_eq!((second.transport, second.source.as_str(), second.hops), ("relay", "first", 2));
+    assert_eq!(last_delivery(&cluster, "third").transport, "grpc", "nobody else had room: the coordinator went on");
     let whence = cluster.weights.fanout.whence("third").0.unwrap();
     assert_eq!(whence.bytes, VALUES as u64 * 4, "what had arrived was not fetched again");
 }
@@ -191,7 +193,7 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
     got.report(&victim.session, 0.1).await;
     let mut next = cluster.join("next", None).await.unwrap();
     assert_eq!(next.get(1).await.unwrap().slab, test_params(1, VALUES));
-    assert_ne!(transport(&cluster, "next").1, "liar");
+    assert_ne!(last_delivery(&cluster, "next").source, "liar");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,12 +221,12 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
             cluster.publish(version, &test_params(version, VALUES));
             for client in &mut clients {
                 assert!(client.get(version).await.unwrap().slab == rounded(version), "{precision}, version {version}");
-                let (by, from, _) = transport(&cluster, &client.id);
+                let Whence { transport, source, .. } = last_delivery(&cluster, &client.id);
                 let first = client.id == "w0";
                 assert_eq!(
-                    (by == "delta", from.is_empty()),
+                    (transport == "delta", source.is_empty()),
                     (version > 0, first),
-                    "{precision}, {} by {by}",
+                    "{precision}, {} by {transport}",
                     client.id
                 );
                 let whence = cluster.weights.fanout.whence(&client.id).0.unwrap();
@@ -239,8 +241,8 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
         }
         let mut late = cluster.join("late", None).await.unwrap();
         assert!(late.get(3).await.unwrap().slab == rounded(3));
-        let (by, from, _) = transport(&cluster, "late");
-        assert_eq!((by, from.is_empty()), ("relay", false), "the whole, from a worker that got a difference");
+        let Whence { transport, source, .. } = last_delivery(&cluster, "late");
+        assert_eq!((transport, source.is_empty()), ("relay", false), "the whole, from a worker that got a difference");
     }
 }
 
@@ -254,8 +256,8 @@ async fn the_coordinator_sends_fanout_versions_to_many_workers_at_once() {
     }
     cluster.publish(1, &test_params(1, VALUES));
     let (clients, _) = super::spread(clients, 1).await.unwrap();
-    let direct = clients.iter().filter(|c| transport(&cluster, &c.id).1.is_empty()).count();
-    let deepest = clients.iter().map(|c| transport(&cluster, &c.id).2).max();
+    let direct = clients.iter().filter(|c| last_delivery(&cluster, &c.id).source.is_empty()).count();
+    let deepest = clients.iter().map(|c| last_delivery(&cluster, &c.id).hops).max();
     assert_eq!((direct, deepest.is_some_and(|d| (2..=4).contains(&d))), (3, true), "deepest {deepest:?}");
     let stranger = v1::FetchWeightsRequest { version: 1, ..Default::default() };
     let relay = clients[0].session.link.beside(&clients[0].relay.as_ref().unwrap().url).unwrap();

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Arguments of `watching`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct WatchingArgs {
     /// Pairs of runs, watched and not; the order changes from pair to pair.
     #[arg(long, default_value_t = 8)]
     pairs: usize,
@@ -57,7 +57,7 @@ struct Cost {
 
 /// What was looked at.
 #[derive(Default)]
-struct Seen {
+struct Traffic {
     scrapes: AtomicU64,
     events: AtomicU64,
     /// Answers of the API.
@@ -66,9 +66,9 @@ struct Seen {
 }
 
 /// Runs the pairs and prints one JSON line.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &WatchingArgs) -> anyhow::Result<()> {
     ensure!(!args.dir.exists(), "{} exists; remove it, or give another --dir", args.dir.display());
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(Traffic::default());
     let mut pairs = Vec::new();
     // The first run warms the file cache.
     once(args, "warm-up", None)?;
@@ -98,9 +98,22 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         "workers": args.workers,
         "pages": args.pages,
         "restless": args.restless,
-        "alone": { "cpu_seconds": mean(&|p| p.0.all), "coordinator_cpu_seconds": mean(&|p| p.0.coordinator), "seconds": mean(&|p| p.0.wall) },
-        "watched": { "cpu_seconds": mean(&|p| p.1.all), "coordinator_cpu_seconds": mean(&|p| p.1.coordinator), "seconds": mean(&|p| p.1.wall) },
-        "seen_in_a_run": { "scrapes": count(&seen.scrapes), "events": count(&seen.events), "answers": count(&seen.answers), "kilobytes": count(&seen.bytes) / 1000.0 },
+        "alone": {
+            "cpu_seconds": mean(&|p| p.0.all),
+            "coordinator_cpu_seconds": mean(&|p| p.0.coordinator),
+            "seconds": mean(&|p| p.0.wall),
+        },
+        "watched": {
+            "cpu_seconds": mean(&|p| p.1.all),
+            "coordinator_cpu_seconds": mean(&|p| p.1.coordinator),
+            "seconds": mean(&|p| p.1.wall),
+        },
+        "seen_in_a_run": {
+            "scrapes": count(&seen.scrapes),
+            "events": count(&seen.events),
+            "answers": count(&seen.answers),
+            "kilobytes": count(&seen.bytes) / 1000.0,
+        },
         // Means over the pairs with their 95 % intervals.
         "coordinator_percent_of_all": percent(&|(a, w)| (w.coordinator - a.coordinator) / a.all),
         "cpu_percent": percent(&|(a, w)| w.all / a.all - 1.0),
@@ -111,7 +124,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// One run, and its eyes if it is watched.
-fn once(args: &Args, name: &str, seen: Option<&Arc<Seen>>) -> anyhow::Result<Cost> {
+fn once(args: &WatchingArgs, name: &str, seen: Option<&Arc<Traffic>>) -> anyhow::Result<Cost> {
     let dir = args.dir.join(name);
     let mut sets: Vec<String> = [
         "preset=digits-grpo",
@@ -146,14 +159,14 @@ fn once(args: &Args, name: &str, seen: Option<&Arc<Seen>>) -> anyhow::Result<Cos
 }
 
 /// What a browser with the page open asks for, until the run ends.
-fn page(address: String, seen: Arc<Seen>, restless: bool) -> JoinHandle<()> {
+fn page(address: String, seen: Arc<Traffic>, restless: bool) -> JoinHandle<()> {
     std::thread::spawn(move || {
         // The last answer may break off, because the coordinator ends.
         let _ = watch(&address, &seen, restless);
     })
 }
 
-fn watch(address: &str, seen: &Seen, restless: bool) -> anyhow::Result<()> {
+fn watch(address: &str, seen: &Traffic, restless: bool) -> anyhow::Result<()> {
     let ask = |path: &str| -> anyhow::Result<()> {
         let body = get(address, path)?;
         seen.answers.fetch_add(1, Ordering::Relaxed);
@@ -185,7 +198,7 @@ fn watch(address: &str, seen: &Seen, restless: bool) -> anyhow::Result<()> {
 }
 
 /// Every second the metrics of all processes, as service discovery names them, until the run ends.
-fn prometheus(address: String, seen: Arc<Seen>) -> JoinHandle<()> {
+fn prometheus(address: String, seen: Arc<Traffic>) -> JoinHandle<()> {
     std::thread::spawn(move || {
         let mut next = Instant::now();
         while let Ok(found) = get(&address, "/sd") {

@@ -18,7 +18,7 @@ use std::time::Instant;
 
 /// Arguments of `history`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct HistoryArgs {
     /// Steps of the made-up run.
     #[arg(long, default_value_t = 10_000)]
     steps: u64,
@@ -46,7 +46,7 @@ const TOGETHER: u64 = 20;
 const ABSENT: [&str; 3] = ["groups_quarantined", "nonfinite", "all_reduce_seconds"];
 
 /// Makes the run directory if it is not there, and times the page over it.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &HistoryArgs) -> anyhow::Result<()> {
     let program = coordinator()?;
     if !args.dir.exists() {
         let began = Instant::now();
@@ -79,7 +79,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn make(args: &Args, program: &Path) -> anyhow::Result<()> {
+fn make(args: &HistoryArgs, program: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
     let sets = [
         "preset=digits-grpo".to_owned(),
@@ -126,7 +126,7 @@ fn votes() -> anyhow::Result<Vec<(String, String)>> {
 }
 
 /// What the coordinator writes for a step.
-fn step(args: &Args, votes: &[(String, String)], step: u64) -> Vec<Write> {
+fn step(args: &HistoryArgs, votes: &[(String, String)], step: u64) -> Vec<Write> {
     let mut order = Stream::named("made-up questions", &[step]);
     let mut writes: Vec<Write> = (0..args.groups)
         .map(|prompt_index| {
@@ -181,7 +181,7 @@ fn body() -> Vec<u8> {
     v1::GroupMsg { completions: (0..SAMPLES).map(completion).collect(), ..v1::GroupMsg::default() }.encode_to_vec()
 }
 
-fn start(args: &Args, program: &Path) -> anyhow::Result<(Child, String)> {
+fn start(args: &HistoryArgs, program: &Path) -> anyhow::Result<(Child, String)> {
     let mut command = Command::new(program);
     command.arg("view").arg(&args.dir).args(["--http", "127.0.0.1:0"]).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut view = Child::spawn(&mut command).with_context(|| format!("{}: build it first", program.display()))?;
@@ -193,7 +193,7 @@ fn start(args: &Args, program: &Path) -> anyhow::Result<(Child, String)> {
 }
 
 /// Milliseconds and kilobytes of one start.
-fn round(args: &Args, program: &Path) -> anyhow::Result<Map<String, Value>> {
+fn round(args: &HistoryArgs, program: &Path) -> anyhow::Result<Map<String, Value>> {
     let mut found = Map::new();
     let began = Instant::now();
     let (view, address) = start(args, program)?;

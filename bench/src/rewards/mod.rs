@@ -14,7 +14,7 @@ use std::process::Command;
 
 /// Arguments of `rewards`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct RewardsArgs {
     /// RL seeds 1..=N.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
@@ -72,7 +72,7 @@ const VARIANTS: [&str; 10] = [
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct RewardsLine {
     variant: String,
     seed: u64,
     /// Shares of groups, and how often the rewarded answer was right.
@@ -83,7 +83,7 @@ struct Line {
     trip: Option<(u64, &'static str)>,
 }
 
-impl Line {
+impl RewardsLine {
     fn in_table(&self) -> table::Run<'_> {
         table::Run {
             variant: &self.variant,
@@ -99,7 +99,7 @@ impl Line {
 }
 
 /// Runs them one after another and prints one JSON line each; the table is written at the end.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &RewardsArgs) -> anyhow::Result<()> {
     build()?;
     let listed: Result<Vec<Variant>, String> = VARIANTS.into_iter().map(variant).collect();
     let variants = if args.variants.is_empty() { listed.map_err(anyhow::Error::msg)? } else { args.variants.clone() };
@@ -110,13 +110,14 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
             let rewarded = reward_summary(&dir, &args.labels)?;
             let gained = Gained::read(&dir, seed)?;
-            let line = Line { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
+            let line =
+                RewardsLine { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
             println!("{}", serde_json::to_string(&line)?);
             lines.push(line);
         }
     }
     let path = args.out.join("table.md");
-    let runs: Vec<_> = lines.iter().map(Line::in_table).collect();
+    let runs: Vec<_> = lines.iter().map(RewardsLine::in_table).collect();
     std::fs::write(&path, table::markdown(&runs)).with_context(|| format!("cannot write {}", path.display()))
 }
 

@@ -16,12 +16,12 @@ use std::path::Path;
 const IMBALANCE: f64 = 50.0;
 
 #[derive(Clone, Copy)]
-pub enum Shape {
+pub enum ClassBalance {
     Natural,
     LongTailed,
 }
 
-impl Shape {
+impl ClassBalance {
     pub fn name(self) -> &'static str {
         match self {
             Self::Natural => "natural",
@@ -76,7 +76,7 @@ impl Stored {
     }
 
     /// Draws without replacement, so a class that runs out makes the tail shorter.
-    pub fn draw(&self, shape: Shape, images: usize, second: Option<Second>, seed: [u64; 2]) -> Draw {
+    pub fn draw(&self, shape: ClassBalance, images: usize, second: Option<Second>, seed: [u64; 2]) -> Draw {
         let stream = |name: &str| Stream::named(name, &[seed[0], seed[1], images as u64, shape as u64]);
         let listed = &self.inputs.config.data.choices;
         let classes = Vec::from_iter(stream("classes").permutation(listed.len()).iter().map(|&at| &listed[at][0]));
@@ -86,8 +86,8 @@ impl Stored {
         let mut arrivals = Vec::new();
         for entry @ (row, _) in &self.answered {
             let rarity = match shape {
-                Shape::Natural => 1.0,
-                Shape::LongTailed => IMBALANCE.powf(rank(*row) as f64 / (classes.len() - 1) as f64),
+                ClassBalance::Natural => 1.0,
+                ClassBalance::LongTailed => IMBALANCE.powf(rank(*row) as f64 / (classes.len() - 1) as f64),
             };
             arrivals.push((-clocks.uniform(*row).ln() * rarity, entry));
         }

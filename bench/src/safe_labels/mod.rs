@@ -3,7 +3,7 @@
 mod draws;
 mod trials;
 
-use draws::{Second, Shape, Stored};
+use draws::{ClassBalance, Second, Stored};
 use std::path::PathBuf;
 
 const SIZES: [usize; 4] = [30, 60, 120, 300];
@@ -12,7 +12,7 @@ const FEWER: u64 = 5;
 
 /// Arguments of `safe-labels`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct SafeLabelsArgs {
     /// A run of `label` with a list. Trials that need more images than it has are left out.
     run: PathBuf,
     /// The true answers, as for data.train_labels.
@@ -61,7 +61,7 @@ impl Measures {
 
 struct Trial {
     name: &'static str,
-    shape: Shape,
+    shape: ClassBalance,
     images: usize,
     draws: u64,
     second: Option<Second>,
@@ -72,14 +72,14 @@ fn list_trials(draws: u64) -> Vec<Trial> {
     let few = draws.div_ceil(FEWER);
     let usual = Trial {
         name: "stored voters",
-        shape: Shape::Natural,
+        shape: ClassBalance::Natural,
         images: 300,
         draws,
         second: None,
         measure: trials::label,
     };
     let mut all = Vec::new();
-    for shape in [Shape::Natural, Shape::LongTailed] {
+    for shape in [ClassBalance::Natural, ClassBalance::LongTailed] {
         all.extend(SIZES.map(|images| Trial { shape, images, ..usual }));
     }
     for (name, second) in
@@ -100,7 +100,7 @@ fn list_trials(draws: u64) -> Vec<Trial> {
 }
 
 /// Prints one line for each trial and measure, in percentage points unless it counts errors.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &SafeLabelsArgs) -> anyhow::Result<()> {
     let mut stored = Stored::open(&args.run, &args.truth, args.rules)?;
     println!("set,rules,trial,shape,images,measure,n,mean,low,high");
     for trial in list_trials(args.draws).iter().filter(|trial| trial.name.contains(&args.only)) {

@@ -12,7 +12,7 @@ use serde_json::json;
 
 /// Arguments of `scale`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ScaleArgs {
     /// Numbers of workers.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 2, 10, 100, 1000, 10_000])]
     workers: Vec<u32>,
@@ -78,7 +78,7 @@ pub struct Args {
 }
 
 /// One JSON line for each number of workers: prediction, simulation, and how far apart they are.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
     let job = Job {
         parameters: args.parameters,
         weight_bytes: args.parameters * args.bytes,

@@ -15,13 +15,20 @@ use std::time::Duration;
 
 /// Arguments of `scale-runs`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct ScaleRunsArgs {
     /// Two runs that the figures are taken from: workers x prompts a step x samples a prompt x prompts a lease, with
     /// one worker and different samples.
     #[arg(long, value_delimiter = ',', num_args = 1.., default_values = ["1x64x4x16", "1x64x16x16"])]
     calibrate: Vec<Shape>,
     /// The runs that are predicted.
-    #[arg(long, value_delimiter = ',', num_args = 1.., default_values = ["1x64x8x16", "2x64x8x16", "1x128x8x16", "2x128x8x16", "2x96x8x32", "2x128x4x16", "2x64x16x16", "1x64x24x16"])]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        num_args = 1..,
+        default_values = [
+            "1x64x8x16", "2x64x8x16", "1x128x8x16", "2x128x8x16", "2x96x8x32", "2x128x4x16", "2x64x16x16", "1x64x24x16"
+        ]
+    )]
     cases: Vec<Shape>,
     /// Steps of each run; the first two are not counted.
     #[arg(long, default_value_t = 12)]
@@ -82,7 +89,7 @@ struct Measured {
 
 /// One JSON line a run.
 #[derive(Serialize)]
-struct Line {
+struct ScaleRunsLine {
     bench: &'static str,
     case: Shape,
     measured: Measured,
@@ -95,8 +102,8 @@ struct Line {
     prediction_off: Option<f64>,
 }
 
-impl Line {
-    fn of(case: Shape, measured: Measured) -> Self {
+impl ScaleRunsLine {
+    fn new(case: Shape, measured: Measured) -> Self {
         Self { bench: "scale-runs", case, measured, rates: None, predicted: None, prediction_off: None }
     }
 }
@@ -115,7 +122,7 @@ struct Rates {
 }
 
 /// Runs the calibration and the cases one after another.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &ScaleRunsArgs) -> anyhow::Result<()> {
     ensure!(args.steps > 2, "--steps must be above 2: the first two are not counted");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let measure = |shape: Shape| runtime.block_on(whole_run(args, shape)).with_context(|| format!("case {shape:?}"));
@@ -126,20 +133,24 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     );
     let weight_bytes = weight_bytes(args)?;
     let first = measure(a)?;
-    print(&Line::of(a, first))?;
+    print(&ScaleRunsLine::new(a, first))?;
     let second = measure(b)?;
     let rates = rates([(a, &first), (b, &second)], weight_bytes)?;
-    print(&Line { rates: Some(rates), ..Line::of(b, second) })?;
+    print(&ScaleRunsLine { rates: Some(rates), ..ScaleRunsLine::new(b, second) })?;
     for &case in &args.cases {
         let measured = measure(case)?;
         let predicted = cost::step(&job(case, &rates), &machines(args, case, &rates));
         let off = predicted.total / measured.total - 1.0;
-        print(&Line { predicted: Some(predicted), prediction_off: Some(off), ..Line::of(case, measured) })?;
+        print(&ScaleRunsLine {
+            predicted: Some(predicted),
+            prediction_off: Some(off),
+            ..ScaleRunsLine::new(case, measured)
+        })?;
     }
     Ok(())
 }
 
-fn print(line: &Line) -> anyhow::Result<()> {
+fn print(line: &ScaleRunsLine) -> anyhow::Result<()> {
     println!("{}", serde_json::to_string(line)?);
     Ok(())
 }
@@ -170,7 +181,7 @@ fn job(shape: Shape, rates: &Rates) -> Job {
     }
 }
 
-fn machines(args: &Args, shape: Shape, rates: &Rates) -> Machines {
+fn machines(args: &ScaleRunsArgs, shape: Shape, rates: &Rates) -> Machines {
     Machines {
         workers: shape.workers.into(),
         decode_rate: rates.decode,
@@ -186,7 +197,7 @@ fn machines(args: &Args, shape: Shape, rates: &Rates) -> Machines {
 }
 
 /// Bytes of a version, from `quorum plan`.
-fn weight_bytes(args: &Args) -> anyhow::Result<f64> {
+fn weight_bytes(args: &ScaleRunsArgs) -> anyhow::Result<f64> {
     let mut command = Command::new(coordinator()?);
     command.args(["plan", "--json", "--preset", "digits-grpo"]);
     command.args(args.sets.iter().flat_map(|set| ["--set", set]));
@@ -197,7 +208,7 @@ fn weight_bytes(args: &Args) -> anyhow::Result<f64> {
     Ok(4.0 * trainable.context("no /model/trainable in the plan")?)
 }
 
-async fn whole_run(args: &Args, shape: Shape) -> anyhow::Result<Measured> {
+async fn whole_run(args: &ScaleRunsArgs, shape: Shape) -> anyhow::Result<Measured> {
     let Shape { workers, prompts, samples, lease } = shape;
     let dir = args.dir.join(format!("{workers}x{prompts}x{samples}x{lease}"));
     let mut sets = vec!["preset=digits-grpo".to_owned()];

@@ -26,7 +26,7 @@ const QUESTIONS: u32 = 8_000;
 
 /// Arguments of `swarm`.
 #[derive(clap::Args)]
-pub struct Args {
+pub struct SwarmArgs {
     /// Simulated rollout workers, each with a connection and heartbeats of its own.
     #[arg(long, default_value_t = 1000)]
     workers: u32,
@@ -94,7 +94,7 @@ impl FromStr for Slow {
 
 /// One JSON line.
 #[derive(Serialize)]
-struct Line {
+struct SwarmLine {
     bench: &'static str,
     workers: u32,
     lease: u32,
@@ -137,7 +137,7 @@ impl From<&mut Latency> for Percentiles {
 }
 
 /// Runs the swarm and prints its line. Fails if a group was lost or counted twice.
-pub fn run(args: &Args) -> anyhow::Result<()> {
+pub fn run(args: &SwarmArgs) -> anyhow::Result<()> {
     let line = measure(args)?;
     println!("{}", serde_json::to_string(&line)?);
     ensure!(line.double_counts == 0, "{} groups were counted twice", line.double_counts);
@@ -145,7 +145,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn measure(args: &Args) -> anyhow::Result<Line> {
+fn measure(args: &SwarmArgs) -> anyhow::Result<SwarmLine> {
     ensure!(
         args.workers > 0 && args.prompts > 0 && args.lease > 0 && args.samples > 1,
         "counts must be above 0, samples above 1"
@@ -159,7 +159,7 @@ fn measure(args: &Args) -> anyhow::Result<Line> {
     line
 }
 
-async fn drive(args: &Args) -> anyhow::Result<Line> {
+async fn drive(args: &SwarmArgs) -> anyhow::Result<SwarmLine> {
     let questions = (args.prompts > QUESTIONS).then(|| made_up_questions(args.prompts)).transpose()?;
     let mut sets = made_up_run(&args.dir, args.steps, args.prompts, args.samples, args.lease);
     sets.extend(questions.iter().map(|file| format!("data.train={}", file.display())).chain(args.sets.clone()));
@@ -205,7 +205,7 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     std::fs::remove_dir_all(&args.dir).context("removing the scratch directory")?;
     let mut seen = tally.finish();
     let per_thousand = |cpu: f64| cpu * 1e6 / accepted as f64;
-    Ok(Line {
+    Ok(SwarmLine {
         bench: "swarm",
         workers: args.workers,
         lease: args.lease,
@@ -234,7 +234,7 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
 }
 
 /// Starts the joined workers, spread over the first moments.
-fn set_out(args: &Args, sessions: Vec<Session>, tally: &Arc<Tally>, began: Instant) -> JoinSet<()> {
+fn set_out(args: &SwarmArgs, sessions: Vec<Session>, tally: &Arc<Tally>, began: Instant) -> JoinSet<()> {
     let pace = (args.rate > 0.0).then(|| Duration::from_secs_f64(f64::from(args.workers) / args.rate));
     let mut workers = JoinSet::new();
     for (i, session) in (0u32..).zip(sessions) {
@@ -247,7 +247,7 @@ fn set_out(args: &Args, sessions: Vec<Session>, tally: &Arc<Tally>, began: Insta
 }
 
 /// Connects all workers at once.
-async fn join(args: &Args, url: &str) -> anyhow::Result<Vec<Session>> {
+async fn join(args: &SwarmArgs, url: &str) -> anyhow::Result<Vec<Session>> {
     let mut joins = JoinSet::new();
     for i in 0..args.workers {
         let options = options(url, Role::RolloutWorker, format!("swarm-{i}"));

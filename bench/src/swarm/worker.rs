@@ -1,6 +1,6 @@
 //! One simulated worker: lease, answer with a made-up group at once or after the time of its prompts, submit.
 
-use super::Args;
+use super::SwarmArgs;
 use super::tally::Tally;
 use prost::Message;
 use quorum_cluster::member::{Cancellations, ClientError, Heartbeat, Session, Vitals};
@@ -46,7 +46,7 @@ impl Worker {
         number: u32,
         session: Session,
         tally: Arc<Tally>,
-        args: &Args,
+        args: &SwarmArgs,
         (pace, prompt): (Option<Duration>, Duration),
         began: Instant,
     ) -> Self {
