@@ -8,9 +8,23 @@ use quorum_core::digest::params_digest;
 use quorum_learner::batch::Batch;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-/// Task kind, step and prompt index.
-type Task = (v1::Purpose, u64, u32);
+/// What a lease asks for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Task {
+    purpose: v1::Purpose,
+    /// The step, or for an evaluation the version.
+    step: u64,
+    slot: u32,
+}
+
+/// Violations name a task briefly, as in `(Train, 2, 0)`.
+impl fmt::Debug for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "({:?}, {}, {})", self.purpose, self.step, self.slot)
+    }
+}
 
 #[derive(Default)]
 pub struct History {
@@ -48,17 +62,19 @@ impl History {
         ensure!(ledger.epoch > self.epoch, "INV-4: epoch {} follows {}", ledger.epoch, self.epoch);
         ensure!(steps >= acknowledged, "INV-4: {acknowledged} steps were committed, the ledger has {steps}");
         self.epoch = ledger.epoch;
-        for (_, step, prompt_index) in self.accepted.iter().filter(|t| t.0 == v1::Purpose::Train && t.1 >= steps) {
+
+        let uncommitted = self.accepted.iter().filter(|task| task.purpose == v1::Purpose::Train && task.step >= steps);
+        for Task { step, slot, .. } in uncommitted {
             ensure!(
-                ledger.open_groups.contains(&(*step, *prompt_index)),
-                "INV-1: slot {prompt_index} of step {step} was accepted and is lost"
+                ledger.open_groups.contains(&(*step, *slot)),
+                "INV-1: slot {slot} of step {step} was accepted and is lost"
             );
         }
         let answered: BTreeSet<_> =
             ledger.evals.iter().map(|row| (row.purpose.as_str(), row.version, row.slot)).collect();
-        for task @ (kind, version, prompt_index) in self.accepted.iter().filter(|t| t.0 != v1::Purpose::Train) {
-            let name = quorum_proto::wire::task_kind((*kind).into())?.name();
-            ensure!(answered.contains(&(name, *version, *prompt_index)), "INV-1: {task:?} was accepted and is lost");
+        for task in self.accepted.iter().filter(|task| task.purpose != v1::Purpose::Train) {
+            let name = quorum_proto::wire::task_kind(task.purpose.into())?.name();
+            ensure!(answered.contains(&(name, task.step, task.slot)), "INV-1: {task:?} was accepted and is lost");
         }
         Ok(())
     }
@@ -67,7 +83,7 @@ impl History {
     pub fn leased(&mut self, lease: &v1::LeaseGrant, weights: &[f32]) -> anyhow::Result<()> {
         let id = lease.lease_id;
         let version = lease.version;
-        let before = self.leases.insert(id, (lease.purpose(), lease.step, lease.slot));
+        let before = self.leases.insert(id, Task { purpose: lease.purpose(), step: lease.step, slot: lease.slot });
         ensure!(before.is_none(), "INV-5: lease {id} was granted twice");
         let published = self.versions.get(&version).is_some_and(|made| made == weights);
         ensure!(published, "INV-8: a worker samples version {version} from weights {}", params_digest(weights));
