@@ -19,7 +19,7 @@ pub struct Anchors {
 
 impl Anchors {
     /// The schedule for a run with `questions` training questions.
-    pub fn of(config: &RunConfig, questions: usize) -> Self {
+    pub fn from_config(config: &RunConfig, questions: usize) -> Self {
         let requested = config.prompts_of_share(config.rollout.anchor_share);
         let votes = config.objective.kind.samples() || config.imitates();
         let all = if requested > 0 && votes { questions.min(MOST as usize) as u32 } else { 0 };
@@ -27,12 +27,12 @@ impl Anchors {
     }
 
     /// Number of anchors sampled in `step` (counted from 0).
-    pub fn of_step(self, step: u64) -> u32 {
+    pub fn count_in_step(self, step: u64) -> u32 {
         if step == 0 { self.all } else { self.each }
     }
 
     /// Total number of anchor groups in a run of `steps` steps.
-    pub fn of_run(self, steps: u64) -> u64 {
+    pub fn count_in_run(self, steps: u64) -> u64 {
         steps.checked_sub(1).map_or(0, |later| u64::from(self.all) + later * u64::from(self.each))
     }
 
@@ -40,7 +40,7 @@ impl Anchors {
     pub fn at_index(self, step: u64, index: u32) -> Option<usize> {
         let all = u64::from(self.all);
         let position = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(index)) % all;
-        (index < self.of_step(step)).then(|| position() as usize)
+        (index < self.count_in_step(step)).then(|| position() as usize)
     }
 }
 
@@ -54,7 +54,7 @@ pub struct Retention {
 
 impl Retention {
     /// Counts over pairs of (start model's vote, policy's vote) on the same question.
-    pub fn of<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
+    pub fn from_votes<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
         let clear = votes.into_iter().filter(|(start, _)| start.leads_by(2));
         let count = |sum: Self, stands| Self { clear: sum.clear + 1, retained: sum.retained + u32::from(stands) };
         clear.filter_map(|(start, now)| start.stands_in(now)).fold(Self::default(), count)
@@ -75,7 +75,7 @@ mod tests {
         let mut config = RunConfig::default();
         config.rollout.anchor_share = share;
         config.rollout.prompts_per_step = 10;
-        Anchors::of(&config, questions)
+        Anchors::from_config(&config, questions)
     }
 
     #[test]
@@ -85,8 +85,8 @@ mod tests {
         assert_eq!(sampled(few, 0), [0, 1, 2, 3, 4, 5, 6]);
         assert_eq!([1, 2, 3, 4].map(|step| sampled(few, step)), [[0, 1, 2], [3, 4, 5], [6, 0, 1], [2, 3, 4]]);
         assert_eq!(sampled(anchors(1.0, 2), 5), [0, 1], "none twice in a step");
-        assert_eq!([0, 1].map(|step| anchors(0.01, 9000).of_step(step)), [256, 1]);
-        assert_eq!([0, 1, 4].map(|steps| few.of_run(steps)), [0, 7, 16]);
+        assert_eq!([0, 1].map(|step| anchors(0.01, 9000).count_in_step(step)), [256, 1]);
+        assert_eq!([0, 1, 4].map(|steps| few.count_in_run(steps)), [0, 7, 16]);
         assert!(sampled(anchors(0.0, 7), 0).is_empty() && sampled(anchors(1.0, 0), 1).is_empty());
     }
 
@@ -97,7 +97,7 @@ mod tests {
             let answers: Vec<_> = letters.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
             vote(&answers, &VoteRule::default())
         };
-        let retention = |start, now| Retention::of([(&of(start), &of(now))]).share();
+        let retention = |start, now| Retention::from_votes([(&of(start), &of(now))]).share();
         assert_eq!(retention("11111112", "11122345"), Some(1.0));
         assert_eq!(["22211345", "11112222", "........"].map(|now| retention("11111112", now)), [Some(0.0); 3]);
         assert_eq!(
@@ -108,6 +108,9 @@ mod tests {
         assert_eq!(retention("11111111", ""), None, "given up");
         let one = of("1111");
         let two = of("2222");
-        assert_eq!(Retention::of([(&one, &one), (&one, &two), (&two, &two)]), Retention { clear: 3, retained: 2 });
+        assert_eq!(
+            Retention::from_votes([(&one, &one), (&one, &two), (&two, &two)]),
+            Retention { clear: 3, retained: 2 }
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
 use crate::config::{AugmentationSection, ObjectiveKind, RunConfig};
+use crate::vote::VoteRecord;
 use std::ops::Range;
 
 /// Defines `fn old(arguments) -> Result = new;` as a deprecated function or method that calls `new`.
@@ -65,6 +66,11 @@ pub mod footprint {
     pub const GPU_LARGE_SLAB: usize = crate::footprint::GPU_LARGE_PARAMS;
 }
 
+pub mod fusion {
+    #[deprecated = "renamed to `Ballots`"]
+    pub type Row = crate::fusion::Ballots;
+}
+
 pub mod judge {
     renamed! {
         fn asked(rule: &crate::config::JudgeSection, question: &str, response: &str) -> String = crate::judge::prompt;
@@ -92,6 +98,9 @@ impl ObjectiveKind {
 
 impl crate::anchor::Anchors {
     renamed! {
+        fn of(config: &RunConfig, questions: usize) -> Self = Self::from_config;
+        fn of_step(self: Self, step: u64) -> u32 = Self::count_in_step;
+        fn of_run(self: Self, steps: u64) -> u64 = Self::count_in_run;
         fn in_slot(self: Self, step: u64, index: u32) -> Option<usize> = Self::at_index;
     }
 }
@@ -105,5 +114,54 @@ impl crate::TaskKind {
 impl crate::vote::Outcome {
     renamed! {
         fn pays(self: Self) -> bool = Self::has_winner;
+    }
+}
+
+impl crate::anchor::Retention {
+    #[deprecated = "renamed to `from_votes`"]
+    pub fn of<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
+        Self::from_votes(votes)
+    }
+}
+
+impl crate::answer::Choices {
+    renamed! {
+        fn of_synonyms(lists: &[Vec<String>]) -> Self = Self::from_synonyms;
+    }
+}
+
+impl crate::answer::options::Readings {
+    renamed! {
+        fn of(label: &str, options: &[String]) -> Self = Self::new;
+    }
+}
+
+impl crate::health::Point {
+    renamed! {
+        fn of(metrics: &serde_json::Value) -> Self = Self::from_metrics;
+    }
+}
+
+impl crate::health::rollback::Rollbacks {
+    renamed! {
+        fn of(points: &[crate::health::Point]) -> Self = Self::from_points;
+    }
+}
+
+impl crate::pool::Similarity {
+    renamed! {
+        fn of(features: &[Option<&crate::pool::Features>]) -> Self = Self::new;
+    }
+}
+
+impl crate::seed::Stream {
+    renamed! {
+        fn of_sample(key: &crate::SampleKey) -> Self = Self::for_sample;
+    }
+}
+
+impl crate::spelling::Fit {
+    renamed! {
+        fn of(responses: &[(&str, Vec<String>)]) -> Self = Self::measure;
     }
 }

@@ -29,22 +29,24 @@ enum Syntax {
 /// Returns the items if `text` is exactly one list of quoted strings, in JSON or Python syntax. It may be empty.
 pub fn items(text: &str) -> Option<Vec<String>> {
     let text = text.trim();
-    let mut parser = Parser { rest: text.strip_prefix('[')?, syntax: Syntax::Strings };
-    serde_json::from_str(text).ok().or_else(|| parser.until(']', Parser::string).filter(|_| parser.rest.is_empty()))
+    let mut parser = LiteralParser { rest: text.strip_prefix('[')?, syntax: Syntax::Strings };
+    serde_json::from_str(text)
+        .ok()
+        .or_else(|| parser.until(']', LiteralParser::string).filter(|_| parser.rest.is_empty()))
 }
 
 /// Returns the value if all of `text` is one Python literal.
 pub fn literal(text: &str) -> Option<Literal> {
-    let mut parser = Parser { rest: text.trim(), syntax: Syntax::Repr };
+    let mut parser = LiteralParser { rest: text.trim(), syntax: Syntax::Repr };
     parser.value(DEPTH).filter(|_| parser.rest.is_empty())
 }
 
-struct Parser<'a> {
+struct LiteralParser<'a> {
     rest: &'a str,
     syntax: Syntax,
 }
 
-impl Parser<'_> {
+impl LiteralParser<'_> {
     fn eat(&mut self, mark: char) -> bool {
         self.rest = self.rest.trim_start();
         self.rest.strip_prefix(mark).map(|rest| self.rest = rest).is_some()

@@ -31,7 +31,7 @@ pub struct Stream {
 
 impl Stream {
     /// The stream of one sample.
-    pub fn of_sample(key: &SampleKey) -> Self {
+    pub fn for_sample(key: &SampleKey) -> Self {
         let mut h = blake3::Hasher::new_derive_key("quorum 2026 sample stream v1");
         h.update(&key.seed.to_le_bytes());
         h.update(&[key.purpose.key()]);
@@ -100,12 +100,12 @@ mod tests {
 
     #[test]
     fn a_draw_depends_on_key_and_counter_alone() {
-        let mut a = Stream::of_sample(&key(0));
-        let mut b = Stream::of_sample(&key(0));
+        let mut a = Stream::for_sample(&key(0));
+        let mut b = Stream::for_sample(&key(0));
         let forward: Vec<u64> = (0..9).map(|c| a.bits(c)).collect();
         let backward: Vec<u64> = (0..9).rev().map(|c| b.bits(c)).collect();
         assert_eq!(forward, backward.into_iter().rev().collect::<Vec<_>>());
-        assert_ne!(Stream::of_sample(&key(1)).bits(0), forward[0]);
+        assert_ne!(Stream::for_sample(&key(1)).bits(0), forward[0]);
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub(crate) fn decode_noting(bytes: &[u8], limits: &Limits) -> Result<(RgbImage, 
         few_enough(bytes, limits)?;
         let usable = png::usable(bytes);
         let mut picture = DynamicImage::from_decoder(open(&usable, limits)?).map_err(unreadable)?;
-        picture.apply_orientation(orientation::of_file(bytes));
+        picture.apply_orientation(orientation::read(bytes));
         let clipped = picture.as_luma16().is_some_and(|p| p.as_raw().iter().any(|v| *v > 255));
         let may_vanish = picture.color().has_alpha() && is_white_on_transparent(&picture);
         let loss = clipped.then_some(Loss::ClippedGrey).or(may_vanish.then_some(Loss::BlankOnWhite));
@@ -108,7 +108,7 @@ pub fn dimensions(bytes: &[u8], limits: &Limits) -> Result<(u32, u32), DecodeErr
     use Orientation::{Rotate90, Rotate90FlipH, Rotate270, Rotate270FlipH};
     guarded(|| {
         let (width, height) = open(bytes, limits)?.dimensions();
-        match orientation::of_file(bytes) {
+        match orientation::read(bytes) {
             Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH => Ok((height, width)),
             _ => Ok((width, height)),
         }

@@ -39,3 +39,9 @@ impl crate::template::Template {
         fn fixed_words(text: &str) -> String = Self::fixed_text;
     }
 }
+
+impl crate::template::Shown {
+    quorum_core::renamed! {
+        fn of_text(text: String) -> Option<Self> = Self::from_text;
+    }
+}

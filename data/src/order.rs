@@ -32,7 +32,7 @@ fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repe
     if n == 0 {
         return Vec::new();
     }
-    let walk = Walk { seed, per_step, n, apart: !repeats && per_step <= n };
+    let walk = Epochs { seed, per_step, n, apart: !repeats && per_step <= n };
     let mut current: Option<(u64, Vec<usize>)> = None;
     let mut out = Vec::new();
     for position in positions {
@@ -65,7 +65,7 @@ pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repea
 }
 
 /// How the epochs of a run follow each other.
-struct Walk {
+struct Epochs {
     seed: u64,
     per_step: usize,
     n: usize,
@@ -73,7 +73,7 @@ struct Walk {
     apart: bool,
 }
 
-impl Walk {
+impl Epochs {
     /// The order of one epoch as it is walked.
     fn epoch(&self, epoch: u64) -> Vec<usize> {
         if !self.apart {

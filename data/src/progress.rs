@@ -33,7 +33,7 @@ impl Progress {
     }
 
     /// Lets it tell the time left.
-    pub fn of(self, all: Option<usize>) -> Self {
+    pub fn with_total(self, all: Option<usize>) -> Self {
         Self { all: all.map(|all| all as u64), ..self }
     }
 
@@ -74,7 +74,7 @@ mod tests {
             lines,
             ["", "reading a.csv: 2 rows so far, 2.0 rows/s", "", "reading a.csv: 4 rows so far, 40 rows/min"]
         );
-        let known = progress.of(Some(15)).line(start + Duration::from_secs(20));
+        let known = progress.with_total(Some(15)).line(start + Duration::from_secs(20));
         assert_eq!(known.unwrap(), "reading a.csv: 5 of 15, 40 s left, 15 rows/min");
     }
 }

@@ -144,7 +144,7 @@ impl Shown {
     }
 
     /// Text, unless it is blank; a list if it is one written out, as Python or JSON do.
-    pub fn of_text(text: String) -> Option<Self> {
+    pub fn from_text(text: String) -> Option<Self> {
         match list_text::items(&text) {
             Some(items) => (!items.is_empty()).then_some(Self::List(items)),
             None => (!text.trim().is_empty()).then_some(Self::Text(text)),

@@ -105,10 +105,10 @@ fn features(texts: &[TextColumn]) -> String {
     serde_json::json!({"info": {"features": features}}).to_string()
 }
 
-pub(crate) type Group<'a> = SerializedRowGroupWriter<'a, File>;
+pub(crate) type GroupWriter<'a> = SerializedRowGroupWriter<'a, File>;
 
 fn write_text(
-    group: &mut Group<'_>,
+    group: &mut GroupWriter<'_>,
     rows: &[Record],
     get: fn(&Record) -> Option<String>,
 ) -> parquet::errors::Result<()> {
@@ -120,7 +120,7 @@ fn write_text(
 /// One leaf of the image list. Definition levels: 1 = empty list, 3 = element without this leaf, 4 = value.
 /// Repetition: 0 opens a row, 1 continues it.
 fn write_images(
-    group: &mut Group<'_>,
+    group: &mut GroupWriter<'_>,
     rows: &[Record],
     get: impl Fn(&crate::record::ImageBytes) -> Result<Option<Vec<u8>>, DataError>,
 ) -> parquet::errors::Result<()> {
@@ -144,7 +144,7 @@ fn write_images(
 
 /// The next leaf of a row group.
 pub(crate) fn write_column<T: DataType>(
-    group: &mut Group<'_>,
+    group: &mut GroupWriter<'_>,
     values: &[T::T],
     definition: &[i16],
     repetition: Option<&[i16]>,

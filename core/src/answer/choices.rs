@@ -7,7 +7,7 @@ use super::{Answer, Grader, MAX_BYTES};
 use std::sync::{Arc, OnceLock};
 
 #[derive(Debug)]
-struct Spelling {
+struct ChoiceSpelling {
     /// The choice that an answer with this spelling votes for.
     name: String,
     text: String,
@@ -19,7 +19,7 @@ struct Spelling {
 /// Cheap to clone. Clones share their parsed answers, so all graders that use them must have the same notation.
 #[derive(Debug, Clone, Default)]
 pub struct Choices {
-    spellings: Arc<[Spelling]>,
+    spellings: Arc<[ChoiceSpelling]>,
     /// Whether the names are option letters, with one spelling each.
     lettered: bool,
     /// Whether a label may be an option index.
@@ -40,19 +40,23 @@ fn numbered(text: &str) -> Option<(&str, &str)> {
 impl Choices {
     /// From (spelling, name) pairs, such as `("cantaloupe", "melon")`.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
-        let spelling =
-            |(text, name): (String, String)| Spelling { name, visible: visible(&text), text, answer: OnceLock::new() };
+        let spelling = |(text, name): (String, String)| ChoiceSpelling {
+            name,
+            visible: visible(&text),
+            text,
+            answer: OnceLock::new(),
+        };
         Self { spellings: pairs.into_iter().map(spelling).collect(), ..Self::default() }
     }
 
     /// From lists of synonyms. The first entry of each list is the choice's name.
-    pub fn of_synonyms(lists: &[Vec<String>]) -> Self {
+    pub fn from_synonyms(lists: &[Vec<String>]) -> Self {
         Self::new(lists.iter().flat_map(|names| names.iter().map(move |text| (text.clone(), names[0].clone()))))
     }
 
     /// Returns one list per choice: its name, then its other spellings.
     pub fn synonyms(&self) -> Vec<Vec<String>> {
-        let list = |same: &[Spelling]| {
+        let list = |same: &[ChoiceSpelling]| {
             let others = same.iter().filter(|s| s.text != s.name).map(|s| s.text.clone());
             std::iter::once(same[0].name.clone()).chain(others).collect()
         };
@@ -102,7 +106,7 @@ impl Choices {
         let marked = marked.filter(|(letter, _)| self.has_letter(letter) && option::several(&text).is_none());
         let by_value = || {
             let read = grader.read_alone(answer).0?;
-            let fits = |s: &Spelling| {
+            let fits = |s: &ChoiceSpelling| {
                 s.answer.get_or_init(|| grader.read_alone(&s.text).0).as_ref().is_some_and(|own| own.matches(&read))
             };
             // An option letter is never matched by value, even if another option's text begins with it.
@@ -123,7 +127,7 @@ impl Choices {
     }
 
     /// The name shared by all spellings that satisfy `fits`; `None` if none does or their names differ.
-    fn only(&self, fits: impl Fn(&Spelling) -> bool) -> Option<String> {
+    fn only(&self, fits: impl Fn(&ChoiceSpelling) -> bool) -> Option<String> {
         let mut names = self.spellings.iter().filter(|s| fits(s)).map(|s| &s.name);
         let first = names.next()?;
         names.all(|name| name == first).then(|| first.clone())

@@ -67,7 +67,7 @@ impl Grader {
     /// Parses a label's text; `None` if it has no accepted answer.
     pub fn label(&self, label: &str) -> Option<Label> {
         let accepted = Label::references(&self.resolve_label(label), self.notation);
-        Label::of(accepted.iter().filter_map(|answer| self.read_alone(answer).0).collect())
+        Label::new(accepted.iter().filter_map(|answer| self.read_alone(answer).0).collect())
     }
 
     /// Replaces each choice in the label with its name, so that the label can be parsed without the choices.

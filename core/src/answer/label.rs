@@ -39,7 +39,7 @@ impl Label {
         Grader::from(notation).label(label)
     }
 
-    pub(super) fn of(accepted: Vec<Answer>) -> Option<Self> {
+    pub(super) fn new(accepted: Vec<Answer>) -> Option<Self> {
         (!accepted.is_empty()).then_some(Self(accepted))
     }
 

@@ -93,7 +93,7 @@ pub fn number(text: &str) -> Option<f64> {
 }
 
 impl Readings {
-    pub fn of(label: &str, options: &[String]) -> Self {
+    pub fn new(label: &str, options: &[String]) -> Self {
         let label = label.trim();
         let plain = |text: &str| text.trim_end_matches('.').to_lowercase();
         let is_alike =

@@ -1,6 +1,6 @@
 //! Measures agreement between voters beyond chance, and derives their weights assuming independent errors.
 
-use super::{Doubt, Evidence, Row, mean};
+use super::{Ballots, Doubt, Evidence, mean};
 use crate::pool::{MIN_KAPPA, MIN_ROWS, sameness, summed};
 
 /// Cap on a voter's estimated reliability, which keeps its weight finite.
@@ -23,7 +23,7 @@ struct Pair {
 }
 
 impl Pair {
-    fn of(rows: &[&Row], a: usize, b: usize) -> Option<Self> {
+    fn measure(rows: &[&Ballots], a: usize, b: usize) -> Option<Self> {
         let both = Vec::from_iter(rows.iter().filter_map(|row| row[a].answer().zip(row[b].answer())));
         let n = both.len() as f64;
         let first = summed(both.iter().map(|x| (x.0, 1.0)));
@@ -45,8 +45,8 @@ impl Pair {
 pub(super) struct Pairs(Vec<Vec<Option<Pair>>>);
 
 impl Pairs {
-    pub fn of(rows: &[&Row], voters: usize) -> Self {
-        Self((0..voters).map(|a| (0..voters).map(|b| Pair::of(rows, a, b)).collect()).collect())
+    pub fn measure(rows: &[&Ballots], voters: usize) -> Self {
+        Self((0..voters).map(|a| (0..voters).map(|b| Pair::measure(rows, a, b)).collect()).collect())
     }
 
     pub fn observed(&self) -> Vec<Vec<Option<f32>>> {
@@ -64,7 +64,7 @@ impl Pairs {
 
     /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed.
     /// Two that only confirm each other get equal weight.
-    pub fn strengths(&self, rows: &[&Row]) -> (Vec<f64>, Evidence, Option<Doubt>) {
+    pub fn strengths(&self, rows: &[&Ballots]) -> (Vec<f64>, Evidence, Option<Doubt>) {
         let voters = 0..self.0.len();
         let odds = Vec::from_iter(voters.clone().map(|v| self.log_odds(v)));
         if voters.clone().any(|v| odds[v].is_some()) {

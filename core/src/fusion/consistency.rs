@@ -2,7 +2,7 @@
 //! Each voter is scored under every available set of image features.
 
 use super::suspects::is_partial;
-use super::{Doubt, Row, leader, mean};
+use super::{Ballots, Doubt, leader, mean};
 use crate::pool::{BLOCK, MIN_KAPPA, Nearest, nearest, sameness, summed};
 
 /// Number of similar images that a row is compared with.
@@ -19,7 +19,7 @@ const CONFIDENCE_ROWS: f64 = 200.0;
 
 pub(super) struct Consistency<'a> {
     /// The rows that were compared, and their neighbours under each set of features.
-    rows: Vec<&'a Row>,
+    rows: Vec<&'a Ballots>,
     neighbours: Vec<Vec<Nearest>>,
     /// From 0 for a random or constant voter to 1.
     pub scores: Vec<f64>,
@@ -29,9 +29,9 @@ pub(super) struct Consistency<'a> {
 /// For one voter and one set of features: per row, the share of neighbours with the same answer, minus chance.
 type Excess = Vec<Option<f64>>;
 
-fn excess(rows: &[&Row], voter: usize, neighbours: &[Nearest], chance: f64, guarded: bool) -> Excess {
+fn excess(rows: &[&Ballots], voter: usize, neighbours: &[Nearest], chance: f64, guarded: bool) -> Excess {
     let counts = summed(rows.iter().filter_map(|row| Some((row[voter].answer()?, 1.0))));
-    let of = |(row, near): (&&Row, &Nearest)| {
+    let of = |(row, near): (&&Ballots, &Nearest)| {
         let own = row[voter].answer()?;
         // If two rows have an answer, only one neighbour can agree. Counting more would punish a voter for knowing
         // rare answers, which in a small pool are most of them.
@@ -43,7 +43,12 @@ fn excess(rows: &[&Row], voter: usize, neighbours: &[Nearest], chance: f64, guar
 }
 
 /// Scores each voter; `None` if no voter has features. A large pool is subsampled to evenly spaced rows.
-pub(super) fn of<'a>(rows: &[&'a Row], voters: usize, guarded: bool, threads: usize) -> Option<Consistency<'a>> {
+pub(super) fn measure<'a>(
+    rows: &[&'a Ballots],
+    voters: usize,
+    guarded: bool,
+    threads: usize,
+) -> Option<Consistency<'a>> {
     let rows = Vec::from_iter(rows.iter().copied().step_by(rows.len().div_ceil(BLOCK)));
     let seeing = Vec::from_iter((0..voters).filter(|&v| rows.iter().any(|row| row[v].features.is_some())));
     let near =

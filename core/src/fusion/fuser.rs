@@ -1,7 +1,7 @@
 //! Fusion under a run's rules: weighs the voters, looks for suspect ones, and fuses rows with both in mind.
 
 use super::suspects::{Coarse, Suspect, find_constant_answer, is_partial};
-use super::{Ballot, Doubt, Evidence, Measured, Row, Weighing, fuse};
+use super::{Ballot, Ballots, Doubt, Evidence, VoterStatistics, Weighing, fuse};
 use crate::config::PoolSection;
 
 /// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a
@@ -26,8 +26,14 @@ struct Guards {
 
 impl Fuser {
     /// The arguments are those of [`super::weigh`].
-    pub fn fit(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, rules: &PoolSection, threads: usize) -> Self {
-        let measured = Measured::new(rows, fixed.len(), one_question, rules.guards_fusion(), threads);
+    pub fn fit(
+        rows: &[&Ballots],
+        fixed: &[Option<f32>],
+        one_question: bool,
+        rules: &PoolSection,
+        threads: usize,
+    ) -> Self {
+        let measured = VoterStatistics::new(rows, fixed.len(), one_question, rules.guards_fusion(), threads);
         let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), guards: None };
         if !rules.guards_fusion() {
             return fuser;
@@ -48,7 +54,7 @@ impl Fuser {
         fuser
     }
 
-    fn note_copies(&mut self, measured: &Measured, voters: &[usize], fixed: &[Option<f32>]) {
+    fn note_copies(&mut self, measured: &VoterStatistics, voters: &[usize], fixed: &[Option<f32>]) {
         for [first, second] in measured.pairs.find_copies(voters) {
             self.suspects.push(Suspect::Copies { first, second });
             if self.weighing.evidence == Evidence::Agreement && fixed[first].is_none() && fixed[second].is_none() {
@@ -58,7 +64,7 @@ impl Fuser {
     }
 
     /// Returns the coarse voters that a finer one overrules.
-    fn note_coarse(&mut self, measured: &Measured, voters: &[usize], fixed: &[Option<f32>]) -> Vec<Coarse> {
+    fn note_coarse(&mut self, measured: &VoterStatistics, voters: &[usize], fixed: &[Option<f32>]) -> Vec<Coarse> {
         let mut trusted = voters.to_vec();
         trusted.sort_by(|&a, &b| self.weighing.weights[b].total_cmp(&self.weighing.weights[a]));
         let mut overruled = Vec::new();
@@ -77,7 +83,7 @@ impl Fuser {
     }
 
     /// A row's answers with their shares of the vote, the likeliest first.
-    pub fn fuse(&self, row: &Row) -> Vec<(usize, f32)> {
+    pub fn fuse(&self, row: &Ballots) -> Vec<(usize, f32)> {
         self.guards.as_ref().map_or_else(|| fuse(row, &self.weighing.weights), |guards| guards.fuse(row))
     }
 }
@@ -98,7 +104,7 @@ impl Guards {
     }
 
     /// The weighted mean of the voters that answered.
-    fn fuse(&self, row: &Row) -> Vec<(usize, f32)> {
+    fn fuse(&self, row: &Ballots) -> Vec<(usize, f32)> {
         let mut ballots = Vec::from_iter(row.iter().map(|one| Ballot { answers: one.answers.clone(), features: None }));
         for coarse in &self.overruled {
             refine(&mut ballots[coarse.voter], &row[coarse.finer], coarse);

@@ -11,6 +11,7 @@ mod fuser;
 mod suspects;
 pub mod voter;
 
+pub use crate::deprecated::fusion::*;
 pub use fuser::Fuser;
 pub use suspects::Suspect;
 
@@ -35,8 +36,8 @@ impl Ballot {
     }
 }
 
-/// One ballot for each voter.
-pub type Row = [Ballot];
+/// A row's ballots, one for each voter.
+pub type Ballots = [Ballot];
 
 /// The evidence that the weights are based on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,26 +101,26 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
 
 /// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any.
 /// Images are compared only if `one_question` is true.
-pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
-    Measured::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
+pub fn weigh(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
+    VoterStatistics::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
 }
 
 /// The evidence on the voters of some rows.
-struct Measured<'a> {
-    rows: &'a [&'a Row],
+struct VoterStatistics<'a> {
+    rows: &'a [&'a Ballots],
     pairs: agreement::Pairs,
     consistency: Option<consistency::Consistency<'a>>,
     /// Whether to allow for small pools, and for voters that answer only some rows.
     guarded: bool,
 }
 
-impl<'a> Measured<'a> {
-    fn new(rows: &'a [&'a Row], voters: usize, one_question: bool, guarded: bool, threads: usize) -> Self {
+impl<'a> VoterStatistics<'a> {
+    fn new(rows: &'a [&'a Ballots], voters: usize, one_question: bool, guarded: bool, threads: usize) -> Self {
         // Where nearly every answer is unique, the few that recur would decide the weights alone.
         let has_classes = !guarded || (0..voters).any(|voter| has_repeats(rows, voter));
         let compares_images = rows.len() >= MIN_ROWS && one_question && voters > 1 && has_classes;
-        let consistency = compares_images.then(|| consistency::of(rows, voters, guarded, threads)).flatten();
-        Self { rows, pairs: agreement::Pairs::of(rows, voters), consistency, guarded }
+        let consistency = compares_images.then(|| consistency::measure(rows, voters, guarded, threads)).flatten();
+        Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency, guarded }
     }
 
     fn weigh(&self, fixed: &[Option<f32>]) -> Weighing {
@@ -156,7 +157,7 @@ impl<'a> Measured<'a> {
 }
 
 /// Whether over a fifth of the voter's answers repeat an earlier one.
-fn has_repeats(rows: &[&Row], voter: usize) -> bool {
+fn has_repeats(rows: &[&Ballots], voter: usize) -> bool {
     let counts = summed(rows.iter().filter_map(|row| Some((row[voter].answer()?, 1.0))));
     (counts.len() as f64) < 0.8 * counts.values().sum::<f64>()
 }
@@ -187,7 +188,7 @@ fn shares(strengths: &[f64], fixed: &[Option<f32>], answered: &[usize]) -> Vec<f
 
 /// The weighted mean of a row's ballots, likeliest answer first.
 /// A voter without an answer forfeits its weight, which lowers the row's confidence.
-pub fn fuse(row: &Row, weights: &[f32]) -> Vec<(usize, f32)> {
+pub fn fuse(row: &Ballots, weights: &[f32]) -> Vec<(usize, f32)> {
     let weighted = row.iter().zip(weights).flat_map(|(ballot, &weight)| {
         ballot.answers.iter().map(move |&(answer, p)| (answer, f64::from(weight) * f64::from(p)))
     });

@@ -1,6 +1,6 @@
 //! Finds the voters whose weights would mislead: constant, partial, coarse and copied ones.
 
-use super::Row;
+use super::Ballots;
 use super::consistency::Consistency;
 use crate::pool::{MIN_ROWS, summed};
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub(super) fn is_partial(answered: usize, rows: usize) -> bool {
 }
 
 /// The voter's only answer, if it has no other.
-pub(super) fn find_constant_answer(rows: &[&Row], voter: usize) -> Option<usize> {
+pub(super) fn find_constant_answer(rows: &[&Ballots], voter: usize) -> Option<usize> {
     let answers = Vec::from_iter(rows.iter().filter_map(|row| row[voter].answer()));
     (answers.len() >= CONSTANT_FROM && answers.iter().all(|answer| *answer == answers[0])).then(|| answers[0])
 }
@@ -80,7 +80,7 @@ struct Merge {
 }
 
 impl Coarse {
-    pub fn find(rows: &[&Row], voter: usize, finer: usize) -> Option<Self> {
+    pub fn find(rows: &[&Ballots], voter: usize, finer: usize) -> Option<Self> {
         let both = Vec::from_iter(rows.iter().filter_map(|row| row[voter].answer().zip(row[finer].answer())));
         let given = summed(both.iter().map(|&(coarse, _)| (coarse, 1.0)));
         let mut by_fine = BTreeMap::<usize, Vec<usize>>::new();

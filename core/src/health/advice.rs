@@ -4,7 +4,7 @@ use crate::config::RunConfig;
 use crate::reward::RewardSource;
 
 /// The keys to change, likeliest first, and the message.
-pub(super) type Advice = (&'static [&'static str], String);
+pub(super) type Remedy = (&'static [&'static str], String);
 
 /// Whether the prompts ask for the answer in a format that is extracted.
 fn asks(c: &RunConfig) -> bool {
@@ -13,7 +13,7 @@ fn asks(c: &RunConfig) -> bool {
 }
 
 /// Advice for responses that end without an answer.
-pub(super) fn unanswered(c: &RunConfig) -> Advice {
+pub(super) fn unanswered(c: &RunConfig) -> Remedy {
     if c.vote.by_program() {
         let why = "the program in vote.extract_command finds none in them: try it on one of them";
         return (&["vote.extract_command", "data.suffix"], why.to_owned());
@@ -26,7 +26,7 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
     let off = [("vote.extract.phrase", extract.phrase), ("vote.extract.last_number", extract.last_number)];
     let off: Vec<String> = off.iter().filter(|(_, on)| !on).map(|(key, _)| format!("{key} = true")).collect();
     let found = off.join(" and ");
-    let (keys, text): Advice = match (asks(c), off.is_empty()) {
+    let (keys, text): Remedy = match (asks(c), off.is_empty()) {
         (false, false) => (
             &["data.suffix", "vote.extract"],
             format!(
@@ -56,7 +56,7 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
 }
 
 /// Advice for groups with too few answers to vote; names the stricter of the two limits.
-pub(super) fn too_few(c: &RunConfig) -> Advice {
+pub(super) fn too_few(c: &RunConfig) -> Remedy {
     let share = f64::from(c.vote.min_answered) * f64::from(c.rollout.group_size);
     let (keys, key): (&'static [&'static str], _) = match share > f64::from(c.vote.min_votes) {
         true => (&["vote.min_answered", "vote.extract"], "vote.min_answered"),
@@ -66,7 +66,7 @@ pub(super) fn too_few(c: &RunConfig) -> Advice {
 }
 
 /// Advice for groups in which every response has a different answer.
-pub(super) fn scattered(c: &RunConfig) -> Advice {
+pub(super) fn scattered(c: &RunConfig) -> Remedy {
     match (asks(c), c.vote.extract.last_number) {
         (false, _) => (
             &["data.suffix", "vote.extract", "rollout.temperature"],
@@ -85,7 +85,7 @@ pub(super) fn scattered(c: &RunConfig) -> Advice {
 }
 
 /// Advice for when no group had different rewards and the votes do not explain it.
-pub(super) fn no_signal(c: &RunConfig) -> Advice {
+pub(super) fn no_signal(c: &RunConfig) -> Remedy {
     match c.rollout.reward {
         RewardSource::GroundTruth => (
             &["data.train_labels", "rollout.reward"],

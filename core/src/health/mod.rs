@@ -140,7 +140,7 @@ pub struct Reason {
 
 impl Reason {
     /// Adapts the reason to self-training, replacing rollout settings with the teacher's.
-    fn of_teacher(&mut self) {
+    fn adapt_to_teacher(&mut self) {
         self.text = self.text.replace("rollout.group_size", "teacher.samples");
         self.text = self.text.replace("rollout.temperature", "teacher.temperature");
         if self.keys.contains(&"rollout.group_size") {
@@ -227,9 +227,9 @@ fn percent(share: f64) -> String {
 /// Assesses a run's health from all its steps, in order, and its evaluations, in order of version.
 /// The advice depends on `config`. After a rollback, only the steps since then count.
 pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
-    let rollbacks = rollback::Rollbacks::of(points);
+    let rollbacks = rollback::Rollbacks::from_points(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
-    let mut health = of_stretch(since, &rollbacks.standing(probes), config);
+    let mut health = assess_stretch(since, &rollbacks.standing(probes), config);
     if let Some(last) = rollbacks.all().last() {
         health.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
     }
@@ -237,7 +237,7 @@ pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health 
 }
 
 /// Assesses a sequence of steps that contains no rollback.
-fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
+fn assess_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
     if points.is_empty() {
         return Health { line: "no step is done yet".into(), ..Health::default() };
     }
@@ -263,7 +263,7 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health 
     if config.imitates() {
         // Self-training learns from unanimous teacher votes like any others.
         reasons.retain(|r| r.rule != "unanimous");
-        reasons.iter_mut().for_each(Reason::of_teacher);
+        reasons.iter_mut().for_each(Reason::adapt_to_teacher);
     }
     reasons.sort_by_key(|r| std::cmp::Reverse(r.level));
     let good = good_news(head, tail, config);

@@ -66,7 +66,7 @@ pub struct Point {
 impl Point {
     /// Parses a line of metrics.jsonl. Also accepts lines from older releases, which wrote 0 where a step had nothing
     /// to measure.
-    pub fn of(metrics: &Value) -> Self {
+    pub fn from_metrics(metrics: &Value) -> Self {
         let get = |key: &str| metrics.get(key).and_then(Value::as_f64);
         let votes = |outcome: &str| get(&format!("votes_{outcome}"));
         let outcomes = ["used", "zero_variance", "no_majority", "below_threshold", "above_band", "tie"];

@@ -36,7 +36,7 @@ pub struct Rollbacks(Vec<Rollback>);
 
 impl Rollbacks {
     /// Collects the rollbacks from all of a run's steps, in order.
-    pub fn of(points: &[Point]) -> Self {
+    pub fn from_points(points: &[Point]) -> Self {
         let mut all = Self::default();
         (0..).zip(points).filter_map(|(step, p)| Some((step, p.rollback_to?))).for_each(|(step, to)| all.add(step, to));
         all
@@ -80,7 +80,7 @@ mod tests {
         let bad = Point { answered: Some(0.1), ..good };
         let points =
             [vec![good; 12], vec![bad; 8], vec![Point { rollback_to: Some(10), ..bad }; 2], vec![good; 5]].concat();
-        let rollbacks = Rollbacks::of(&points);
+        let rollbacks = Rollbacks::from_points(&points);
         assert_eq!(rollbacks.all(), [Rollback { to: 10, steps: 20..22 }]);
         assert_eq!([10, 11, 20, 21].map(|version| rollbacks.abandoned(version)), [false, true, true, false]);
 

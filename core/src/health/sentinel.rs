@@ -5,7 +5,7 @@ use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::{FAR, STANDING};
-use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
+use super::{Level, Reason, SPREAD, assess_stretch, ends, is_early, window};
 use crate::config::RunConfig;
 
 /// Rules that can report a run as collapsing or failing.
@@ -92,7 +92,7 @@ impl Sentinel {
             self.reason = None;
             return;
         }
-        let reasons = of_stretch(points, &self.rollbacks.standing(probes), config).reasons;
+        let reasons = assess_stretch(points, &self.rollbacks.standing(probes), config).reasons;
         let turned = fell(&mut self.best, tail) || reasons.iter().any(|r| TURNS.contains(&r.rule));
         self.reason = reasons.into_iter().find(|r| r.level >= Level::Collapsing && lasts(r.rule, &point));
         self.held = if self.reason.is_some() { self.held.saturating_add(1) } else { 0 };
@@ -133,7 +133,7 @@ impl Sentinel {
     /// Whether the run is failing by a rule that already fired at its first step, so that a rollback would not help.
     pub fn incurable(&self, config: &RunConfig) -> bool {
         let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
-        let first = of_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons;
+        let first = assess_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons;
         // The agreement band may drop most groups even in a healthy run.
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn anchors_that_fall_at_once_trip_and_leave_no_step_sound() {
         let run = |retained: f64| {
-            let first = Point::of(&start());
+            let first = Point::from_metrics(&start());
             [vec![first], vec![Point { anchors: Some(7.0), anchor_kept: Some(retained), ..first }; 40]].concat()
         };
         assert_eq!(follow(&run(0.0), &[]), (Some((9, "drift")), 0));
@@ -270,7 +270,8 @@ mod tests {
     #[test]
     fn a_drift_is_sound_until_its_first_anchors_fell() {
         let retained = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
-        let point = |step| Point { anchors: Some(20.0), anchor_kept: Some(retained(step)), ..Point::of(&start()) };
+        let point =
+            |step| Point { anchors: Some(20.0), anchor_kept: Some(retained(step)), ..Point::from_metrics(&start()) };
         // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20.
         // Steps 31 to 33 are the last within a tenth of that.
         assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));

@@ -1,7 +1,7 @@
 //! Absolute rules: can the run learn at all as configured? They apply from the first step on, and each names the likely
 //! cause and the key to change. Changes since the start are handled by `trend`.
 
-use super::advice::Advice;
+use super::advice::Remedy;
 use super::point::{Point, groups, largest, mean, share, sum};
 use super::{ENOUGH, Level, Reasons, SPREAD, advice, level, percent};
 use crate::config::RunConfig;
@@ -30,7 +30,7 @@ pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &m
 }
 
 /// Prefixes the advice with the observation `seen`.
-fn with_observation(seen: &str, (keys, advice): Advice) -> Advice {
+fn with_observation(seen: &str, (keys, advice): Remedy) -> Remedy {
     (keys, format!("{seen}: {advice}"))
 }
 
@@ -71,7 +71,7 @@ fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let cut = mean(recent, |p| p.truncated).unwrap_or(0.0);
     let length = mean(recent, |p| p.length);
     let seen = format!("{} of the responses have no answer", percent(missing));
-    let (keys, text): Advice = match length {
+    let (keys, text): Remedy = match length {
         _ if cut >= missing / 2.0 => (
             &["rollout.max_new_tokens"],
             format!("{seen}: {} are truncated first; raise rollout.max_new_tokens", percent(cut)),
@@ -113,7 +113,7 @@ fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reason
     }
     let seen = format!("{} of the groups are dropped without a reward", percent(dropped));
     let mut level = most(recent, dropped);
-    let (keys, text): Advice = if few >= tie.max(below) {
+    let (keys, text): Remedy = if few >= tie.max(below) {
         with_observation(&seen, advice::too_few(c))
     } else if tie > below {
         (

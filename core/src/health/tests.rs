@@ -22,7 +22,7 @@ pub(super) fn line(n: usize, a: &Value, b: &Value) -> Vec<Point> {
                 point.insert(key.clone(), Value::Null);
             }
         }
-        Point::of(&Value::Object(point))
+        Point::from_metrics(&Value::Object(point))
     };
     (0..n).map(at).collect()
 }
@@ -64,11 +64,11 @@ pub(super) fn nothing_answered() -> Value {
 }
 
 /// A run (name, steps, first and last metrics) and its expected level, first rule (if any) and one of that rule's keys.
-struct Case(&'static str, usize, Value, Value, Level, Option<&'static str>, &'static str);
+struct Scenario(&'static str, usize, Value, Value, Level, Option<&'static str>, &'static str);
 
-impl Case {
+impl Scenario {
     fn check(&self) {
-        let Case(name, steps, a, b, level, rule, key) = self;
+        let Scenario(name, steps, a, b, level, rule, key) = self;
         let v = assess_default(&line(*steps, a, b), &[]);
         let first = v.reasons.first();
         assert_eq!((v.level, first.map(|r| r.rule)), (*level, *rule), "{name}: {:#?}", v.reasons);
@@ -80,8 +80,8 @@ impl Case {
 }
 
 /// A run with constant metrics, assessed after 1, 3 and 20 steps.
-fn always(name: &'static str, metrics: Value, level: Level, rule: &'static str, key: &'static str) -> [Case; 3] {
-    [1, 3, 20].map(|n| Case(name, n, metrics.clone(), metrics.clone(), level, Some(rule), key))
+fn always(name: &'static str, metrics: Value, level: Level, rule: &'static str, key: &'static str) -> [Scenario; 3] {
+    [1, 3, 20].map(|n| Scenario(name, n, metrics.clone(), metrics.clone(), level, Some(rule), key))
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
             crate::config::load(None, &["model.path=m", "data.train=d", "data.train_labels=l", set].map(str::to_owned))
                 .unwrap();
         let steps = |retained: f64| {
-            vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25]
+            vec![Point::from_metrics(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25]
         };
         let health = super::assess(&[steps(0.95), steps(to)].concat(), &[], &config);
         assert!(health.reasons.iter().all(|reason| reason.rule == "drift"), "{health:?}");
@@ -131,7 +131,7 @@ fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
 #[test]
 fn fewer_answers_over_all_prompts_are_a_doubt() {
     let assess_with = |steps: usize, from: f64, to: f64| {
-        let of = |majorities: f64| vec![Point::of(&with(json!({"distinct_majorities": majorities}))); steps];
+        let of = |majorities: f64| vec![Point::from_metrics(&with(json!({"distinct_majorities": majorities}))); steps];
         assess_default(&[of(from), of(to)].concat(), &[]).reasons.iter().map(|r| (r.rule, r.level)).collect::<Vec<_>>()
     };
     assert_eq!([assess_with(25, 20.0, 9.0), assess_with(25, 4.0, 1.0)], [[("variety", Level::Watch)]; 2]);
@@ -143,7 +143,7 @@ fn a_policy_that_stops_looking_is_told_by_as_many_blind_votes_as_it_takes() {
     let assess_with = |share: f32, from: f64, to: f64| {
         let mut config = RunConfig::default();
         config.rollout.blind_share = share;
-        let steps = |same: f64| vec![Point { blind: Some(same), ..Point::of(&start()) }; 25];
+        let steps = |same: f64| vec![Point { blind: Some(same), ..Point::from_metrics(&start()) }; 25];
         let health = super::assess(&[steps(from), steps(to)].concat(), &[], &config);
         assert!(health.reasons.iter().all(|reason| reason.rule == "blind"), "{health:?}");
         health.level
@@ -259,7 +259,7 @@ fn what_cannot_learn_is_a_failure_from_the_first_step_on() {
         ),
         always("not finite", with(json!({"nonfinite": 1.0})), Level::Collapsing, "finite", "optim.learning_rate"),
     ];
-    cases.iter().flatten().for_each(Case::check);
+    cases.iter().flatten().for_each(Scenario::check);
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn what_gets_worse_is_told_with_its_key() {
         ("runs away", fall(json!({"kl": 20.0})), Collapsing, Some("kl"), "objective.beta"),
     ];
     for (name, (a, b), level, rule, key) in cases {
-        Case(name, 20, a, b, level, rule, key).check();
+        Scenario(name, 20, a, b, level, rule, key).check();
     }
     let then = line(10, &start(), &start());
     let now = with(outcomes("zero_variance", 128.0));
@@ -318,17 +318,17 @@ fn what_learns_to_answer_is_forgiven() {
     let a = with(json!({"answered_ratio": 0.3, "agreement_mean": 0.25}));
     let b = start();
     assert_eq!(assess_default(&line(20, &a, &b)[..3], &[]).level, Level::Failing);
-    Case("learns the form", 20, a, b, Level::Healthy, None, "").check();
+    Scenario("learns the form", 20, a, b, Level::Healthy, None, "").check();
 }
 
 #[test]
 fn entropy_that_never_was_does_not_fall() {
     let none = with(json!({"entropy": 0.0, "tokens": 0.0, "kl": 0.0}));
-    Case("an older run without a trained token", 20, none.clone(), none, Level::Healthy, None, "").check();
+    Scenario("an older run without a trained token", 20, none.clone(), none, Level::Healthy, None, "").check();
     let flat = with(json!({"entropy": 0.0}));
-    Case("certain of all", 20, flat.clone(), flat, Level::Healthy, None, "").check();
+    Scenario("certain of all", 20, flat.clone(), flat, Level::Healthy, None, "").check();
     let null = with(json!({"entropy": null, "kl": null, "response_length_mean": null, "truncated_ratio": null}));
-    Case("nothing measured", 20, null.clone(), null, Level::Healthy, None, "").check();
+    Scenario("nothing measured", 20, null.clone(), null, Level::Healthy, None, "").check();
 }
 
 #[test]
@@ -368,8 +368,8 @@ fn the_first_steps_and_a_handful_of_groups_are_too_few_to_say() {
 fn supervised_steps_have_no_votes() {
     let point = json!({"groups_used": 16.0, "groups_dropped": 0.0, "groups_quarantined": 0.0, "samples": 16.0, "tokens": 400.0,
         "response_length_mean": 25.0, "truncated_ratio": 0.0, "entropy": 0.4, "nonfinite": 0.0});
-    Case("supervised", 6, point.clone(), point.clone(), Level::Healthy, None, "").check();
-    Case("supervised, begun", 3, point.clone(), point, Level::Starting, None, "").check();
+    Scenario("supervised", 6, point.clone(), point.clone(), Level::Healthy, None, "").check();
+    Scenario("supervised, begun", 3, point.clone(), point, Level::Starting, None, "").check();
 }
 
 #[test]
@@ -424,11 +424,11 @@ fn windows_hold_a_fifth_or_enough_groups() {
 fn a_line_of_metrics_is_read() {
     let old = json!({"agreement_mean": 0.5, "answered_ratio": 0.5, "votes_used": 3.0, "votes_zero_variance": 1.0, "kl": 0.0, "tokens": 0.0,
         "entropy": 0.0, "response_length_mean": 0.0, "truncated_ratio": 0.0});
-    let p = Point::of(&old);
+    let p = Point::from_metrics(&old);
     assert_eq!((p.groups, p.unanimous, p.agreement), (Some(4.0), Some(1.0), Some(0.5)));
     assert_eq!((p.kl, p.entropy, p.length, p.truncated), (None, None, None, None));
     let new = json!({"entropy_sampled": 0.3, "entropy": null, "tokens": 0.0, "response_length_mean": 40.0, "truncated_ratio": 1.0});
-    let p = Point::of(&new);
+    let p = Point::from_metrics(&new);
     assert_eq!((p.entropy, p.length, p.truncated), (Some(0.3), Some(40.0), Some(1.0)));
 }
 

@@ -4,7 +4,7 @@
 //! So the guarded step changes a label only on clear evidence. Other disagreement lowers the row's confidence, which
 //! brings it forward in a review.
 
-use super::{Alone, Distribution, MIN_KAPPA, Nearest, Row, leader, of, sameness, summed};
+use super::{Alone, Distribution, MIN_KAPPA, Nearest, Row, find_probability, leader, sameness, summed};
 use std::collections::BTreeMap;
 
 /// All neighbours together weigh as much as the row itself.
@@ -107,8 +107,8 @@ impl<'a> Clusters<'a> {
         let own = &self.rows[row];
         let theirs = mix(self.rows, row, near, 1.0);
         for &(rival, support) in &theirs {
-            let our_lead = of(own, answer) - of(own, rival);
-            let their_lead = support - of(&theirs, answer);
+            let our_lead = find_probability(own, answer) - find_probability(own, rival);
+            let their_lead = support - find_probability(&theirs, answer);
             if their_lead > 0.0 {
                 weight = weight.min(0.5 * our_lead / (our_lead + their_lead));
             }
@@ -120,7 +120,7 @@ impl<'a> Clusters<'a> {
         let from = self.answers[row];
         let own = &self.rows[row];
         let runner_up = own.iter().filter(|(answer, _)| *answer != from).map(|&(_, p)| p).fold(0.0, f64::max);
-        let is_unsure = of(own, from) - runner_up < SURE_MARGIN;
+        let is_unsure = find_probability(own, from) - runner_up < SURE_MARGIN;
         let counts = &self.by_answer[&from];
         let is_visible = counts.agreeing as f64 >= VISIBLE * counts.neighbours as f64;
         let supporters = self.nearest[row].iter().filter(|&&(other, _)| self.answers[other] == to).count();

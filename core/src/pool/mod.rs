@@ -103,7 +103,7 @@ pub fn pseudo_labels(rows: &[Row], rule: &PoolSection, threads: usize) -> Vec<Re
     }
     for members in questions.into_values() {
         let group: Vec<&Row> = members.iter().map(|&i| &rows[i]).collect();
-        match of_question(&group, rule, threads) {
+        match label_question(&group, rule, threads) {
             Err(why) => members.iter().for_each(|&i| labels[i] = Err(why)),
             Ok(found) => {
                 for (&i, mut label) in members.iter().zip(found) {
@@ -117,7 +117,7 @@ pub fn pseudo_labels(rows: &[Row], rule: &PoolSection, threads: usize) -> Vec<Re
 }
 
 /// Computes the pseudo-labels of rows that share a question and each have an answer.
-fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<PseudoLabel>, Unpooled> {
+fn label_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<PseudoLabel>, Unpooled> {
     if rows.len() < MIN_ROWS {
         return Err(Unpooled::RareQuestion);
     }
@@ -151,9 +151,9 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
         averaged.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| precedence(a.0).cmp(&precedence(b.0))));
         let candidate = |&(answer, confidence): &(usize, f64)| Candidate {
             answer,
-            own: of(&rows[i].answers, answer),
+            own: find_probability(&rows[i].answers, answer),
             share: shares[&answer] as f32,
-            corrected: of(&corrected[i], answer) as f32,
+            corrected: find_probability(&corrected[i], answer) as f32,
             confidence: confidence as f32,
         };
         PseudoLabel {
@@ -178,7 +178,7 @@ pub(crate) fn summed(terms: impl Iterator<Item = (usize, f64)>) -> BTreeMap<usiz
     sums
 }
 
-fn of<P: Copy + Default>(distribution: &[(usize, P)], answer: usize) -> P {
+fn find_probability<P: Copy + Default>(distribution: &[(usize, P)], answer: usize) -> P {
     distribution.iter().find(|(a, _)| *a == answer).map(|&(_, p)| p).unwrap_or_default()
 }
 

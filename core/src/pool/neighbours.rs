@@ -51,7 +51,7 @@ pub struct Similarity {
 }
 
 impl Similarity {
-    pub fn of(features: &[Option<&Features>]) -> Self {
+    pub fn new(features: &[Option<&Features>]) -> Self {
         let (indices, usable, mean) = with_mean(features);
         let mut units = vec![Vec::new(); features.len()];
         indices.into_iter().zip(usable).for_each(|(i, row)| units[i] = unit(row, &mean));
@@ -97,7 +97,7 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
     let size = features.len().div_ceil(features.len().div_ceil(BLOCK));
     for (indices, block) in indices.chunks(size).zip(features.chunks(size)) {
         let units: Vec<i16> = block.iter().flat_map(|row| unit(row, &mean)).collect();
-        let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
+        let tile = |t: usize| Ok(search_tile(&units, width, t * TILE, k));
         let tiles = parallel(threads, block.len().div_ceil(TILE), |message| message, tile);
         // Only a bug can fail here, so panic rather than report a pool without neighbours.
         for (&row, best) in
@@ -117,7 +117,7 @@ fn unit(row: &Features, mean: &[f64]) -> Vec<i16> {
 }
 
 /// The `k` largest dot products for each row of the tile that starts at row `first`.
-fn of_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
+fn search_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
     let tile: Vec<&[i16]> = units.chunks_exact(width).skip(first).take(TILE).collect();
     let mut best: Vec<Vec<(usize, i32)>> = vec![Vec::new(); tile.len()];
     for (j, other) in units.chunks_exact(width).enumerate() {

@@ -5,7 +5,7 @@
 //! decision boundary inside a cluster of similar rows, and a good correction moves it into a gap, whereas boosting an
 //! absent answer splits a cluster.
 
-use super::{BLOCK, Distribution, Features, Nearest, Row, leader, nearest, of, sameness};
+use super::{BLOCK, Distribution, Features, Nearest, Row, find_probability, leader, nearest, sameness};
 use crate::config::PoolSection;
 use std::collections::BTreeMap;
 
@@ -65,7 +65,8 @@ pub(super) fn corrected(
 /// Corrects each row, unless that changes its answer against the corrected answers of its similar images.
 fn keep_supported(mut rows: Vec<Distribution>, corrected: &[Distribution], similar: &[Nearest]) -> Vec<Distribution> {
     for (i, row) in rows.iter_mut().enumerate() {
-        let support = |answer| similar[i].iter().take(ALIKE).map(|&(j, _)| of(&corrected[j], answer)).sum::<f64>();
+        let support =
+            |answer| similar[i].iter().take(ALIKE).map(|&(j, _)| find_probability(&corrected[j], answer)).sum::<f64>();
         if support(leader(&corrected[i])) >= support(leader(row)) {
             row.clone_from(&corrected[i]);
         }
@@ -89,7 +90,8 @@ fn measure_gain_by_scores(rows: &[&Row], corrected: &[Distribution], shares: &By
     let mut common = Vec::from_iter(shares.keys().copied());
     common.sort_by(|a, b| shares[b].total_cmp(&shares[a]));
     common.truncate(COMPARED);
-    let logarithm = |row: &Row, answer: usize| (f64::from(of(&row.answers, answer)) / NEGLIGIBLE).ln_1p() as f32;
+    let logarithm =
+        |row: &Row, answer: usize| (f64::from(find_probability(&row.answers, answer)) / NEGLIGIBLE).ln_1p() as f32;
     let profile = |row: &Row| Features::new(&Vec::from_iter(common.iter().map(|&answer| logarithm(row, answer))));
     let profiles = Vec::from_iter(sample().map(|(row, _)| profile(row)));
     let alike = nearest(&Vec::from_iter(profiles.iter().map(Option::as_ref)), ALIKE, threads);

@@ -22,7 +22,7 @@ pub(super) static RULE: Rule = Rule {
 fn assign(pool: &Pool, rewards: &mut Rewards) {
     let Some(majority) = &pool.votes.majority else { return };
     rewards.amounts.fill(-1.0);
-    let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::of(&r.text)).collect();
+    let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::from_text(&r.text)).collect();
     let winners = pool.answering(majority);
     let others: Vec<u32> =
         pool.record.clusters.iter().filter(|c| c.samples != winners).flat_map(|c| c.samples.clone()).collect();
@@ -54,7 +54,7 @@ struct Bag<'a> {
 }
 
 impl<'a> Bag<'a> {
-    fn of(text: &'a str) -> Self {
+    fn from_text(text: &'a str) -> Self {
         let mut pairs: HashMap<_, f64> = HashMap::new();
         let words = std::iter::once("").chain(text.split_whitespace());
         words.clone().zip(words.skip(1)).for_each(|pair| *pairs.entry(pair).or_default() += 1.0);

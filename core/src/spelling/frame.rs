@@ -57,7 +57,7 @@ pub struct Fit {
 
 impl Fit {
     /// Takes each response with the names of its question's choices.
-    pub fn of(responses: &[(&str, Vec<String>)]) -> Self {
+    pub fn measure(responses: &[(&str, Vec<String>)]) -> Self {
         let all = Vec::from_iter(responses.iter().map(|(text, names)| (text.trim(), parts(text, names))));
         let of =
             |is: fn(&Parts) -> bool| Vec::from_iter(all.iter().filter(|(_, parts)| is(parts)).map(|(text, _)| *text));
@@ -79,7 +79,9 @@ mod tests {
     use super::*;
 
     fn fit(responses: &[&str], names: &str) -> Fit {
-        Fit::of(&Vec::from_iter(responses.iter().map(|&text| (text, names.split(',').map(String::from).collect()))))
+        Fit::measure(&Vec::from_iter(
+            responses.iter().map(|&text| (text, names.split(',').map(String::from).collect())),
+        ))
     }
 
     #[test]

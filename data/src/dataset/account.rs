@@ -58,7 +58,7 @@ pub struct FileCounts {
 
 impl FileCounts {
     /// `read` files were selected. Each of the `rest` is left out, unless a row has `named` its real path.
-    pub(super) fn of(root: &Path, read: usize, rest: &[(PathBuf, LeftOut)], named: &HashSet<PathBuf>) -> Self {
+    pub(super) fn new(root: &Path, read: usize, rest: &[(PathBuf, LeftOut)], named: &HashSet<PathBuf>) -> Self {
         let mut counts = Self { read: read as u64, ..Self::default() };
         for (path, reason) in rest {
             if !named.is_empty() && path.canonicalize().is_ok_and(|real| named.contains(&real)) {

@@ -108,7 +108,7 @@ impl Builder<'_> {
     }
 
     fn conversation(&self) -> Result<Conversation, Fault> {
-        let read = |column: &String| Conversation::of(column, self.row.column(column), self.rules);
+        let read = |column: &String| Conversation::from_cell(column, self.row.column(column), self.rules);
         self.chosen.question.as_ref().map_or_else(|| Ok(Conversation::default()), read)
     }
 
@@ -132,7 +132,7 @@ impl Builder<'_> {
             let value = match self.chosen.implied.choices == [column.as_str()] {
                 true => {
                     let parsed = cell.parsed();
-                    parsed.shown(column).unwrap_or_else(|_| Some(Shown::List(choices::of_cell(&parsed))))
+                    parsed.shown(column).unwrap_or_else(|_| Some(Shown::List(choices::read_from_cell(&parsed))))
                 }
                 false if self.rules.prompts && *cell == Cell::NaN => None,
                 false => cell.shown(column)?,
@@ -146,7 +146,7 @@ impl Builder<'_> {
     fn complete(&self, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
         let implied = &self.chosen.implied;
         if let Some(column) = &self.chosen.replaced {
-            let own = Conversation::of(column, self.row.column(column), self.rules);
+            let own = Conversation::from_cell(column, self.row.column(column), self.rules);
             notes.extend(
                 own.is_ok_and(|own| without_images(&own.question) != without_images(question))
                     .then(|| Note::Replaced(quoted(column))),
@@ -163,7 +163,7 @@ impl Builder<'_> {
                 _ => notes.push(Note::HiddenContext(column.clone())),
             }
         }
-        choices::of_row(self.row, implied, question, notes)
+        choices::read_from_row(self.row, implied, question, notes)
     }
 
     fn labels(&self, shown: &[(&str, Shown)], has_options: bool, notes: &mut Vec<Note>) -> Result<Labels, Fault> {

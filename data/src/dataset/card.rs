@@ -29,7 +29,7 @@ impl Card {
         let rest = front.take_while(|line| !line.starts_with(char::is_alphabetic));
         let yaml = first.into_iter().chain(rest).collect::<Vec<_>>().join("\n");
         let documents = is_plain(&yaml).then(|| YamlLoader::load_from_str(&yaml).ok()).flatten().unwrap_or_default();
-        Self(documents.iter().flat_map(|document| list(&document["configs"])).filter_map(Config::of).collect())
+        Self(documents.iter().flat_map(|document| list(&document["configs"])).filter_map(Config::parse).collect())
     }
 
     /// The subset of that name, or the default one.
@@ -66,7 +66,7 @@ fn text(value: &Yaml) -> Option<String> {
 }
 
 impl Config {
-    fn of(entry: &Yaml) -> Option<Self> {
+    fn parse(entry: &Yaml) -> Option<Self> {
         let dir = text(&entry["data_dir"]).map_or(String::new(), |dir| format!("{}/", dir.trim_end_matches('/')));
         let mut patterns = Vec::new();
         for files in list(&entry["data_files"]) {

@@ -154,7 +154,7 @@ impl Cell {
                 let filled = fields.iter().filter(|(_, cell)| *cell != Self::Null);
                 filled.map(|(key, cell)| Ok(format!("({key}) {}", text(cell)?))).collect()
             }
-            _ => return Ok(self.text(column)?.and_then(Shown::of_text)),
+            _ => return Ok(self.text(column)?.and_then(Shown::from_text)),
         };
         Ok(Some(Shown::List(lines?)))
     }

@@ -91,7 +91,7 @@ pub(super) fn answered(column: &str, cell: &Cell, rules: DataRules) -> Result<Op
 
 impl Conversation {
     /// The conversation in a question's cell. Plain text is one turn of the user.
-    pub fn of(column: &str, cell: &Cell, rules: DataRules) -> Result<Self, Fault> {
+    pub fn from_cell(column: &str, cell: &Cell, rules: DataRules) -> Result<Self, Fault> {
         let mut this = match turns(&cell.parsed_by(rules, "[{"), rules) {
             Some(turns) => Self::read(column, &turns, rules)?,
             // As a question it would show the assistant's answer to the model.
@@ -169,13 +169,13 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: DataRules) 
     let text = |part: &Cell| match part {
         Cell::Text(plain) => Ok(plain.clone()),
         Cell::Number(number) if rules.prompts => Ok(number.clone()),
-        Cell::Map(_) => of_part(column, part, images, rules),
+        Cell::Map(_) => read_part(column, part, images, rules),
         _ => Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
     };
     parts.iter().map(text).collect()
 }
 
-fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
+fn read_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
     let part_text = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
     let implied =
         || ["image", "image_url", "video", "audio"].into_iter().find(|key| rules.prompts && part.any(&[key]).is_some());
@@ -197,7 +197,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn read(value: Value) -> Result<Conversation, Fault> {
-        Conversation::of("messages", &value.into(), DataRules::new(2))
+        Conversation::from_cell("messages", &value.into(), DataRules::new(2))
     }
 
     #[test]

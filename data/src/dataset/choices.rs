@@ -8,10 +8,15 @@ use crate::template::Shown;
 use quorum_core::answer::options::{after_letter, in_text, letter};
 
 /// The options of a row. They are appended to a question that lacks them, unless a template decides what is shown.
-pub(super) fn of_row(row: &Cell, implied: &Implied, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
+pub(super) fn read_from_row(
+    row: &Cell,
+    implied: &Implied,
+    question: &mut String,
+    notes: &mut Vec<Note>,
+) -> Vec<String> {
     let (listed, unparsed) = match implied.choices.as_slice() {
         [one] => (
-            of_cell(&row.column(one).parsed()),
+            read_from_cell(&row.column(one).parsed()),
             Some(row.column(one)).filter(|c| !c.is_missing()).and_then(Cell::as_str),
         ),
         several => (texts(several.iter().map(|name| row.column(name))), None),
@@ -48,7 +53,7 @@ pub(super) fn of_row(row: &Cell, implied: &Implied, question: &mut String, notes
 }
 
 /// A list, `{"A": …}`, `{"label": […], "text": […]}`, or text with lettered options.
-pub(super) fn of_cell(cell: &Cell) -> Vec<String> {
+pub(super) fn read_from_cell(cell: &Cell) -> Vec<String> {
     match cell.get("text").unwrap_or(cell) {
         Cell::List(items) => texts(items.iter().map(|item| item.any(&["text", "value", "content"]).unwrap_or(item))),
         Cell::Map(fields) => {

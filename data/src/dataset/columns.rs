@@ -37,7 +37,7 @@ struct Missing {
 }
 
 impl Chosen {
-    pub fn of_file(path: &Path, options: &OpenOptions, available: &[Available]) -> Result<Self, DataError> {
+    pub fn for_file(path: &Path, options: &OpenOptions, available: &[Available]) -> Result<Self, DataError> {
         let mut missing: Vec<Missing> = Vec::new();
         let loose = options.rules().columns;
         let mut all = |role, spec: &str| {
@@ -73,7 +73,7 @@ impl Chosen {
                 }
             }
         }
-        chosen.implied = Implied::of(&chosen, options, available);
+        chosen.implied = Implied::infer(&chosen, options, available);
         if loose && chosen.answer.is_none() && columns.answer == Columns::default().answer {
             chosen.answer = implied::label_column(&chosen, available);
             chosen.implied.label = chosen.answer.is_some();
@@ -91,7 +91,7 @@ impl Chosen {
         let meant = |name: &String| missing.iter().any(|m| m.near.as_ref() == Some(name));
         let likely =
             available.iter().find(|a| needed && a.looks_like_images && !self.reads(&a.name) && !meant(&a.name));
-        likely.map(|a| Missing::of("image", spec, Some(a.name.clone())))
+        likely.map(|a| Missing::new("image", spec, Some(a.name.clone())))
     }
 
     /// Whether all rows get the same question, which is then about their images.
@@ -203,7 +203,7 @@ fn choose(
     let first = spec.split('|').next().unwrap_or_default().trim();
     let known = available.iter().flat_map(|a| std::iter::once(&a.name).chain(&a.fields));
     let near = nearest(first, known.map(String::as_str));
-    Err(Missing::of(role, spec, near))
+    Err(Missing::new(role, spec, near))
 }
 
 /// Columns `image_1`, `image_2`, … of the pattern `image_*`, by their numbers; or those of `left+right`, if all are
@@ -226,7 +226,7 @@ fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
 }
 
 impl Missing {
-    fn of(role: &'static str, spec: &str, near: Option<String>) -> Self {
+    fn new(role: &'static str, spec: &str, near: Option<String>) -> Self {
         let expected = spec.split('|').map(str::trim).filter(|n| *n != "none").map(|n| format!("`{}`", quoted(n)));
         Self { role, expected: expected.collect::<Vec<_>>().join(" or "), near }
     }

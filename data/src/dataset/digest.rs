@@ -18,7 +18,7 @@ impl Dataset {
 
     /// Both in one pass over the images.
     fn hash(&self) -> [String; 2] {
-        let progress = Progress::new("hashing", &self.path).of(Some(self.len()));
+        let progress = Progress::new("hashing", &self.path).with_total(Some(self.len()));
         let mut both = [Hasher::new(), Hasher::new()];
         for record in &self.records {
             progress.tick();

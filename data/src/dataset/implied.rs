@@ -69,7 +69,7 @@ fn option_columns(available: &[Available]) -> Vec<String> {
 }
 
 impl Implied {
-    pub fn of(chosen: &Chosen, options: &OpenOptions, available: &[Available]) -> Self {
+    pub fn infer(chosen: &Chosen, options: &OpenOptions, available: &[Available]) -> Self {
         if !options.rules().columns {
             return Self::default();
         }

@@ -2,14 +2,14 @@
 //! Predictions, drafts and skipped tasks give no label.
 
 use super::cells::Cell;
-use super::formats::{self, Projection, Row, Sink, Table};
+use super::formats::{self, Projection, Row, Sink, TableReader};
 use crate::error::DataError;
 use std::ops::ControlFlow;
 
 /// The columns in which labels are looked for by default. In a task's data, they are not an annotator's.
 const LABEL_COLUMNS: [&str; 2] = ["label", "answer"];
 
-type Cells = Vec<(String, Cell)>;
+type NamedCells = Vec<(String, Cell)>;
 
 /// Whether a table with these columns is such an export.
 pub(super) fn is_export(columns: &[String]) -> bool {
@@ -19,9 +19,9 @@ pub(super) fn is_export(columns: &[String]) -> bool {
 struct Annotation {
     line: u64,
     /// The task's own values, such as the image's name.
-    data: Cells,
+    data: NamedCells,
     /// What the person entered, by the name of the control.
-    answers: Cells,
+    answers: NamedCells,
 }
 
 pub(super) struct Annotations {
@@ -31,7 +31,7 @@ pub(super) struct Annotations {
 
 impl Annotations {
     /// `None` if the table only has the same column names, or is damaged. Reading it as it is then says why.
-    pub fn read(table: &dyn Table) -> Result<Option<Self>, DataError> {
+    pub fn read(table: &dyn TableReader) -> Result<Option<Self>, DataError> {
         let mut rows = Vec::new();
         let mut are_tasks = true;
         table.scan(&[("data", formats::IMPLIED), ("annotations", formats::IMPLIED)], &mut |row| {
@@ -63,7 +63,7 @@ impl Annotations {
     }
 }
 
-impl Table for Annotations {
+impl TableReader for Annotations {
     fn scan(&self, _: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         for (number, row) in (0..).zip(&self.rows) {
             let cells = Cell::Map(row.data.iter().chain(&row.answers).cloned().collect());
@@ -86,7 +86,7 @@ fn list_names<'a>(cells: impl Iterator<Item = &'a (String, Cell)>) -> Vec<String
 }
 
 /// The answers of each annotation that counts. A task without any has one empty list, so that it still is a row.
-fn list_submitted(task: &Cell) -> Vec<Cells> {
+fn list_submitted(task: &Cell) -> Vec<NamedCells> {
     let is_set = |annotation: &Cell, flag: &str| annotation.column(flag).as_str() == Some("true");
     let mut annotations = Vec::from_iter(task.column("annotations").items());
     annotations.retain(|annotation| !is_set(annotation, "was_cancelled"));
@@ -94,7 +94,7 @@ fn list_submitted(task: &Cell) -> Vec<Cells> {
         annotations.retain(|annotation| is_set(annotation, "ground_truth"));
     }
     if annotations.is_empty() {
-        return vec![Cells::new()];
+        return vec![NamedCells::new()];
     }
     let read_answers = |annotation: &Cell| annotation.column("result").items().iter().filter_map(read_answer).collect();
     annotations.into_iter().map(read_answers).collect()

@@ -11,7 +11,7 @@ use quorum_core::config::AnswerForm;
 
 /// Labels that have only one reading, and the positions at both ends.
 #[derive(Default)]
-struct Evidence {
+struct LabelEvidence {
     letters: usize,
     texts: usize,
     positions: usize,
@@ -19,9 +19,9 @@ struct Evidence {
     past_the_end: usize,
 }
 
-impl Evidence {
+impl LabelEvidence {
     fn add(&mut self, label: &str, options: &[String]) {
-        let Readings { letter, text, position } = Readings::of(label, options);
+        let Readings { letter, text, position } = Readings::new(label, options);
         self.letters += usize::from(letter.is_some() && text.is_none());
         self.texts += usize::from(text.is_some() && letter.is_none() && position.is_none());
         self.positions += usize::from(position.is_some() && text.is_none());
@@ -38,7 +38,7 @@ impl Evidence {
         form: AnswerForm,
         notes: &mut Vec<Note>,
     ) -> Option<usize> {
-        let Readings { letter, text, position } = Readings::of(label, options);
+        let Readings { letter, text, position } = Readings::new(label, options);
         let explicit = matches!(form, AnswerForm::Index | AnswerForm::IndexFromOne);
         let first = usize::from(if explicit {
             form == AnswerForm::IndexFromOne
@@ -71,7 +71,7 @@ impl Evidence {
 pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, read: &OpenOptions, notes: &mut Notes) {
     let form = read.answer_form;
     let listed = read.choices.names_by_id();
-    let mut evidence = Evidence::default();
+    let mut evidence = LabelEvidence::default();
     for (at, labels) in labelled.iter().filter(|(at, _)| !records[*at].choices.is_empty()) {
         labels.texts.iter().for_each(|label| evidence.add(label, &records[*at].choices));
     }

@@ -46,7 +46,7 @@ impl Dataset {
         let progress = Progress::new("reading", path);
         let source = source::find(path, options)?;
         let is_image_folder = source::is_images(&source.files);
-        let progress = progress.of(is_image_folder.then_some(source.files.len()));
+        let progress = progress.with_total(is_image_folder.then_some(source.files.len()));
         let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
         let mut all =
             Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress, named: HashSet::new() };
@@ -55,7 +55,7 @@ impl Dataset {
             false => all.read_tables(&source, options)?,
         }
         let Gathered { mut data, rows, labels, mut notes, named, .. } = all;
-        data.file_counts = source.rest.map(|rest| FileCounts::of(&source.root, source.files.len(), &rest, &named));
+        data.file_counts = source.rest.map(|rest| FileCounts::new(&source.root, source.files.len(), &rest, &named));
         if data.records.is_empty() {
             let first = data.skipped_rows.first().map_or_else(|| "it is empty".to_string(), SkippedRow::to_string);
             let first = data.notes.iter().fold(first, |text, note| format!("{text}; {note}"));

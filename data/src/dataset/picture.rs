@@ -63,9 +63,9 @@ fn collect(column: &str, cell: &Cell, rules: DataRules, found: &mut Vec<ImageCel
         Cell::Null if rules.prompts && !found.is_empty() => {}
         Cell::Null => return Err(wrong(column, "has an image with neither bytes nor path")),
         Cell::Text(text) if rules.prompts && names(text).all(|name| kinds::is_image(name.as_ref())) => {
-            found.extend(names(text).map(|name| of_text(column, name)).collect::<Result<Vec<_>, _>>()?);
+            found.extend(names(text).map(|name| parse_text(column, name)).collect::<Result<Vec<_>, _>>()?);
         }
-        Cell::Text(text) if !text.is_empty() => found.push(of_text(column, text)?),
+        Cell::Text(text) if !text.is_empty() => found.push(parse_text(column, text)?),
         cell @ (Cell::Bytes(_) | Cell::List(_)) => match bytes(cell) {
             Some(bytes) => found.push(ImageCell::Bytes(bytes, None)),
             None if !rules.prompts && cell.items().iter().any(|c| matches!(c, Cell::List(_)) && bytes(c).is_none()) => {
@@ -108,7 +108,7 @@ pub(super) fn find(cell: &Cell, is_it: &dyn Fn(&[u8]) -> bool) -> Option<Vec<u8>
 }
 
 /// The cell that `text` stands for.
-pub(super) fn of_text(column: &str, text: &str) -> Result<ImageCell, Fault> {
+pub(super) fn parse_text(column: &str, text: &str) -> Result<ImageCell, Fault> {
     let wrong = |reason: String| wrong(column, &reason);
     let text = text.trim();
     if let Some(rest) = text.strip_prefix("data:") {
@@ -152,7 +152,7 @@ fn bytes(cell: &Cell) -> Option<Vec<u8>> {
     }
 }
 
-/// Bytes as text that [`of_text`] and [`bytes`] read.
+/// Bytes as text that [`parse_text`] and [`bytes`] read.
 #[cfg(test)]
 pub(super) fn encoded(bytes: &[u8]) -> String {
     format!("data:;base64,{}", GeneralPurpose::new(&alphabet::STANDARD, LENIENT).encode(bytes))
@@ -180,12 +180,12 @@ mod tests {
         let lines = plain.as_bytes().chunks(20).map(String::from_utf8_lossy).collect::<Vec<_>>().join("\n");
         let unpadded = plain.trim_end_matches('=').to_string();
         for text in [plain.clone(), lines, unpadded, format!("data:image/png;base64,{plain}"), encoded(&png)] {
-            assert_eq!(of_text("image", &text), Ok(ImageCell::Bytes(png.clone(), None)), "{text}");
+            assert_eq!(parse_text("image", &text), Ok(ImageCell::Bytes(png.clone(), None)), "{text}");
         }
         for path in ["a.png", "images/1.jpg", "/9j/a.jpg", "Qk/long/enough/to/be/base64/but/no/image/at/all"] {
-            assert_eq!(of_text("image", path), Ok(ImageCell::Path(path.into())));
+            assert_eq!(parse_text("image", path), Ok(ImageCell::Path(path.into())));
         }
-        assert_eq!(of_text("image", "file:///x/a.png"), Ok(ImageCell::Path("/x/a.png".into())));
+        assert_eq!(parse_text("image", "file:///x/a.png"), Ok(ImageCell::Path("/x/a.png".into())));
         assert_eq!(bytes(&serde_json::json!([137, 80, 78, 71, 13, 10, 26, 10]).into()).unwrap()[1], b'P');
     }
 
@@ -199,7 +199,7 @@ mod tests {
             (format!("https://x.org/{}", "y".repeat(400_000)), "nothing is fetched"),
         ];
         for (text, part) in cases {
-            let reason = of_text("image", &text).unwrap_err().reason;
+            let reason = parse_text("image", &text).unwrap_err().reason;
             assert!(reason.contains(part) && reason.chars().count() < 300, "{reason}");
         }
     }

@@ -4,11 +4,11 @@ use super::OpenOptions;
 use super::build::{Builder, Built};
 use super::cells::Cell;
 use super::columns::Chosen;
-use super::formats::{self, Header, Row, Table};
+use super::formats::{self, Header, Row, TableReader};
 use super::images::Loader;
 use super::kinds::Kind;
 use super::name::quoted;
-use super::sniff::{self, Found};
+use super::sniff::{self, ImageColumns};
 use super::source::Input;
 use super::splits::{split_word, usual};
 use super::walk::sub_folders;
@@ -37,7 +37,7 @@ pub(super) struct Outcome {
 pub(super) struct FileReader<'a> {
     path: &'a Path,
     loader: Loader<'a>,
-    pub table: Box<dyn Table>,
+    pub table: Box<dyn TableReader>,
     pub header: Header,
     /// `None` if the file has no columns. The errors of its rows then give the reason.
     pub chosen: Option<Chosen>,
@@ -64,7 +64,7 @@ impl<'a> FileReader<'a> {
         if options.rules().folders && file.kind == Kind::Json && is_coco(&*table, &header)? {
             return Err(DataError::Coco { path: file.path.clone() });
         }
-        let chosen = (!header.columns.is_empty()).then(|| Chosen::of_file(&file.path, options, &header.columns));
+        let chosen = (!header.columns.is_empty()).then(|| Chosen::for_file(&file.path, options, &header.columns));
         let chosen = chosen.transpose().map_err(|error| table.explain().unwrap_or(error))?;
         Ok(Self { path: &file.path, loader: Loader::new(&file.path, root, options), table, header, chosen })
     }
@@ -89,9 +89,9 @@ impl<'a> FileReader<'a> {
         names.filter(|_| options.rules().columns && options.columns.image.ends_with("|none")).cloned().collect()
     }
 
-    fn sniff(&self, names: &[String]) -> Result<Found, DataError> {
+    fn sniff(&self, names: &[String]) -> Result<ImageColumns, DataError> {
         if names.is_empty() {
-            return Ok(Found::default());
+            return Ok(ImageColumns::default());
         }
         sniff::image_columns(self.path, &*self.table, &Vec::from_iter(names.iter().map(String::as_str)), &self.loader)
     }
@@ -247,7 +247,7 @@ impl<'a> FileReader<'a> {
 }
 
 /// Whether a JSON file is one object that lists all images of a data set, with their annotations.
-fn is_coco(table: &dyn Table, header: &Header) -> Result<bool, DataError> {
+fn is_coco(table: &dyn TableReader, header: &Header) -> Result<bool, DataError> {
     let has = |name: &str| header.columns.iter().any(|column| column.name == name);
     if !has("images") || !["annotations", "categories", "licenses"].into_iter().any(has) {
         return Ok(false);

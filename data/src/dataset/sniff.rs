@@ -1,7 +1,7 @@
 //! Finds image columns by their content, whatever they are called.
 
 use super::cells::Cell;
-use super::formats::{SAMPLED, Table};
+use super::formats::{SAMPLED, TableReader};
 use super::images::Loader;
 use super::kinds::{is_image, is_video};
 use super::name::quoted;
@@ -48,7 +48,7 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
 
 /// The columns that hold the images: none, one, or a numbered series.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct ImageColumns {
     pub columns: Vec<String>,
     /// How many of their sampled values are images that exist.
     pub existing: usize,
@@ -57,10 +57,10 @@ pub(super) struct Found {
 /// Looks for images among the `candidates`.
 pub(super) fn image_columns(
     path: &Path,
-    table: &dyn Table,
+    table: &dyn TableReader,
     candidates: &[&str],
     loader: &Loader,
-) -> Result<Found, DataError> {
+) -> Result<ImageColumns, DataError> {
     let mut samples = Vec::from_iter(candidates.iter().map(|name| (*name, 0, Vec::new())));
     table.scan(&Vec::from_iter(candidates.iter().map(|name| (*name, SAMPLED))), &mut |row| {
         let row = row.cells.unwrap_or_default();
@@ -87,5 +87,5 @@ pub(super) fn image_columns(
     }
     names.sort_by_key(|name| (name.len(), name.clone()));
     let existing = samples.iter().flat_map(|(.., signs)| signs).filter(|(sign, _)| *sign > Sign::Name).count();
-    Ok(Found { columns: names, existing })
+    Ok(ImageColumns { columns: names, existing })
 }

@@ -49,7 +49,7 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         let root = location.parent().unwrap_or(Path::new("")).to_path_buf();
         return Ok(Source { root, files: vec![Input { path: location, kind }], rest: None });
     }
-    let Walk { files, mut rest, .. } = Walk::of(&location, options.rules())?;
+    let Walk { files, mut rest, .. } = Walk::scan(&location, options.rules())?;
     let has_images = files.iter().any(|f| f.kind == Kind::Image);
     let mut readable = Vec::new();
     for file in files {
@@ -86,7 +86,7 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
         _ => None,
     };
     if let Some(hint) = rest.iter().find_map(hint) {
-        let what = FileCounts::of(dir, 0, &rest, &HashSet::new()).to_string();
+        let what = FileCounts::new(dir, 0, &rest, &HashSet::new()).to_string();
         return DataError::UnknownKind { path: dir.to_owned(), what, hint: hint.to_owned() };
     }
     let visible = rest.into_iter().filter(|(_, reason)| !matches!(reason, LeftOut::Hidden | LeftOut::System));

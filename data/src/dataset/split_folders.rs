@@ -17,7 +17,7 @@ struct Named<'a> {
 }
 
 impl<'a> Named<'a> {
-    fn of(folder: &'a str) -> Option<Self> {
+    fn parse(folder: &'a str) -> Option<Self> {
         let words = || folder.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
         let split = usual(words().find_map(split_word)?);
         let rest = words().filter(|word| split_word(word).is_none()).map(str::to_lowercase);
@@ -27,13 +27,13 @@ impl<'a> Named<'a> {
 
 /// Whether the folder would be a split if it stood alone.
 pub(super) fn is_named_like_a_split(folder: &str) -> bool {
-    Named::of(folder).is_some_and(|named| named.rest.is_empty())
+    Named::parse(folder).is_some_and(|named| named.rest.is_empty())
 }
 
 /// The splits among folders that lie side by side, and whether two of them confirm each other, as `seg_train` and
 /// `seg_test` do.
 pub(super) fn splits_among<'a>(siblings: &[&'a str]) -> (Vec<&'a str>, bool) {
-    let named = Vec::from_iter(siblings.iter().filter_map(|folder| Named::of(folder)));
+    let named = Vec::from_iter(siblings.iter().filter_map(|folder| Named::parse(folder)));
     let mut first = HashMap::new();
     let paired = named.iter().any(|one| *first.entry(&one.rest).or_insert(one.split) != one.split);
     let others = siblings.len() - named.len();

@@ -52,7 +52,7 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub fn of(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
+    pub fn scan(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
         let mut walk = Self::default();
         walk.enter(dir, DEPTH, rules).map_err(|e| DataError::io(dir, e))?;
         Ok(walk)

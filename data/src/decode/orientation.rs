@@ -13,27 +13,27 @@ const EXIF: &[u8] = b"Exif\0\0";
 const XMP_OF_JPEG: &[u8] = b"http://ns.adobe.com/xap/1.0/\0";
 
 /// The turn that a file asks for.
-pub(super) fn of_file(bytes: &[u8]) -> Orientation {
+pub(super) fn read(bytes: &[u8]) -> Orientation {
     let found = match bytes {
-        [0xff, 0xd8, ..] => of_jpeg(bytes),
-        _ if bytes.starts_with(png::SIGNATURE) => of_png(bytes),
-        _ if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") => of_webp(bytes),
-        _ => Found::default(),
+        [0xff, 0xd8, ..] => find_in_jpeg(bytes),
+        _ if bytes.starts_with(png::SIGNATURE) => find_in_png(bytes),
+        _ if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") => find_in_webp(bytes),
+        _ => Metadata::default(),
     };
-    let declared = found.exif.as_deref().and_then(of_exif).or_else(|| found.xmp.as_deref().and_then(of_xmp));
+    let declared = found.exif.as_deref().and_then(parse_exif).or_else(|| found.xmp.as_deref().and_then(parse_xmp));
     declared.and_then(Orientation::from_exif).unwrap_or(Orientation::NoTransforms)
 }
 
 /// The metadata blocks of a file that may contain its orientation.
 #[derive(Default)]
-struct Found<'a> {
+struct Metadata<'a> {
     exif: Option<Cow<'a, [u8]>>,
     xmp: Option<Cow<'a, [u8]>>,
 }
 
 /// Segments before the first scan.
-fn of_jpeg(bytes: &[u8]) -> Found<'_> {
-    let mut found = Found::default();
+fn find_in_jpeg(bytes: &[u8]) -> Metadata<'_> {
+    let mut found = Metadata::default();
     let mut at = 2;
     while let Some(&[0xff, marker]) = bytes.get(at..at + 2) {
         if marker == 0xff {
@@ -54,8 +54,8 @@ fn of_jpeg(bytes: &[u8]) -> Found<'_> {
     found
 }
 
-fn of_png(bytes: &[u8]) -> Found<'_> {
-    let mut found = Found::default();
+fn find_in_png(bytes: &[u8]) -> Metadata<'_> {
+    let mut found = Metadata::default();
     let mut profile = None;
     for chunk in png::chunks(bytes) {
         let data = bytes.get(chunk.data).unwrap_or_default();
@@ -97,8 +97,8 @@ fn hex(profile: &[u8]) -> Option<Vec<u8>> {
         .filter(|d: &Vec<u8>| !d.is_empty())
 }
 
-fn of_webp(bytes: &[u8]) -> Found<'_> {
-    let mut found = Found::default();
+fn find_in_webp(bytes: &[u8]) -> Metadata<'_> {
+    let mut found = Metadata::default();
     let mut at = 12;
     while let Some(&[a, b, c, d, e, f, g, h]) = bytes.get(at..at + 8) {
         let length = u32::from_le_bytes([e, f, g, h]) as usize;
@@ -114,7 +114,7 @@ fn of_webp(bytes: &[u8]) -> Found<'_> {
 }
 
 /// `tiff:Orientation="6"` or `<tiff:Orientation>6<`.
-fn of_xmp(packet: &[u8]) -> Option<u8> {
+fn parse_xmp(packet: &[u8]) -> Option<u8> {
     const NAME: &[u8] = b"tiff:Orientation";
     let occurrences = packet.windows(NAME.len()).enumerate().filter(|(_, w)| *w == NAME);
     occurrences.filter_map(|(at, _)| packet.get(at + NAME.len()..)).find_map(|rest| {
@@ -124,7 +124,7 @@ fn of_xmp(packet: &[u8]) -> Option<u8> {
 }
 
 /// The value of the tag, 0 if it stands there as something that is no number; `None` if it does not stand there.
-fn of_exif(block: &[u8]) -> Option<u8> {
+fn parse_exif(block: &[u8]) -> Option<u8> {
     let tiff = Tiff::new(block.strip_prefix(EXIF).unwrap_or(block))?;
     let directory = tiff.number(4, 4)?;
     let entries = tiff.number(directory, 2)?;

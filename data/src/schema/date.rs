@@ -27,20 +27,20 @@ pub(super) enum Order {
 }
 
 #[derive(Clone, Copy)]
-enum Part {
+enum DatePart {
     Number { value: u32, digits: usize },
     Month(u32),
 }
 
 /// The three parts of a date as they are written.
-pub(super) struct Written {
-    parts: [Part; 3],
+pub(super) struct WrittenDate {
+    parts: [DatePart; 3],
     /// Whether it is written as ISO 8601 has it, which says nothing about the dates around it.
     is_iso: bool,
 }
 
 /// The date in the text, if there is exactly one. Words and a time of day around it do no harm.
-pub(super) fn find_date(text: &str) -> Option<Written> {
+pub(super) fn find_date(text: &str) -> Option<WrittenDate> {
     let text = to_ascii(text).to_lowercase();
     let runs = split_runs(&text);
     let mut parts = Vec::new();
@@ -51,23 +51,25 @@ pub(super) fn find_date(text: &str) -> Option<Written> {
         let precedes_colon = runs.get(at + 1) == Some(&":") && is_number(Some(at + 2));
         match run.parse::<u32>() {
             Ok(_) if follows_colon || precedes_colon => {}
-            Ok(value) => parts.push(Part::Number { value, digits: run.len() }),
-            Err(_) => parts.extend(find_month(run).map(Part::Month)),
+            Ok(value) => parts.push(DatePart::Number { value, digits: run.len() }),
+            Err(_) => parts.extend(find_month(run).map(DatePart::Month)),
         }
     }
-    let number = |value: u32, digits| Part::Number { value, digits };
+    let number = |value: u32, digits| DatePart::Number { value, digits };
     let parts = match parts[..] {
         [a, b, c] => [a, b, c],
-        [Part::Number { value, digits: 8 }] if (1900..2100).contains(&(value / 10_000)) && value / 100 % 100 <= 12 => {
+        [DatePart::Number { value, digits: 8 }]
+            if (1900..2100).contains(&(value / 10_000)) && value / 100 % 100 <= 12 =>
+        {
             [number(value / 10_000, 4), number(value / 100 % 100, 2), number(value % 100, 2)]
         }
-        [Part::Number { value, digits: 8 }] => {
+        [DatePart::Number { value, digits: 8 }] => {
             [number(value / 1_000_000, 2), number(value / 10_000 % 100, 2), number(value % 10_000, 4)]
         }
         _ => return None,
     };
-    let is_iso = matches!(parts[0], Part::Number { digits: 4, .. }) && !text.contains(['/', '.', '年']);
-    Some(Written { parts, is_iso })
+    let is_iso = matches!(parts[0], DatePart::Number { digits: 4, .. }) && !text.contains(['/', '.', '年']);
+    Some(WrittenDate { parts, is_iso })
 }
 
 /// Splits a text into runs of digits, runs of letters and single other characters.
@@ -89,7 +91,7 @@ fn find_month(word: &str) -> Option<u32> {
     Some(index as u32 + 1)
 }
 
-impl Written {
+impl WrittenDate {
     /// The date in ISO form, if the parts make one in this order.
     pub fn read(&self, order: Order) -> Option<String> {
         let [a, b, c] = self.parts;
@@ -99,17 +101,17 @@ impl Written {
             Order::YearMonthDay => [a, b, c],
         };
         let year = match year {
-            Part::Number { value: value @ 1000..=2999, digits: 4 } => value,
-            Part::Number { value, digits: 2 } => value + if value <= LAST_SHORT_YEAR { 2000 } else { 1900 },
+            DatePart::Number { value: value @ 1000..=2999, digits: 4 } => value,
+            DatePart::Number { value, digits: 2 } => value + if value <= LAST_SHORT_YEAR { 2000 } else { 1900 },
             _ => return None,
         };
-        let has_named_month = self.parts.iter().any(|part| matches!(part, Part::Month(_)));
+        let has_named_month = self.parts.iter().any(|part| matches!(part, DatePart::Month(_)));
         let month = match month {
-            Part::Month(month) => month,
-            Part::Number { value: value @ 1..=12, digits: 1..=2 } if !has_named_month => value,
-            Part::Number { .. } => return None,
+            DatePart::Month(month) => month,
+            DatePart::Number { value: value @ 1..=12, digits: 1..=2 } if !has_named_month => value,
+            DatePart::Number { .. } => return None,
         };
-        let Part::Number { value: day, digits: 1..=2 } = day else { return None };
+        let DatePart::Number { value: day, digits: 1..=2 } = day else { return None };
         (1..=count_days(year, month)).contains(&day).then(|| format!("{year}-{month:02}-{day:02}"))
     }
 
@@ -125,7 +127,7 @@ impl Written {
 
     /// The order that it shows its column to have, if any.
     pub fn shown_order(&self) -> Option<Order> {
-        let is_numeric = self.parts.iter().all(|part| matches!(part, Part::Number { .. }));
+        let is_numeric = self.parts.iter().all(|part| matches!(part, DatePart::Number { .. }));
         match self.possible_orders()[..] {
             [only] if is_numeric && !self.is_iso => Some(only),
             _ => None,
@@ -135,7 +137,7 @@ impl Written {
     /// Its first and last number, if either could be a year of two digits.
     pub fn short_ends(&self) -> Option<[u32; 2]> {
         match self.parts {
-            [Part::Number { value: first, digits: 2 }, _, Part::Number { value: last, digits: 2 }] => {
+            [DatePart::Number { value: first, digits: 2 }, _, DatePart::Number { value: last, digits: 2 }] => {
                 Some([first, last])
             }
             _ => None,

@@ -29,21 +29,21 @@ const MULTIPLIERS: [&str; 10] = ["k", "mio", "mn", "bn", "hundred", "thousand", 
 const SPACERS: [char; 5] = [' ', '\'', '’', '\u{a0}', '\u{202f}'];
 
 /// A number as it is written.
-pub(super) struct Written {
+pub(super) struct WrittenNumber {
     is_negative: bool,
     /// Digits, points and commas.
     digits: String,
 }
 
 /// The number in the text, if there is exactly one.
-pub(super) fn find_number(text: &str) -> Option<Written> {
+pub(super) fn find_number(text: &str) -> Option<WrittenNumber> {
     let text = to_ascii(text);
     let text = text.trim().trim_end_matches('.');
     if let Some(value) = WORDS.iter().position(|word| text.eq_ignore_ascii_case(word)) {
-        return Some(Written { is_negative: false, digits: value.to_string() });
+        return Some(WrittenNumber { is_negative: false, digits: value.to_string() });
     }
     if let Some(value) = text.parse::<f64>().ok().filter(|value| value.is_finite() && text.contains(['e', 'E'])) {
-        return Some(Written { is_negative: value < 0.0, digits: disambiguate(value.abs().to_string()) });
+        return Some(WrittenNumber { is_negative: value < 0.0, digits: disambiguate(value.abs().to_string()) });
     }
     let start = text.find(|c: char| c.is_ascii_digit())?;
     let end = text.rfind(|c: char| c.is_ascii_digit())? + 1;
@@ -61,7 +61,7 @@ pub(super) fn find_number(text: &str) -> Option<Written> {
     let currency = before.trim_end_matches(|c: char| c.is_uppercase() || "$€£¥₹.".contains(c));
     let has_minus = currency.strip_suffix(['-', '−']).is_some_and(|rest| !rest.ends_with(char::is_lowercase));
     let is_negative = has_minus || before.trim_end() == "-" || after == "-" || currency == "(" && after == ")";
-    Some(Written { is_negative, digits })
+    Some(WrittenNumber { is_negative, digits })
 }
 
 /// Replaces the full-width digits and marks of Chinese and Japanese text.
@@ -81,7 +81,7 @@ fn join_groups(text: &str) -> Option<String> {
     (is_grouped && digits.chars().all(|c| c.is_ascii_digit() || c == '.' || c == ',')).then_some(digits)
 }
 
-impl Written {
+impl WrittenNumber {
     /// Its canonical text if `decimal` is the decimal mark; `None` if it cannot be written so.
     pub fn read(&self, decimal: char) -> Option<String> {
         let thousands = if decimal == '.' { ',' } else { '.' };

@@ -15,7 +15,7 @@ const DEEPEST: usize = 16;
 const RESERVED: [&str; 7] = ["row", "id", "image", "question", "source", "error", "image_hash"];
 const FLATTEN: &str = "only flat schemas are read, so give each of its parts a field of its own";
 
-type Object = Map<String, Value>;
+type Keywords = Map<String, Value>;
 
 impl Schema {
     /// # Errors
@@ -88,7 +88,7 @@ fn read_field(name: &str, property: &Value, root: &Value) -> Result<SchemaField,
 }
 
 /// A schema with its reference filled in. Its own keys win over those of the definition.
-fn resolve(schema: &Value, root: &Value, depth: usize) -> Result<Object, String> {
+fn resolve(schema: &Value, root: &Value, depth: usize) -> Result<Keywords, String> {
     let mut own = schema.as_object().cloned().ok_or("is no JSON Schema; give an object with a `type`")?;
     let target = match (own.shift_remove("$ref"), own.shift_remove("allOf")) {
         (Some(reference), _) => {
@@ -112,16 +112,16 @@ fn resolve(schema: &Value, root: &Value, depth: usize) -> Result<Object, String>
 }
 
 /// The schema without its alternative null, and whether it had one.
-fn split_null(mut property: Object, root: &Value) -> Result<(Object, bool), String> {
+fn split_null(mut property: Keywords, root: &Value) -> Result<(Keywords, bool), String> {
     let mut is_nullable = property.get("nullable") == Some(&Value::Bool(true));
     let mut variants = Vec::new();
     if let Some(Value::Array(listed)) = property.shift_remove("anyOf").or_else(|| property.shift_remove("oneOf")) {
         variants = listed.iter().map(|variant| resolve(variant, root, 0)).collect::<Result<_, _>>()?;
     } else if let Some(Value::Array(types)) = property.get("type").cloned() {
         property.shift_remove("type");
-        variants = types.into_iter().map(|name| Object::from_iter([("type".to_owned(), name)])).collect();
+        variants = types.into_iter().map(|name| Keywords::from_iter([("type".to_owned(), name)])).collect();
     }
-    let has_type = |variant: &Object, name: &str| variant.get("type").is_some_and(|own| own == name);
+    let has_type = |variant: &Keywords, name: &str| variant.get("type").is_some_and(|own| own == name);
     is_nullable |= variants.iter().any(|variant| has_type(variant, "null"));
     variants.retain(|variant| !has_type(variant, "null"));
     // Pydantic writes a Decimal as a number or a string, and `int | float` is a number too.
@@ -140,7 +140,7 @@ fn split_null(mut property: Object, root: &Value) -> Result<(Object, bool), Stri
     Ok((merged, is_nullable))
 }
 
-fn read_kind(property: &Object, root: &Value) -> Result<FieldKind, String> {
+fn read_kind(property: &Keywords, root: &Value) -> Result<FieldKind, String> {
     let text_of = |key: &str| property.get(key).and_then(Value::as_str);
     if property.contains_key("const") {
         return Err("has only one value, so there is nothing to ask; remove it".into());
@@ -161,7 +161,7 @@ fn read_kind(property: &Object, root: &Value) -> Result<FieldKind, String> {
     }
 }
 
-fn read_tags(property: &Object, root: &Value) -> Result<FieldKind, String> {
+fn read_tags(property: &Keywords, root: &Value) -> Result<FieldKind, String> {
     let items = property.get("items").map(|items| resolve(items, root, 0)).transpose()?.unwrap_or_default();
     if items.contains_key("properties") || items.get("type").is_some_and(|name| name == "object") {
         return Err(format!("is a list of objects; {FLATTEN}"));

@@ -1,14 +1,14 @@
 //! `\boxed{…}` and `\fbox{…}`.
 
 /// A boxed answer, and the byte offset at which its last box ends.
-pub(super) struct Found {
+pub(super) struct BoxedAnswer {
     pub answer: String,
     pub end: usize,
 }
 
 /// Byte offsets of a box: its command starts at `command`, its content is `start..stop`, and it ends at `end`.
 #[derive(Debug, Clone, Copy)]
-struct Span {
+struct BoxSpan {
     command: usize,
     start: usize,
     stop: usize,
@@ -19,10 +19,10 @@ struct Span {
 const MOST_JOINED: usize = 12;
 
 /// Returns the content of the last non-empty box. Consecutive boxes that form a list are joined into one answer.
-pub(super) fn last(text: &str) -> Option<Found> {
+pub(super) fn last(text: &str) -> Option<BoxedAnswer> {
     let spans = spans(text);
-    let content = |s: &Span| text.get(s.start..s.stop).map(str::trim).filter(|c| !c.is_empty() && *c != "...");
-    let mut used: Vec<Span> = Vec::new();
+    let content = |s: &BoxSpan| text.get(s.start..s.stop).map(str::trim).filter(|c| !c.is_empty() && *c != "...");
+    let mut used: Vec<BoxSpan> = Vec::new();
     for s in spans.iter().rev() {
         if content(s).is_none() {
             continue;
@@ -40,7 +40,7 @@ pub(super) fn last(text: &str) -> Option<Found> {
     let last = used.first()?;
     let mut parts: Vec<&str> = used.iter().rev().filter_map(content).collect();
     parts.dedup();
-    Some(Found { answer: parts.join(", "), end: last.end })
+    Some(BoxedAnswer { answer: parts.join(", "), end: last.end })
 }
 
 /// Whether `between` separates list entries: a comma or "and"/"or", optionally with dollar signs and a `name =`.
@@ -64,10 +64,10 @@ fn is_list_mark(between: &str) -> bool {
 
 /// Returns all closed boxes, sorted by start.
 /// Makes one pass with a stack of open braces, in which a box's entry holds its start offsets.
-fn spans(text: &str) -> Vec<Span> {
+fn spans(text: &str) -> Vec<BoxSpan> {
     let bytes = text.as_bytes();
     let mut open: Vec<Option<(usize, usize)>> = Vec::new();
-    let mut out: Vec<Span> = Vec::new();
+    let mut out: Vec<BoxSpan> = Vec::new();
     let mut i = 0;
     while i < bytes.len() {
         match bytes[i] {
@@ -83,7 +83,7 @@ fn spans(text: &str) -> Vec<Span> {
                     let start = i + len;
                     let stop = start + bare_content(&bytes[start..]);
                     if stop > start {
-                        out.push(Span { command: i, start, stop, end: stop });
+                        out.push(BoxSpan { command: i, start, stop, end: stop });
                     }
                 }
                 None if matches!(bytes.get(i + 1), Some(b'{' | b'}')) => i += 1,
@@ -92,7 +92,7 @@ fn spans(text: &str) -> Vec<Span> {
             b'{' => open.push(None),
             b'}' => {
                 if let Some(Some((command, start))) = open.pop() {
-                    out.push(Span { command, start, stop: i, end: i + 1 });
+                    out.push(BoxSpan { command, start, stop: i, end: i + 1 });
                 }
             }
             _ => {}

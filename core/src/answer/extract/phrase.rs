@@ -4,7 +4,7 @@ use crate::answer::pattern::pattern;
 use crate::rules::VoteRules;
 
 /// An answer, and the byte offset of the phrase that introduces it.
-pub(super) struct Found {
+pub(super) struct StatedAnswer {
     pub answer: String,
     pub at: usize,
 }
@@ -66,7 +66,7 @@ const ENDS: &[&str] = &[
 const MOST_TRIED: usize = 8;
 
 /// Finds the answer that a phrase introduces, using the given version of the rules.
-pub(super) fn find(text: &str, rules: VoteRules) -> Option<Found> {
+pub(super) fn find(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
     let marked = after_mark(text, rules);
     if !rules.finds_unmarked_answers {
         return marked;
@@ -75,7 +75,7 @@ pub(super) fn find(text: &str, rules: VoteRules) -> Option<Found> {
 }
 
 /// The value of `"answer"` in JSON, or what follows the heading 【答案】.
-fn field(text: &str, rules: VoteRules) -> Option<Found> {
+fn field(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
     let name = pattern!(r#"(?i:"(?:final[_ ])?answer")\s*:|【(?:正确|参考)?答案】"#).find_iter(text).last()?;
     let after = &text[name.end()..];
     let answer = match name.as_str().ends_with(':') {
@@ -86,22 +86,22 @@ fn field(text: &str, rules: VoteRules) -> Option<Found> {
             other => other.to_string(),
         },
     };
-    Some(Found { answer, at: name.start() })
+    Some(StatedAnswer { answer, at: name.start() })
 }
 
 /// Matches "Option B is correct", unless the text also calls another option correct.
-fn named_option(text: &str) -> Option<Found> {
+fn named_option(text: &str) -> Option<StatedAnswer> {
     let sentence = pattern!(
         r"(?m)(?:^|[.:。，] ?|[a-z], |(?i:so|thus|therefore|hence) )\**(?i:option |choice |选项)?[*(]*([A-J])[*)]*(?: is (?:correct|right\.|the (?:(?:correct|right|best) (?:answer|option|choice|one)|answer))|(?:选项)?正确)"
     );
     let mut all = sentence.captures_iter(text).filter_map(|found| found.get(1));
     let first = all.next()?;
     // Offset 0 gives any box priority over this answer.
-    all.all(|other| other.as_str() == first.as_str()).then(|| Found { answer: first.as_str().to_owned(), at: 0 })
+    all.all(|other| other.as_str() == first.as_str()).then(|| StatedAnswer { answer: first.as_str().to_owned(), at: 0 })
 }
 
 /// Returns the answer after the last phrase that is followed by one.
-fn after_mark(text: &str, rules: VoteRules) -> Option<Found> {
+fn after_mark(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
     for mark in MARKS {
@@ -111,7 +111,7 @@ fn after_mark(text: &str, rules: VoteRules) -> Option<Found> {
     marks.dedup_by_key(|(end, _)| *end);
     marks.iter().take(MOST_TRIED).find_map(|(end, start)| {
         let answer = announced(text.get(*end..)?, rules)?;
-        Some(Found { answer: answer.to_owned(), at: *start })
+        Some(StatedAnswer { answer: answer.to_owned(), at: *start })
     })
 }
 

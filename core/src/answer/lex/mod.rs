@@ -5,7 +5,7 @@ mod tables;
 mod token;
 
 use tables::{DROPPED, SPACE, STYLE, TEXT, sign};
-pub(super) use token::{Kind, Token};
+pub(super) use token::{Token, TokenKind};
 
 /// Whether the last tokens are `\circ`, `\degree` or `{\circ}`.
 pub(super) fn ends_in_degree(tokens: &[Token]) -> bool {
@@ -54,9 +54,9 @@ impl Lexer {
         self.chars.get(self.at + ahead).copied()
     }
 
-    fn push(&mut self, kind: Kind, text: bool) {
-        self.bracketed |= matches!(kind, Kind::Sym('(' | '['));
-        self.bracketed |= matches!(&kind, Kind::Cmd(c) if c == "{");
+    fn push(&mut self, kind: TokenKind, text: bool) {
+        self.bracketed |= matches!(kind, TokenKind::Sym('(' | '['));
+        self.bracketed |= matches!(&kind, TokenKind::Cmd(c) if c == "{");
         self.out.push(Token { kind, space: std::mem::take(&mut self.space), text });
     }
 
@@ -72,13 +72,13 @@ impl Lexer {
                     self.at += 1;
                     open.push((text || text_next, !text_next));
                     if !text_next {
-                        self.push(Kind::Sym('{'), text);
+                        self.push(TokenKind::Sym('{'), text);
                     }
                 }
                 '}' => {
                     self.at += 1;
                     if let Some((text, true)) = open.pop() {
-                        self.push(Kind::Sym('}'), text);
+                        self.push(TokenKind::Sym('}'), text);
                     }
                 }
                 '$' => self.at += 1,
@@ -104,7 +104,7 @@ impl Lexer {
                         self.word(text);
                     } else {
                         self.at += 1;
-                        self.push(Kind::Sym(c), text);
+                        self.push(TokenKind::Sym(c), text);
                     }
                 }
             }
@@ -112,7 +112,7 @@ impl Lexer {
         }
         while let Some((text, shown)) = open.pop() {
             if shown {
-                self.push(Kind::Sym('}'), text);
+                self.push(TokenKind::Sym('}'), text);
             }
         }
     }
@@ -145,21 +145,21 @@ impl Lexer {
             n if SPACE.contains(&n) => self.space = true,
             n if DROPPED.contains(&n) => self.skip_group(),
             "mathrm" | "operatorname" => return self.roman(),
-            "%" => self.push(Kind::Sym('%'), text),
-            "dfrac" | "tfrac" | "cfrac" => self.push(Kind::Cmd("frac".into()), text),
-            "dbinom" | "tbinom" => self.push(Kind::Cmd("binom".into()), text),
-            "leq" | "leqslant" => self.push(Kind::Cmd("le".into()), text),
-            "geq" | "geqslant" => self.push(Kind::Cmd("ge".into()), text),
-            "neq" => self.push(Kind::Cmd("ne".into()), text),
-            "lt" => self.push(Kind::Sym('<'), text),
-            "gt" => self.push(Kind::Sym('>'), text),
-            "varnothing" => self.push(Kind::Cmd("emptyset".into()), text),
-            "lbrace" => self.push(Kind::Cmd("{".into()), text),
-            "rbrace" => self.push(Kind::Cmd("}".into()), text),
-            "lvert" | "rvert" | "vert" | "mid" => self.push(Kind::Sym('|'), text),
-            "ast" => self.push(Kind::Sym('*'), text),
-            "colon" => self.push(Kind::Sym(':'), text),
-            _ => self.push(Kind::Cmd(name), text),
+            "%" => self.push(TokenKind::Sym('%'), text),
+            "dfrac" | "tfrac" | "cfrac" => self.push(TokenKind::Cmd("frac".into()), text),
+            "dbinom" | "tbinom" => self.push(TokenKind::Cmd("binom".into()), text),
+            "leq" | "leqslant" => self.push(TokenKind::Cmd("le".into()), text),
+            "geq" | "geqslant" => self.push(TokenKind::Cmd("ge".into()), text),
+            "neq" => self.push(TokenKind::Cmd("ne".into()), text),
+            "lt" => self.push(TokenKind::Sym('<'), text),
+            "gt" => self.push(TokenKind::Sym('>'), text),
+            "varnothing" => self.push(TokenKind::Cmd("emptyset".into()), text),
+            "lbrace" => self.push(TokenKind::Cmd("{".into()), text),
+            "rbrace" => self.push(TokenKind::Cmd("}".into()), text),
+            "lvert" | "rvert" | "vert" | "mid" => self.push(TokenKind::Sym('|'), text),
+            "ast" => self.push(TokenKind::Sym('*'), text),
+            "colon" => self.push(TokenKind::Sym(':'), text),
+            _ => self.push(TokenKind::Cmd(name), text),
         }
         false
     }
@@ -172,7 +172,7 @@ impl Lexer {
             .skip_while(|c| matches!(**c, '{' | '~') || c.is_whitespace());
         let letters: String = letters.take_while(|c| c.is_ascii_alphabetic()).collect();
         // `5\mathrm{N}` is five newtons; `\mathrm{e}` and `\mathrm{d}x` are letters.
-        let after_number = matches!(self.out.last(), Some(Token { kind: Kind::Num(_) | Kind::Sym('}'), .. }));
+        let after_number = matches!(self.out.last(), Some(Token { kind: TokenKind::Num(_) | TokenKind::Sym('}'), .. }));
         let units = if after_number { "mgshlLNVAWJKCT" } else { "" };
         // Temperature scales and compass directions.
         let of_degrees = if ends_in_degree(&self.out) { "CFNSEW" } else { "" };
@@ -194,7 +194,7 @@ impl Lexer {
             self.at += 1;
         }
         let word: String = self.chars[start..self.at].iter().collect();
-        self.push(Kind::Word(word), text);
+        self.push(TokenKind::Word(word), text);
     }
 }
 
@@ -203,14 +203,14 @@ pub(super) fn plain(tokens: &[Token]) -> String {
     let mut out = String::new();
     for t in tokens {
         match &t.kind {
-            Kind::Num(s) => out.push_str(s),
-            Kind::Word(s) => out.extend(s.chars().flat_map(char::to_lowercase)),
-            Kind::Cmd(s) => {
+            TokenKind::Num(s) => out.push_str(s),
+            TokenKind::Word(s) => out.extend(s.chars().flat_map(char::to_lowercase)),
+            TokenKind::Cmd(s) => {
                 out.push('\\');
                 out.push_str(s);
             }
-            Kind::Sym('{' | '}') => {}
-            Kind::Sym(c) => out.push(*c),
+            TokenKind::Sym('{' | '}') => {}
+            TokenKind::Sym(c) => out.push(*c),
         }
     }
     out

@@ -1,6 +1,6 @@
 //! Number literals: digits with a decimal point, an exponent and thousands separators.
 
-use super::{Kind, Lexer};
+use super::{Lexer, TokenKind};
 
 impl Lexer {
     pub(super) fn number(&mut self, text: bool) {
@@ -27,7 +27,7 @@ impl Lexer {
             self.at += 1 + sign;
             self.digits(&mut n);
         }
-        self.push(Kind::Num(n), text);
+        self.push(TokenKind::Num(n), text);
     }
 
     fn digits(&mut self, into: &mut String) {

@@ -1,6 +1,6 @@
 //! LaTeX commands grouped by how the lexer treats them, and non-ASCII symbols.
 
-use super::token::Kind;
+use super::token::TokenKind;
 
 /// Commands that only affect style and are ignored.
 pub(super) const STYLE: &[&str] = &[
@@ -54,10 +54,10 @@ pub(super) const SPACE: &[&str] =
     &[",", ";", ":", " ", "quad", "qquad", "thinspace", "enspace", "newline", "\n", "\t", ">"];
 
 /// Maps a supported non-ASCII symbol to the equivalent command or character.
-pub(super) fn sign(c: char) -> Option<Kind> {
-    let cmd = |s: &str| Some(Kind::Cmd(s.to_owned()));
+pub(super) fn sign(c: char) -> Option<TokenKind> {
+    let cmd = |s: &str| Some(TokenKind::Cmd(s.to_owned()));
     match c {
-        '−' => Some(Kind::Sym('-')),
+        '−' => Some(TokenKind::Sym('-')),
         '×' => cmd("times"),
         '÷' => cmd("div"),
         'π' => cmd("pi"),

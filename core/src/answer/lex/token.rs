@@ -2,7 +2,7 @@
 
 /// One token.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::answer) enum Kind {
+pub(in crate::answer) enum TokenKind {
     /// A number literal: digits, decimal point and exponent, with thousands separators removed.
     Num(String),
     /// A run of letters.
@@ -15,7 +15,7 @@ pub(in crate::answer) enum Kind {
 /// A token with its context.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) struct Token {
-    pub kind: Kind,
+    pub kind: TokenKind,
     /// Whether whitespace precedes the token.
     pub space: bool,
     /// Whether the token is inside `\text{…}` or a similar command.
@@ -24,14 +24,14 @@ pub(in crate::answer) struct Token {
 
 impl Token {
     pub fn is(&self, c: char) -> bool {
-        self.kind == Kind::Sym(c)
+        self.kind == TokenKind::Sym(c)
     }
 
     pub fn cmd(&self) -> Option<&str> {
-        if let Kind::Cmd(c) = &self.kind { Some(c) } else { None }
+        if let TokenKind::Cmd(c) = &self.kind { Some(c) } else { None }
     }
 
     pub fn word(&self) -> Option<&str> {
-        if let Kind::Word(w) = &self.kind { Some(w) } else { None }
+        if let TokenKind::Word(w) = &self.kind { Some(w) } else { None }
     }
 }

@@ -1,6 +1,6 @@
 //! Identifiers: which words are functions, which commands are letters, and when a run of letters is a product.
 
-use super::super::lex::{Kind, Token};
+use super::super::lex::{Token, TokenKind};
 
 /// Functions of one argument.
 const FUNCTIONS: &[&str] = &[
@@ -86,23 +86,24 @@ pub(super) fn letters_apart(tokens: &[Token], wide: bool) -> Option<Vec<Token>> 
             out.push(t.clone());
         } else {
             for (k, c) in w.chars().enumerate() {
-                out.push(Token { kind: Kind::Word(c.to_string()), space: k == 0 && t.space, text: t.text });
+                out.push(Token { kind: TokenKind::Word(c.to_string()), space: k == 0 && t.space, text: t.text });
             }
         }
-        let glued = |t: &&Token| matches!(&t.kind, Kind::Num(n) if !t.space && n.bytes().all(|b| b.is_ascii_digit()));
+        let glued =
+            |t: &&Token| matches!(&t.kind, TokenKind::Num(n) if !t.space && n.bytes().all(|b| b.is_ascii_digit()));
         if let Some(digits) = tokens.get(i).filter(glued)
             && !matches!(w, "sqrt" | "pi")
         {
             i += 1;
             match (named, out.last_mut()) {
                 // The public graders treat `x1` and `x_1` as different.
-                (false, Some(Token { kind: Kind::Word(w), .. })) if !wide => {
-                    if let Kind::Num(n) = &digits.kind {
+                (false, Some(Token { kind: TokenKind::Word(w), .. })) if !wide => {
+                    if let TokenKind::Num(n) = &digits.kind {
                         w.push_str(n);
                     }
                 }
                 (false, _) => {
-                    out.push(Token { kind: Kind::Sym('_'), space: false, text: false });
+                    out.push(Token { kind: TokenKind::Sym('_'), space: false, text: false });
                     out.push(digits.clone());
                 }
                 // `sin2x` is the sine of 2x.

@@ -6,7 +6,7 @@ mod number;
 mod primary;
 
 use super::expr::Expr;
-use super::lex::{Kind, Token};
+use super::lex::{Token, TokenKind};
 use super::work::Budget;
 pub(super) use letters::{is_function, is_greek};
 
@@ -119,16 +119,18 @@ impl Parser {
     fn starts_factor(&self) -> bool {
         let Some(t) = self.peek() else { return false };
         match &t.kind {
-            Kind::Num(_) => {
+            TokenKind::Num(_) => {
                 self.at > 0 && {
                     let before = &self.tokens[self.at - 1];
                     before.is(')') || before.is('}') || before.cmd() == Some("pi")
                 }
             }
-            Kind::Word(w) => t.is_letter() || is_function(w) || matches!(w.as_str(), "sqrt" | "pi") || !t.space,
-            Kind::Cmd(c) => matches!(c.as_str(), "frac" | "sqrt" | "pi" | "binom") || is_function(c) || is_greek(c),
-            Kind::Sym('|') => !self.in_absolute,
-            Kind::Sym(c) => matches!(c, '(' | '[' | '{'),
+            TokenKind::Word(w) => t.is_letter() || is_function(w) || matches!(w.as_str(), "sqrt" | "pi") || !t.space,
+            TokenKind::Cmd(c) => {
+                matches!(c.as_str(), "frac" | "sqrt" | "pi" | "binom") || is_function(c) || is_greek(c)
+            }
+            TokenKind::Sym('|') => !self.in_absolute,
+            TokenKind::Sym(c) => matches!(c, '(' | '[' | '{'),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Literals: plain numbers, mixed numbers, repeating decimals.
 
 use super::super::expr::{Expr, number};
-use super::super::lex::{Kind, Token};
+use super::super::lex::{Token, TokenKind};
 use super::Parser;
 
 impl Parser {
@@ -45,7 +45,7 @@ impl Parser {
     }
 
     fn digits(&mut self) -> Option<String> {
-        let Some(Token { kind: Kind::Num(n), .. }) = self.peek() else { return None };
+        let Some(Token { kind: TokenKind::Num(n), .. }) = self.peek() else { return None };
         let n = n.clone();
         self.at += 1;
         n.bytes().all(|b| b.is_ascii_digit()).then_some(n)
@@ -57,7 +57,7 @@ impl Parser {
         let mut period = self.digits_of_command()?;
         if dots {
             let start = self.at;
-            let is_number = matches!(self.peek(), Some(Token { kind: Kind::Num(_), .. }));
+            let is_number = matches!(self.peek(), Some(Token { kind: TokenKind::Num(_), .. }));
             let middle = if is_number { self.digits() } else { Some(String::new()) };
             if self.cmd() == Some("dot") {
                 period.push_str(&middle?);
@@ -89,7 +89,7 @@ impl Parser {
     /// Parses the fraction of a mixed number, ` 1/4` after a space or `\frac{1}{4}`.
     /// It must have only digits and be below 1.
     fn proper_fraction(&mut self) -> Option<Expr> {
-        let slash = matches!(self.peek(), Some(Token { kind: Kind::Num(_), space: true, .. }));
+        let slash = matches!(self.peek(), Some(Token { kind: TokenKind::Num(_), space: true, .. }));
         let (n, d) = if slash {
             let n = self.digits()?;
             self.eat('/').then_some(())?;
@@ -119,7 +119,7 @@ impl Parser {
 
     /// `\frac12` takes one digit at a time.
     pub(super) fn first_digit(&mut self) -> Option<String> {
-        let Some(Token { kind: Kind::Num(n), .. }) = self.tokens.get_mut(self.at) else { return None };
+        let Some(Token { kind: TokenKind::Num(n), .. }) = self.tokens.get_mut(self.at) else { return None };
         if n.len() == 1 || !n.bytes().all(|b| b.is_ascii_digit()) {
             return self.digits();
         }

@@ -1,7 +1,7 @@
 //! Primary expressions: numbers, variables, functions, roots and brackets.
 
 use super::super::expr::{Expr, number};
-use super::super::lex::{Kind, Token};
+use super::super::lex::{Token, TokenKind};
 use super::Parser;
 use super::letters::{is_function, is_greek};
 
@@ -14,11 +14,11 @@ impl Parser {
         })
     }
 
-    fn primary_of(&mut self, kind: Kind) -> Option<Expr> {
+    fn primary_of(&mut self, kind: TokenKind) -> Option<Expr> {
         match kind {
-            Kind::Num(n) => self.after_number(&n),
-            Kind::Word(w) => self.named(&w),
-            Kind::Cmd(c) => match c.as_str() {
+            TokenKind::Num(n) => self.after_number(&n),
+            TokenKind::Word(w) => self.named(&w),
+            TokenKind::Cmd(c) => match c.as_str() {
                 "frac" => Some(Expr::quotient(self.argument()?, self.argument()?)),
                 "binom" => Some(Expr::Binomial(self.argument()?.into(), self.argument()?.into())),
                 "sqrt" => self.root(),
@@ -27,11 +27,11 @@ impl Parser {
                 c if is_greek(c) => self.variable(c),
                 _ => None,
             },
-            Kind::Sym('(') => self.closed(')'),
-            Kind::Sym('[') => self.closed(']'),
-            Kind::Sym('{') => self.closed('}'),
-            Kind::Sym('|') => self.absolute(),
-            Kind::Sym(_) => None,
+            TokenKind::Sym('(') => self.closed(')'),
+            TokenKind::Sym('[') => self.closed(']'),
+            TokenKind::Sym('{') => self.closed('}'),
+            TokenKind::Sym('|') => self.absolute(),
+            TokenKind::Sym(_) => None,
         }
     }
 
@@ -53,12 +53,12 @@ impl Parser {
     /// An argument of a command: a braced group, one digit, one letter or one command.
     fn argument(&mut self) -> Option<Expr> {
         match &self.peek()?.kind {
-            Kind::Num(_) => {
+            TokenKind::Num(_) => {
                 let digit = self.first_digit()?;
                 number(&digit)
             }
-            Kind::Sym('{') | Kind::Word(_) | Kind::Cmd(_) => self.primary(),
-            Kind::Sym(_) => None,
+            TokenKind::Sym('{') | TokenKind::Word(_) | TokenKind::Cmd(_) => self.primary(),
+            TokenKind::Sym(_) => None,
         }
     }
 
@@ -98,8 +98,8 @@ impl Parser {
             let start = name.len();
             while let Some(t) = self.peek() {
                 match &t.kind {
-                    Kind::Num(s) | Kind::Word(s) => name.push_str(s),
-                    Kind::Sym(',') if braced => name.push(','),
+                    TokenKind::Num(s) | TokenKind::Word(s) => name.push_str(s),
+                    TokenKind::Sym(',') if braced => name.push(','),
                     _ => break,
                 }
                 self.at += 1;

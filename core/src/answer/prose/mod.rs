@@ -63,6 +63,6 @@ pub(super) fn form(answer: &str, notation: Notation) -> Form {
     };
     found.unwrap_or_else(|| match notation {
         Notation::Text => Form::spelling(source),
-        _ => Form::Spelling(source, unit::of(&count::in_digits(&lower))),
+        _ => Form::Spelling(source, unit::find(&count::in_digits(&lower))),
     })
 }

@@ -28,7 +28,7 @@ pub(super) fn scaled(text: &str, notation: Notation) -> Option<Form> {
     }
     let value: u128 = format!("{}{part:0<zeros$}", whole.replace(',', "")).parse().ok()?;
     let after = text[found.name("scale")?.end()..].to_lowercase();
-    Some(Form::Spelling(format!("{sign}{value}"), unit::of(&format!("{money}1{after}"))))
+    Some(Form::Spelling(format!("{sign}{value}"), unit::find(&format!("{money}1{after}"))))
 }
 
 /// Converts an angle such as `30°15'36"` to degrees. `text` is in lower case.

@@ -62,7 +62,7 @@ pub(super) fn counted(noun: &str) -> String {
 }
 
 /// The unit of a whole answer; empty if it names none.
-pub(super) fn of(text: &str) -> String {
+pub(super) fn find(text: &str) -> String {
     if let Some(found) = pattern!(r"^-?([$€£¥₹]) ?[\d.,]+$").captures(text) {
         return found[1].to_owned();
     }

@@ -79,7 +79,7 @@ pub(super) fn words(text: &str) -> Option<Form> {
     let phrase = pattern!(r"^[A-Za-z']+(?:(?:[ -]|\. )[A-Za-z']+)*$").is_match(text) && !parts.iter().all(in_calendar);
     // The "A" of "A-frame" is not an article.
     let spelling = pattern!(r"^([Aa])-").replace(text, "$1").replace('-', " ").replace('.', "");
-    let unit = super::unit::of(&super::count::in_digits(&text.to_lowercase()));
+    let unit = super::unit::find(&super::count::in_digits(&text.to_lowercase()));
     (phrase && text.get(1..2) != Some(".")).then_some(Form::Spelling(spelling, unit))
 }
 

@@ -13,7 +13,7 @@ mod words;
 pub(super) use words::{choice, spoken};
 
 use super::expr::Expr;
-use super::lex::{Kind, Token, plain};
+use super::lex::{Token, TokenKind, plain};
 use super::units;
 use super::value::{Env, Value, eval};
 use super::work::Budget;
@@ -109,9 +109,9 @@ pub(super) fn unwrap(mut tokens: &[Token]) -> &[Token] {
 /// +1 for an opening bracket, −1 for a closing one.
 pub(super) fn nesting(t: &Token) -> i32 {
     match &t.kind {
-        Kind::Sym('(' | '[' | '{') => 1,
-        Kind::Sym(')' | ']' | '}') => -1,
-        Kind::Cmd(c) => match c.as_str() {
+        TokenKind::Sym('(' | '[' | '{') => 1,
+        TokenKind::Sym(')' | ']' | '}') => -1,
+        TokenKind::Cmd(c) => match c.as_str() {
             "{" | "langle" | "begin" => 1,
             "}" | "rangle" | "end" => -1,
             _ => 0,

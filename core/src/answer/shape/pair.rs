@@ -1,6 +1,6 @@
 //! Numbers joined by a separator: ratios, ranges and times of day.
 
-use super::super::lex::{Kind, Token};
+use super::super::lex::{Token, TokenKind};
 use super::super::value::Value;
 use super::{Reading, split, text_key, value};
 
@@ -17,7 +17,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
 
 fn whole(t: &Token) -> Option<&str> {
     match &t.kind {
-        Kind::Num(n) if n.bytes().all(|b| b.is_ascii_digit()) => Some(n),
+        TokenKind::Num(n) if n.bytes().all(|b| b.is_ascii_digit()) => Some(n),
         _ => None,
     }
 }
@@ -86,7 +86,7 @@ fn range(tokens: &[Token], wide: bool) -> Option<String> {
     let bare: Vec<&Token> = tokens.iter().filter(|t| !t.is('%')).collect();
     if let [a, dash, b] = bare.as_slice() {
         let to = wide && dash.word().is_some_and(|w| matches!(w, "to" | "TO" | "至" | "到"));
-        if let (Kind::Num(x), Kind::Num(y)) = (&a.kind, &b.kind)
+        if let (TokenKind::Num(x), TokenKind::Num(y)) = (&a.kind, &b.kind)
             && (dash.is('-') || (to && !is_proportion(x, y)))
         {
             return Some(format!("range:{}:{}", end(x), end(y)));

@@ -106,13 +106,17 @@ fn single(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
         && closing(tokens) == Some(tokens.len() - 1)
     {
         let inner = &tokens[1..tokens.len() - 1];
-        return if first.cmd() == Some("{") { of_set(inner, r, depth) } else { interval(first, inner, last, r, depth) };
+        return if first.cmd() == Some("{") {
+            read_set(inner, r, depth)
+        } else {
+            interval(first, inner, last, r, depth)
+        };
     }
     statement(tokens, r)
 }
 
 /// `{1, 2}`, `{x | x > 3}`, `{x : x > 3}`.
-fn of_set(inner: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
+fn read_set(inner: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
     if let Some(mark) = inner.iter().position(|t| t.is('|') || t.is(':')) {
         let binder = &inner[..mark];
         let about = matches!(binder, [x] if x.is_letter())

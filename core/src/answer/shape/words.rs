@@ -1,6 +1,6 @@
 //! Answers made of words: option letters, products of letters, yes and no, and plain text.
 
-use super::super::lex::{Kind, Token};
+use super::super::lex::{Token, TokenKind};
 use super::super::parse::is_function;
 use super::{Reading, is_comma, number_or_infinity, text_key, unwrap};
 
@@ -36,15 +36,15 @@ pub(in crate::answer) fn choice(tokens: &[Token]) -> Option<String> {
         _ => rest,
     };
     let is_marked = match &mark.kind {
-        Kind::Sym(')') => true,
-        Kind::Sym('.' | ':') if !opened => content.first().is_none_or(|t| t.space || t.text),
+        TokenKind::Sym(')') => true,
+        TokenKind::Sym('.' | ':') if !opened => content.first().is_none_or(|t| t.space || t.text),
         _ => false,
     };
     let goes_on = content.first().is_some_and(|t| match &t.kind {
-        Kind::Sym(c) => !matches!(c, '$' | '"' | '-' | '{' | '.') || (*c == '-' && !t.space),
-        Kind::Cmd(c) => matches!(c.as_str(), "cup" | "cap" | "times" | "cdot" | "in" | "to" | "land" | "lor"),
-        Kind::Word(w) => matches!(w.to_ascii_lowercase().as_str(), "and" | "or" | "to"),
-        Kind::Num(_) => false,
+        TokenKind::Sym(c) => !matches!(c, '$' | '"' | '-' | '{' | '.') || (*c == '-' && !t.space),
+        TokenKind::Cmd(c) => matches!(c.as_str(), "cup" | "cap" | "times" | "cdot" | "in" | "to" | "land" | "lor"),
+        TokenKind::Word(w) => matches!(w.to_ascii_lowercase().as_str(), "and" | "or" | "to"),
+        TokenKind::Num(_) => false,
     });
     // `(A)B` is a product, `(A) 12` an option.
     let apart = content.first().is_none_or(|t| t.space || t.text || !opened || mark.text);

@@ -3,7 +3,7 @@
 
 mod table;
 
-use super::lex::{Kind, Token, ends_in_degree};
+use super::lex::{Token, TokenKind, ends_in_degree};
 use table::{Class, class, duration_unit, is_common_unit, is_letter_unit, is_short, is_unit_word};
 
 /// Letters that the common notation reads as units.
@@ -71,7 +71,7 @@ pub(super) fn compound(tokens: &[Token]) -> Option<String> {
     let mut parts: Vec<String> = Vec::new();
     let mut rest = tokens;
     while let [number, tail @ ..] = rest {
-        let Kind::Num(n) = &number.kind else {
+        let TokenKind::Num(n) = &number.kind else {
             let joins = number.is(',') || number.word().is_some_and(|w| w == "and");
             if !joins || parts.is_empty() {
                 return None;
@@ -96,7 +96,7 @@ pub(super) fn compound(tokens: &[Token]) -> Option<String> {
 fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     let t = &tokens[i];
     if t.text {
-        return !matches!(t.kind, Kind::Num(_));
+        return !matches!(t.kind, TokenKind::Num(_));
     }
     if t.cmd() == Some("Omega") {
         return wide;
@@ -134,10 +134,10 @@ fn bearing(tokens: &[Token], i: usize) -> Option<&'static str> {
 /// Exponents, slashes, points and braces between and after units.
 fn is_glue(tokens: &[Token], i: usize) -> bool {
     match &tokens[i].kind {
-        Kind::Sym('^' | '.' | '-' | '{' | '}') => true,
-        Kind::Sym('/') => tokens.get(i + 1).is_some_and(|t| t.word().is_some()),
-        Kind::Num(n) => n.len() == 1 && is_exponent(&tokens[..i]),
-        Kind::Cmd(c) => c == "cdot",
+        TokenKind::Sym('^' | '.' | '-' | '{' | '}') => true,
+        TokenKind::Sym('/') => tokens.get(i + 1).is_some_and(|t| t.word().is_some()),
+        TokenKind::Num(n) => n.len() == 1 && is_exponent(&tokens[..i]),
+        TokenKind::Cmd(c) => c == "cdot",
         _ => false,
     }
 }
@@ -149,9 +149,9 @@ fn is_exponent(before: &[Token]) -> bool {
 /// True if a value may end with this token: a number, a letter, a closed bracket, a percent or degree sign, π.
 fn value_ends(t: &Token) -> bool {
     match &t.kind {
-        Kind::Num(_) => true,
-        Kind::Word(w) => !t.text && (w.chars().count() == 1 || w == "pi"),
-        Kind::Sym(c) => !t.text && matches!(c, ')' | ']' | '}' | '%' | '!' | '|'),
-        Kind::Cmd(c) => matches!(c.as_str(), "pi" | "circ" | "degree" | "}"),
+        TokenKind::Num(_) => true,
+        TokenKind::Word(w) => !t.text && (w.chars().count() == 1 || w == "pi"),
+        TokenKind::Sym(c) => !t.text && matches!(c, ')' | ']' | '}' | '%' | '!' | '|'),
+        TokenKind::Cmd(c) => matches!(c.as_str(), "pi" | "circ" | "degree" | "}"),
     }
 }

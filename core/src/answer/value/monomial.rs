@@ -63,13 +63,13 @@ pub(super) fn monomial(e: &Expr, env: &Env<'_>) -> Option<Monomial> {
         Expr::Root(n, a) => monomial(a, env)?.scaled(1, i64::from(*n)),
         Expr::Pow(a, x) => match plain_ratio(x) {
             Some((n, d)) => monomial(a, env)?.scaled(n, d),
-            None => of_value(power::power(a, x, env)?),
+            None => to_monomial(power::power(a, x, env)?),
         },
-        _ => of_value(eval(e, env)?),
+        _ => to_monomial(eval(e, env)?),
     }
 }
 
-fn of_value(v: Value) -> Option<Monomial> {
+fn to_monomial(v: Value) -> Option<Monomial> {
     if v.rational().is_some() { Monomial::new(v, None) } else { Monomial::new(Value::int(1), Some(Base::Value(v))) }
 }
 
@@ -143,7 +143,7 @@ impl Monomial {
         }
         let negative = self.coefficient.rational().is_none_or(|(n, _)| n < 0);
         if by.d % 2 == 0 && negative && !self.powers.is_empty() {
-            return of_value(fraction_power(&self.value()?, by.n, by.d)?);
+            return to_monomial(fraction_power(&self.value()?, by.n, by.d)?);
         }
         let coefficient = match self.coefficient.rational() {
             Some((0, _)) if by.n <= 0 => return None,

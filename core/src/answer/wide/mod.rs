@@ -7,7 +7,7 @@ mod signs;
 
 pub(super) use numbers::spelt;
 
-use super::lex::{Kind, Token, lex};
+use super::lex::{Token, TokenKind, lex};
 
 /// Tokens of an answer in the wide notation.
 pub(super) fn tokens(answer: &str) -> Vec<Token> {
@@ -103,7 +103,7 @@ fn join_thousands(tokens: &mut Vec<Token>) {
     for (i, t) in tokens.iter().enumerate() {
         let fraction = tokens.get(i + 1).is_some_and(|t| t.is('/'));
         let joined = match (out.last().map(|t| &t.kind), &t.kind) {
-            (Some(Kind::Num(a)), Kind::Num(b)) => {
+            (Some(TokenKind::Num(a)), TokenKind::Num(b)) => {
                 let whole = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
                 let grouped = b.split('.').next().is_some_and(|g| g.len() == 3 && whole(g)) && !b.contains(['e', 'E']);
                 let leads = first && whole(a) && !a.starts_with('0');
@@ -112,9 +112,9 @@ fn join_thousands(tokens: &mut Vec<Token>) {
             _ => None,
         };
         match (joined, out.last_mut()) {
-            (Some(n), Some(last)) => last.kind = Kind::Num(n),
+            (Some(n), Some(last)) => last.kind = TokenKind::Num(n),
             _ => {
-                first = !matches!((out.last().map(|t| &t.kind), &t.kind), (Some(Kind::Num(_)), Kind::Num(_)));
+                first = !matches!((out.last().map(|t| &t.kind), &t.kind), (Some(TokenKind::Num(_)), TokenKind::Num(_)));
                 out.push(t.clone());
             }
         }
@@ -141,13 +141,13 @@ fn magnitude(w: &str) -> Option<(&'static str, &str)> {
 fn rewrite_math_words(tokens: &mut Vec<Token>) {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len() + 4);
     let part = |kind| Token { kind, space: false, text: false };
-    let is_number = |t: Option<&Token>| matches!(t, Some(Token { kind: Kind::Num(_), .. }));
+    let is_number = |t: Option<&Token>| matches!(t, Some(Token { kind: TokenKind::Num(_), .. }));
     let mut close_root = false;
     for (i, t) in tokens.iter().enumerate() {
         if std::mem::take(&mut close_root) {
-            out.push(part(Kind::Sym('{')));
+            out.push(part(TokenKind::Sym('{')));
             out.push(t.clone());
-            out.push(part(Kind::Sym('}')));
+            out.push(part(TokenKind::Sym('}')));
             continue;
         }
         let after_number = i > 0 && is_number(tokens.get(i - 1));
@@ -155,16 +155,20 @@ fn rewrite_math_words(tokens: &mut Vec<Token>) {
         match t.word() {
             Some(w) if after_number && magnitude(w).is_some() => {
                 let (power, rest) = magnitude(w).unwrap_or_default();
-                let factor =
-                    [Kind::Cmd("times".into()), Kind::Num("10".into()), Kind::Sym('^'), Kind::Num(power.into())];
+                let factor = [
+                    TokenKind::Cmd("times".into()),
+                    TokenKind::Num("10".into()),
+                    TokenKind::Sym('^'),
+                    TokenKind::Num(power.into()),
+                ];
                 out.extend(factor.map(part));
                 if !rest.is_empty() {
-                    out.push(Token { kind: Kind::Word(rest.to_owned()), space: true, text: true });
+                    out.push(Token { kind: TokenKind::Word(rest.to_owned()), space: true, text: true });
                 }
             }
-            Some("x" | "X") if after_number && before_number => out.push(part(Kind::Cmd("times".into()))),
+            Some("x" | "X") if after_number && before_number => out.push(part(TokenKind::Cmd("times".into()))),
             Some("sqrt") if before_number => {
-                out.push(part(Kind::Cmd("sqrt".into())));
+                out.push(part(TokenKind::Cmd("sqrt".into())));
                 close_root = true;
             }
             _ => out.push(t.clone()),

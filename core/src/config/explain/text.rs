@@ -17,7 +17,7 @@ pub fn explain(name: &str, width: usize) -> Result<String, ConfigError> {
         return Ok(one(key));
     }
     let within = |s: &&Section| s.name == name || s.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
-    let whole: Vec<String> = sections().iter().filter(within).map(|s| of_section(s, width)).collect();
+    let whole: Vec<String> = sections().iter().filter(within).map(|s| explain_section(s, width)).collect();
     if !whole.is_empty() {
         return Ok(whole.join("\n"));
     }
@@ -70,7 +70,7 @@ fn one(key: &Key, width: usize) -> String {
     out
 }
 
-fn of_section(section: &Section, width: usize) -> String {
+fn explain_section(section: &Section, width: usize) -> String {
     let keys: Vec<String> = section.keys.iter().map(|key| one(key, width)).collect();
     format!("{}\n{}", hanging(&format!("[{}] ", section.name), &section.meaning, 0, width), keys.join("\n"))
 }

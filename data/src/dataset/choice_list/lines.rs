@@ -54,7 +54,8 @@ pub(super) fn read(text: &str, ending: &str) -> Result<ChoiceList, String> {
     let rows = cells(&Vec::from_iter(text.split(['\n', '\r']).filter(|line| !is_remark(line))).join("\n"))?;
     // A spreadsheet may have titles above its header.
     let titles = rows.iter().take(3).take_while(|row| filled(row.to_vec()).len() == 1).count();
-    let below_header = |at: usize| Columns::of(rows.get(at)?, &rows[at + 1..], ending).map(|columns| (columns, at + 1));
+    let below_header =
+        |at: usize| ListColumns::from_header(rows.get(at)?, &rows[at + 1..], ending).map(|columns| (columns, at + 1));
     if let Some((columns, first)) = below_header(titles).or_else(|| below_header(0)) {
         return columns.read(&rows[first..]).map(ChoiceList::with_ids_taken_out);
     }
@@ -70,16 +71,16 @@ pub(super) fn read(text: &str, ending: &str) -> Result<ChoiceList, String> {
 }
 
 /// The columns of a list with a header. Others, such as a colour or a count, are ignored.
-struct Columns {
+struct ListColumns {
     id: Option<usize>,
     name: usize,
     /// Cells from here on are synonyms.
     synonyms: usize,
 }
 
-impl Columns {
+impl ListColumns {
     /// `None` if `header` is an answer like the others.
-    fn of(header: &[String], rows: &[Vec<String>], ending: &str) -> Option<Self> {
+    fn from_header(header: &[String], rows: &[Vec<String>], ending: &str) -> Option<Self> {
         let header = &header[..=header.iter().rposition(|cell| !cell.is_empty())?];
         let holds_ids = |at: &usize| rows.iter().all(|row| row.get(*at).is_some_and(|cell| is_id(cell)));
         let columns = || 0..header.len();

@@ -44,7 +44,7 @@ impl ChoiceList {
     /// Why it is no such list, without its path.
     pub fn read(path: &Path) -> Result<Self, String> {
         if let Some(names) = folder_names(path) {
-            let list = Self::of_names(without_unsorted(names));
+            let list = Self::from_names(without_unsorted(names));
             let few = || format!("the folder has fewer than two class sub-folders; {FORMAT}");
             return Some(list).filter(|list| list.answers.len() > 1).ok_or_else(few);
         }
@@ -89,7 +89,7 @@ impl ChoiceList {
     /// As [`Self::read`].
     pub fn read_with_decorations(path: &Path) -> Result<Self, String> {
         if let Some(names) = folder_names(path) {
-            return Ok(Self::of_names(names));
+            return Ok(Self::from_names(names));
         }
         let text = text(path)?;
         let ending = ending(path);
@@ -104,7 +104,7 @@ impl ChoiceList {
         Ok(Self { answers: lines::cells(&text(path)?)?.into_iter().map(lines::filled).collect(), ids: Vec::new() })
     }
 
-    fn of_names(names: Vec<String>) -> Self {
+    fn from_names(names: Vec<String>) -> Self {
         Self { answers: names.into_iter().map(|name| vec![name]).collect(), ids: Vec::new() }.with_ids_taken_out()
     }
 

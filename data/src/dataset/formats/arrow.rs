@@ -2,7 +2,7 @@
 //! the limit before it is read and the offset of each image in the file is known.
 
 use super::features::{self, Features};
-use super::{Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, Table, guarded, read_range, reread_ranges};
+use super::{Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, TableReader, guarded, read_range, reread_ranges};
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::{head, quoted};
@@ -102,7 +102,7 @@ fn outline(of: &DataType) -> Cell {
     }
 }
 
-impl Table for Arrow {
+impl TableReader for Arrow {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         guarded(&self.path, FORMAT, || {
             let mut messages = Messages::open(&self.path)?;
@@ -128,7 +128,7 @@ impl Table for Arrow {
                 }
                 let batch = read_record_batch(&buffer, batch, self.schema.clone(), &dictionaries, None, &version)?;
                 for index in 0..batch.num_rows() {
-                    let mut values = Values { body: &body, offset, ranges: Some(Vec::new()) };
+                    let mut values = RowConverter { body: &body, offset, ranges: Some(Vec::new()) };
                     let mut cells = values.row(&batch, index, projection)?;
                     self.features.name_classes(&mut cells);
                     let reread = values.ranges.map(|ranges| reread_ranges(self.path.clone(), ranges));
@@ -148,7 +148,7 @@ impl Table for Arrow {
 }
 
 /// Converts one row and notes where its large values lie in the file.
-struct Values<'a> {
+struct RowConverter<'a> {
     body: &'a [u8],
     /// Of the body in the file.
     offset: u64,
@@ -156,7 +156,7 @@ struct Values<'a> {
     ranges: Option<Vec<Range<u64>>>,
 }
 
-impl Values<'_> {
+impl RowConverter<'_> {
     fn row(&mut self, batch: &RecordBatch, index: usize, projection: &Projection) -> Result<Cell, String> {
         let mut cells = Vec::new();
         for (field, array) in batch.schema_ref().fields().iter().zip(batch.columns()) {

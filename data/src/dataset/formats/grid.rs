@@ -48,7 +48,7 @@ pub(super) fn trim(cells: &mut [Cell]) {
 pub(super) struct Names(pub Vec<String>);
 
 impl Names {
-    pub fn of(row: &[Cell]) -> Self {
+    pub fn from_row(row: &[Cell]) -> Self {
         let name = |cell: &Cell| cell.as_str().unwrap_or_default().trim_start_matches('\u{feff}').trim().to_owned();
         Self(row.iter().map(name).collect())
     }

@@ -4,7 +4,7 @@ use super::encoding::{BOM, TextFile};
 use super::items::Items;
 use super::lines::Lines;
 use super::object::Keys;
-use super::{Header, Opened, Projection, Reread, Row, Sink, Table, nan, read_range, whole};
+use super::{Header, Opened, Projection, Reread, Row, Sink, TableReader, nan, read_range, whole};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
@@ -92,7 +92,7 @@ impl Json {
     }
 }
 
-impl Table for Json {
+impl TableReader for Json {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let io = |e| DataError::io(&self.text.path, e);
         let names: Arc<[String]> = projection.iter().map(|(name, _)| (*name).to_owned()).collect();

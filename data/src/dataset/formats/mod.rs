@@ -56,7 +56,7 @@ pub(super) const SAMPLED: &str = "sampled";
 pub(super) const IMPLIED: &str = "implied";
 
 /// An open data file.
-pub(super) trait Table {
+pub(super) trait TableReader {
     /// Passes the rows to `sink` in order, with at least the requested columns.
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError>;
 
@@ -80,7 +80,7 @@ pub(super) struct Header {
     pub decimal_comma: bool,
 }
 
-type Opened = Result<(Box<dyn Table>, Header), DataError>;
+type Opened = Result<(Box<dyn TableReader>, Header), DataError>;
 
 pub(super) fn open(path: &Path, kind: Kind, options: &OpenOptions) -> Opened {
     match kind {

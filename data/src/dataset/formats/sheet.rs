@@ -2,7 +2,7 @@
 //! Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
-use super::{Header, Opened, Projection, Row, Sink, Table, guarded};
+use super::{Header, Opened, Projection, Row, Sink, TableReader, guarded};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::quoted;
@@ -37,7 +37,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     })?;
     let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
     let mut rows = rows.into_iter().skip(above);
-    let names = Names::of(&rows.next().unwrap_or_default().1);
+    let names = Names::from_row(&rows.next().unwrap_or_default().1);
     let mut rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
     rows.iter_mut().filter(|_| options.rules().rows).for_each(|(_, cells)| grid::trim(cells));
     let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
@@ -77,7 +77,7 @@ pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
     })
 }
 
-impl Table for Sheet {
+impl TableReader for Sheet {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         self.names.check(&self.path, projection)?;
         let _ = (0..).zip(&self.rows).try_for_each(|(number, (at, cells))| {

@@ -2,7 +2,7 @@
 //! with dots in their names. Nothing is unpacked to disk.
 
 use super::object::Keys;
-use super::{Header, Opened, Projection, Row, Sink, Table, guarded, nan, read_range, reread_ranges};
+use super::{Header, Opened, Projection, Row, Sink, TableReader, guarded, nan, read_range, reread_ranges};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
@@ -214,7 +214,7 @@ impl Shard {
     }
 }
 
-impl Table for Shard {
+impl TableReader for Shard {
     fn scan(&self, _: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let most = self.options.limits.max_bytes.max(self.options.max_record_bytes);
         let _ = (0..).zip(&self.samples).try_for_each(|(number, sample)| {

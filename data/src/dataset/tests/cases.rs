@@ -8,7 +8,7 @@ fn case(name: &str) -> PathBuf {
     fixtures().with_file_name("data_cases").join(name)
 }
 
-pub(super) fn of_preset(name: &str, path: &Path, set: &[&str]) -> Result<Dataset, String> {
+pub(super) fn open_with_preset(name: &str, path: &Path, set: &[&str]) -> Result<Dataset, String> {
     Dataset::open(path, &OpenOptions::from(&preset(name, set).data)).map_err(|e| e.to_string())
 }
 
@@ -30,14 +30,14 @@ pub(super) fn first(data: &Dataset) -> (&str, usize, Option<&str>) {
 
 #[test]
 fn mathverse_is_read_by_file() {
-    let data = of_preset("mathverse", &split(&case("mathverse"), "testmini"), &[]).unwrap();
+    let data = open_with_preset("mathverse", &split(&case("mathverse"), "testmini"), &[]).unwrap();
     assert_eq!((data.len(), first(&data)), (2, ("<image>c", 1, Some("A"))));
     let plain = open(&split(&case("mathverse"), "testmini")).unwrap();
     assert_eq!((plain.len(), plain.skipped_count()), (1, 1), "the question of one is in its image");
-    let text = of_preset("mathverse", &split(&case("mathverse"), "testmini_text_only"), &[]).unwrap();
+    let text = open_with_preset("mathverse", &split(&case("mathverse"), "testmini_text_only"), &[]).unwrap();
     assert_eq!(first(&text).1, 0);
     for refused in
-        [open(&case("mathverse")).map_err(|e| e.to_string()), of_preset("mathverse", &case("mathverse"), &[])]
+        [open(&case("mathverse")).map_err(|e| e.to_string()), open_with_preset("mathverse", &case("mathverse"), &[])]
     {
         let message = refused.unwrap_err();
         assert!(message.contains("different columns") && message.contains("mathverse#testmini"), "{message}");
@@ -49,7 +49,7 @@ fn mathvision_has_its_images_decoded() {
     let path = split(&case("mathvision"), "testmini");
     let data = open(&path).unwrap();
     assert_eq!((data.skipped_count(), first(&data)), (0, ("How many? <image>", 1, Some("3"))));
-    let shown = of_preset("mathvision", &path, &[]).unwrap();
+    let shown = open_with_preset("mathvision", &path, &[]).unwrap();
     // One image holds all that the question names; its choices are in it, too.
     assert_eq!(questions(&shown)[1].0, "<image>Which of <image1> <image2>?");
 }
@@ -57,11 +57,11 @@ fn mathvision_has_its_images_decoded() {
 #[test]
 fn we_math_has_columns_with_spaces() {
     let path = case("wemath");
-    let data = of_preset("wemath", &path, &[]).unwrap();
+    let data = open_with_preset("wemath", &path, &[]).unwrap();
     assert_eq!(first(&data), ("<image>q1\nA. 1; B. 2; C. 3", 1, Some("A")));
-    let numbered = of_preset("wemath", &path, &["data.template={question} {question number}"]).unwrap();
+    let numbered = open_with_preset("wemath", &path, &["data.template={question} {question number}"]).unwrap();
     assert_eq!(first(&numbered).0, "<image>q1 1");
-    let unknown = of_preset("wemath", &path, &["data.template={question} {question numbers}"]).unwrap_err();
+    let unknown = open_with_preset("wemath", &path, &["data.template={question} {question numbers}"]).unwrap_err();
     assert!(
         unknown.contains("no column `question numbers` for the template")
             && unknown.contains("did you mean `question number`"),
@@ -72,7 +72,7 @@ fn we_math_has_columns_with_spaces() {
 
 #[test]
 fn emma_has_an_image_a_column() {
-    let data = of_preset("emma", &case("emma/Math"), &[]).unwrap();
+    let data = open_with_preset("emma", &case("emma/Math"), &[]).unwrap();
     let shown = questions(&data);
     assert_eq!(shown[0], ("<image> comes after <image>?\n(A) yes\n(B) no", 2, Some("A")));
     assert_eq!(shown[1], ("<image>Look.\nHow many?", 1, Some("3")));
@@ -84,19 +84,22 @@ fn emma_has_an_image_a_column() {
 #[test]
 fn prompts_of_other_trainers() {
     for (path, preset) in [("chats/verl.parquet", ""), ("chats/verl.parquet", "verl")] {
-        assert_eq!(first(&of_preset(preset, &case(path), &[]).unwrap()), ("<image>q", 1, Some("3")));
+        assert_eq!(first(&open_with_preset(preset, &case(path), &[]).unwrap()), ("<image>q", 1, Some("3")));
     }
     let inner = ["data.question_column=prompt[0].content", "data.answer_column=reward_model.ground_truth"];
-    assert_eq!(first(&of_preset("", &case("chats/verl.parquet"), &inner).unwrap()), ("<image>q", 1, Some("3")));
+    assert_eq!(first(&open_with_preset("", &case("chats/verl.parquet"), &inner).unwrap()), ("<image>q", 1, Some("3")));
     assert_eq!(
-        first(&of_preset("", &case("chats/verl.parquet"), &["data.question_column=extra_info.question"]).unwrap()).0,
+        first(
+            &open_with_preset("", &case("chats/verl.parquet"), &["data.question_column=extra_info.question"]).unwrap()
+        )
+        .0,
         "<image>q"
     );
     assert_eq!(first(&open(&case("chats/msg.jsonl")).unwrap()), ("<image>q", 1, None));
     assert_eq!(first(&open(&case("chats/trl.jsonl")).unwrap()), ("<image>q", 1, None));
     let llava = open(&case("chats/llava.jsonl")).unwrap();
     assert_eq!((first(&llava), llava.records()[0].response.as_deref()), (("<image>\nq", 1, None), Some("a")));
-    let answered = of_preset("", &case("chats/llava.jsonl"), &["data.answer_column=conversations"]).unwrap();
+    let answered = open_with_preset("", &case("chats/llava.jsonl"), &["data.answer_column=conversations"]).unwrap();
     assert_eq!(first(&answered).2, Some("a"));
     let parts = open(&case("parts.parquet")).unwrap();
     assert_eq!((first(&parts).0, parts.records()[0].response.as_deref()), ("<image>Why?", Some("So.")));
@@ -111,7 +114,10 @@ fn fields_of_structs_have_dotted_names() {
         "data.template={question}\n{data.options}",
         "data.answer_form=letter",
     ];
-    assert_eq!(first(&of_preset("", &case("inner.parquet"), &set).unwrap()), ("<image>q\n(A) x\n(B) y", 1, Some("B")));
+    assert_eq!(
+        first(&open_with_preset("", &case("inner.parquet"), &set).unwrap()),
+        ("<image>q\n(A) x\n(B) y", 1, Some("B"))
+    );
     let line = r#"{"data": {"image": {"path": "a.png"}, "ask": "q", "options": {"A": "x", "B": "y"}, "deep": [{"answer": 4}]}}"#;
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a.png"), image("rgb.png")).unwrap();
@@ -119,12 +125,13 @@ fn fields_of_structs_have_dotted_names() {
     let set =
         [&set[..2], &["data.answer_column=data.deep[0].answer", "data.template={question}\n{data.options}"]].concat();
     assert_eq!(
-        first(&of_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
+        first(&open_with_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
         ("<image>q\n(A) x\n(B) y", 1, Some("4"))
     );
-    let whole = of_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model"]).unwrap_err();
+    let whole = open_with_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model"]).unwrap_err();
     assert!(whole.contains("named as in `reward_model.ground_truth`"), "{whole}");
-    let wrong = of_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model.truth"]).unwrap_err();
+    let wrong =
+        open_with_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model.truth"]).unwrap_err();
     assert!(
         wrong.contains("reward_model (with reward_model.ground_truth, reward_model.style)")
             && wrong.contains("did you mean `reward_model."),
@@ -135,7 +142,7 @@ fn fields_of_structs_have_dotted_names() {
 #[test]
 fn image_cells_in_base64_and_numbers() {
     for column in ["text", "uri", "numbers", "texts"] {
-        let data = of_preset("", &case("cells.parquet"), &[&format!("data.image_column={column}")]).unwrap();
+        let data = open_with_preset("", &case("cells.parquet"), &[&format!("data.image_column={column}")]).unwrap();
         let images = &data.records()[0].images;
         assert_eq!(
             (images.len(), &*images[0].bytes),
@@ -287,7 +294,7 @@ fn lists_that_are_text_are_choices() {
     fs::write(dir.path().join("x.jsonl"), line).unwrap();
     let set = ["data.template={question}\n{choices|options|none}\n{hint|none}", "data.answer_form=letter"];
     assert_eq!(
-        first(&of_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
+        first(&open_with_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
         ("q\n(A) 5\n(B) it's 7", 0, Some("B"))
     );
 }

@@ -1,6 +1,6 @@
 //! What a newcomer's file needs to hear, and files that are nearly right.
 
-use super::cases::{file, first, of_preset};
+use super::cases::{file, first, open_with_preset};
 use super::layouts::questions;
 use super::*;
 
@@ -37,7 +37,7 @@ fn all_misnamed_columns_are_told_at_once() {
     let path = dir.path().join("x.csv");
     fs::write(&path, "ask,picture,label,note\nq,a.png,3,n\n").unwrap();
     let set = ["data.answer_column=lable", "data.template={question} {nota}"];
-    let message = of_preset("", &path, &set).unwrap_err();
+    let message = open_with_preset("", &path, &set).unwrap_err();
     for part in [
         "`problem` or `question`",
         "for the image",
@@ -54,7 +54,7 @@ fn choices_that_the_model_does_not_see_are_told_with_the_key_that_shows_them() {
     let notes = |line: &str, set: &[&str]| {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("x.jsonl"), line).unwrap();
-        of_preset("", &dir.path().join("x.jsonl"), set).unwrap().notes().to_vec()
+        open_with_preset("", &dir.path().join("x.jsonl"), set).unwrap().notes().to_vec()
     };
     let row = r#"{"question": "Which?", "Options": ["5", "7"], "answer": "7"}"#;
     let messages = notes(row, &["data.template=Q: {question}"]);

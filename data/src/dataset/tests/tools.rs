@@ -1,6 +1,6 @@
 //! Conversations, images, options and labels as other tools write them.
 
-use super::cases::{file, first, of_preset};
+use super::cases::{file, first, open_with_preset};
 use super::layouts::questions;
 use super::*;
 use quorum_core::answer::Label;
@@ -114,7 +114,7 @@ fn the_other_rows_decide_between_a_number_and_a_position() {
     assert!(rows(&[row("1")]).notes().concat().contains("data.answer_form = \"index\""));
     let (_dir, path) = jsonl(&[&row("1").to_string()]);
     for (form, letter) in [("index", "B"), ("index_from_one", "A"), ("letter", "C")] {
-        assert_eq!(labels(&of_preset("", &path, &[&format!("data.answer_form={form}")]).unwrap()), [letter]);
+        assert_eq!(labels(&open_with_preset("", &path, &[&format!("data.answer_form={form}")]).unwrap()), [letter]);
     }
 }
 
@@ -155,7 +155,7 @@ fn version_1_of_the_rules_reads_as_it_always_did() {
         r#"{"prompt": [{"role": "system", "content": "S"}, {"role": "user", "content": "Q"}], "file": "a.png", "choices": ["x", "y"], "answer": 1}"#,
         r#"{"prompt": "<video>R", "answer": "['a', 'b']"}"#,
     ]);
-    let data = of_preset("", &path, &["data.rules=1"]).unwrap();
+    let data = open_with_preset("", &path, &["data.rules=1"]).unwrap();
     assert_eq!(questions(&data), [("S\n\nQ", 0, Some("1")), ("<video>R", 0, Some("['a', 'b']"))]);
     assert_eq!(questions(&open(&path).unwrap()), [("<image>Q\n(A) x\n(B) y", 1, Some("B"))]);
 }

@@ -5,7 +5,7 @@ mod inequality;
 mod name;
 
 use super::super::expr::Expr;
-use super::super::lex::{Kind, Token, plain};
+use super::super::lex::{Token, TokenKind, plain};
 use super::super::value::field::{E, PRIMES};
 use super::super::value::{Env, POINTS, Value, digest, eval};
 use super::{Reading, element, env, numbers, set, split, unwrap, value, value_key};
@@ -49,13 +49,15 @@ enum Op {
 fn op(tokens: &[Token], i: usize) -> Option<(Op, usize)> {
     let then_equal = tokens.get(i + 1).is_some_and(|t| t.is('='));
     Some(match &tokens[i].kind {
-        Kind::Sym('=') => (Op::Equal, 1),
-        Kind::Sym('<') if then_equal => (Op::LessEqual, 2),
-        Kind::Sym('>') if then_equal => (Op::GreaterEqual, 2),
-        Kind::Sym('!') if then_equal && i > 0 && !matches!(tokens[i - 1].kind, Kind::Num(_)) => (Op::Unequal, 2),
-        Kind::Sym('<') => (Op::Less, 1),
-        Kind::Sym('>') => (Op::Greater, 1),
-        Kind::Cmd(c) => match c.as_str() {
+        TokenKind::Sym('=') => (Op::Equal, 1),
+        TokenKind::Sym('<') if then_equal => (Op::LessEqual, 2),
+        TokenKind::Sym('>') if then_equal => (Op::GreaterEqual, 2),
+        TokenKind::Sym('!') if then_equal && i > 0 && !matches!(tokens[i - 1].kind, TokenKind::Num(_)) => {
+            (Op::Unequal, 2)
+        }
+        TokenKind::Sym('<') => (Op::Less, 1),
+        TokenKind::Sym('>') => (Op::Greater, 1),
+        TokenKind::Cmd(c) => match c.as_str() {
             "approx" | "simeq" => (Op::Approximately, 1),
             "equiv" => (Op::Equal, 1),
             "in" => (Op::Element, 1),

@@ -1,6 +1,6 @@
 //! Recognises the name of a quantity before an equals sign.
 
-use super::super::super::lex::{Kind, Token};
+use super::super::super::lex::{Token, TokenKind};
 use super::super::super::parse::{is_function, is_greek};
 
 /// Whether the tokens only name a quantity: `x`, `BC`, `x_1`, `f(x)`, `f'(x)`, `f^{-1}(x)`, `\angle A`, `Area of ABC`,
@@ -11,11 +11,11 @@ pub(super) fn is_name(tokens: &[Token]) -> bool {
     for (i, t) in tokens.iter().enumerate() {
         let before = i.checked_sub(1).map(|j| &tokens[j]);
         let ok = match &t.kind {
-            Kind::Word(w) => {
+            TokenKind::Word(w) => {
                 letters = true;
                 w != "pi" && !is_function(w) && w != "sqrt"
             }
-            Kind::Cmd(c) => {
+            TokenKind::Cmd(c) => {
                 letters |= is_greek(c);
                 is_greek(c)
                     || matches!(
@@ -34,21 +34,21 @@ pub(super) fn is_name(tokens: &[Token]) -> bool {
                             | "circ"
                     )
             }
-            Kind::Sym('(' | '[') => {
+            TokenKind::Sym('(' | '[') => {
                 depth += 1;
                 true
             }
-            Kind::Sym(')' | ']') => {
+            TokenKind::Sym(')' | ']') => {
                 depth -= 1;
                 true
             }
-            Kind::Sym('_' | '{' | '}' | '\'' | '|') => true,
-            Kind::Sym(',') => depth > 0,
-            Kind::Sym('^') => is_mark(tokens, i),
-            Kind::Sym('-') => before.is_some_and(|b| b.is('{')) && i >= 2 && tokens[i - 2].is('^'),
-            Kind::Sym('+') => depth > 0,
-            Kind::Sym(_) => false,
-            Kind::Num(_) => {
+            TokenKind::Sym('_' | '{' | '}' | '\'' | '|') => true,
+            TokenKind::Sym(',') => depth > 0,
+            TokenKind::Sym('^') => is_mark(tokens, i),
+            TokenKind::Sym('-') => before.is_some_and(|b| b.is('{')) && i >= 2 && tokens[i - 2].is('^'),
+            TokenKind::Sym('+') => depth > 0,
+            TokenKind::Sym(_) => false,
+            TokenKind::Num(_) => {
                 depth > 0
                     || (before.is_some_and(|b| b.word().is_some()) && !t.space)
                     || before.is_some_and(|b| b.is('_') || b.is('{') || b.is('-'))
@@ -69,7 +69,7 @@ fn is_mark(tokens: &[Token], i: usize) -> bool {
     };
     match inner {
         [c, ..] if matches!(c.cmd(), Some("prime" | "circ")) => true,
-        [minus, one, ..] => minus.is('-') && one.kind == Kind::Num("1".into()),
+        [minus, one, ..] => minus.is('-') && one.kind == TokenKind::Num("1".into()),
         _ => false,
     }
 }
@@ -77,7 +77,8 @@ fn is_mark(tokens: &[Token], i: usize) -> bool {
 /// Whether the tokens contain a coordinate: x, y or z. With a subscript, these letters are ordinary quantities.
 pub(super) fn has_coordinates(tokens: &[Token]) -> bool {
     (0..tokens.len()).any(|i| {
-        let numbered = tokens.get(i + 1).is_some_and(|t| t.is('_') || (matches!(t.kind, Kind::Num(_)) && !t.space));
+        let numbered =
+            tokens.get(i + 1).is_some_and(|t| t.is('_') || (matches!(t.kind, TokenKind::Num(_)) && !t.space));
         tokens[i].word().is_some_and(|w| w.len() <= 3 && !is_function(w) && w.contains(['x', 'y', 'z']) && !numbered)
     })
 }
@@ -103,7 +104,7 @@ fn is_angle(tokens: &[Token]) -> bool {
     let letters: Vec<&Token> = tokens
         .iter()
         .filter(|t| {
-            !matches!(&t.kind, Kind::Sym('(' | ')' | '{' | '}')) && !matches!(t.cmd(), Some("angle" | "widehat"))
+            !matches!(&t.kind, TokenKind::Sym('(' | ')' | '{' | '}')) && !matches!(t.cmd(), Some("angle" | "widehat"))
         })
         .collect();
     let capitals = |t: &&Token| t.word().is_some_and(|w| w.len() <= 3 && w.bytes().all(|b| b.is_ascii_uppercase()));
@@ -113,10 +114,10 @@ fn is_angle(tokens: &[Token]) -> bool {
 /// Whether the tokens are a sum of letters other than x, y and z, with integer coefficients.
 fn is_sum_of_letters(tokens: &[Token]) -> bool {
     let ok = tokens.iter().enumerate().all(|(i, t)| match &t.kind {
-        Kind::Word(w) => w.len() <= 3 && !is_function(w) && !t.text,
-        Kind::Num(n) => n.bytes().all(|b| b.is_ascii_digit()) && i + 1 < tokens.len() || i > 0,
-        Kind::Sym(c) => matches!(c, '+' | '_' | '{' | '}' | '^' | '*') || (*c == '|' && tokens.len() > 2),
-        Kind::Cmd(c) => matches!(c.as_str(), "cdot" | "angle" | "overline") || is_greek(c),
+        TokenKind::Word(w) => w.len() <= 3 && !is_function(w) && !t.text,
+        TokenKind::Num(n) => n.bytes().all(|b| b.is_ascii_digit()) && i + 1 < tokens.len() || i > 0,
+        TokenKind::Sym(c) => matches!(c, '+' | '_' | '{' | '}' | '^' | '*') || (*c == '|' && tokens.len() > 2),
+        TokenKind::Cmd(c) => matches!(c.as_str(), "cdot" | "angle" | "overline") || is_greek(c),
     });
     ok && tokens.iter().any(|t| t.word().is_some() || t.cmd().is_some_and(is_greek)) && !has_coordinates(tokens)
 }

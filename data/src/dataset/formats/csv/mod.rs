@@ -4,12 +4,12 @@ mod records;
 
 use super::encoding::{BOM, TextFile};
 use super::grid::{self, HEADER_ROWS, Names};
-use super::{Header, Opened, Projection, Reread, Row, Sink, Table};
+use super::{Header, Opened, Projection, Reread, Row, Sink, TableReader};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::error::DataError;
 use crate::fault::Fault;
-use records::{Dialect, Position, Record, Records};
+use records::{CsvRecord, Dialect, Position, Records};
 use std::cmp::Reverse;
 use std::io::{self, BufRead};
 use std::path::Path;
@@ -64,7 +64,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 }
 
 impl Csv {
-    fn records(&self) -> io::Result<impl Iterator<Item = io::Result<Record>>> {
+    fn records(&self) -> io::Result<impl Iterator<Item = io::Result<CsvRecord>>> {
         let is_blank = |cells: &[Cell]| match self.tidy {
             true => grid::filled(cells) == 0 || cells == [Cell::Text("\u{1a}".into())],
             false => cells == [Cell::Null],
@@ -80,7 +80,7 @@ impl Csv {
         let rows: Vec<_> = first.filter_map(|(at, cells)| Some((at, cells.ok().filter(is_small)?))).collect();
         let Some((at, known)) = grid::header(rows.iter().map(|(_, cells)| cells), options) else { return Ok(0) };
         self.start = rows[at].0;
-        self.names = Names::of(&rows[at].1);
+        self.names = Names::from_row(&rows[at].1);
         Ok(known)
     }
 
@@ -112,7 +112,7 @@ impl Csv {
     }
 }
 
-impl Table for Csv {
+impl TableReader for Csv {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let io = |e| DataError::io(&self.text.path, e);
         self.names.check(&self.text.path, projection)?;

@@ -27,7 +27,7 @@ pub(super) struct Position {
     pub line: u64,
 }
 
-pub(super) type Record = (Position, Result<Vec<Cell>, Fault>);
+pub(super) type CsvRecord = (Position, Result<Vec<Cell>, Fault>);
 
 /// Keeps what the parser has read.
 struct Tee {
@@ -72,7 +72,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    fn read(&mut self) -> io::Result<Option<Record>> {
+    fn read(&mut self) -> io::Result<Option<CsvRecord>> {
         let mut record = ByteRecord::new();
         let before = self.reader.position().byte();
         if !self.reader.read_byte_record(&mut record)? {
@@ -106,7 +106,7 @@ impl<'a> Records<'a> {
 }
 
 impl Iterator for Records<'_> {
-    type Item = io::Result<Record>;
+    type Item = io::Result<CsvRecord>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.read().transpose()

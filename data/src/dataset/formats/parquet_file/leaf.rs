@@ -21,20 +21,26 @@ impl LeafReader {
             _ => Cell::Bytes(Bytes::copy_from_slice(data)),
         };
         match reader {
-            ColumnReader::BoolColumnReader(r) => Self::of(r, leaf, first, |v| Cell::Text(v.to_string())),
-            ColumnReader::Int32ColumnReader(r) if unsigned => Self::of(r, leaf, first, |v| Cell::number(v as u32)),
-            ColumnReader::Int64ColumnReader(r) if unsigned => Self::of(r, leaf, first, |v| Cell::number(v as u64)),
-            ColumnReader::Int32ColumnReader(r) => Self::of(r, leaf, first, Cell::number),
-            ColumnReader::Int64ColumnReader(r) => Self::of(r, leaf, first, Cell::number),
-            ColumnReader::FloatColumnReader(r) => Self::of(r, leaf, first, Cell::number),
-            ColumnReader::DoubleColumnReader(r) => Self::of(r, leaf, first, Cell::number),
-            ColumnReader::ByteArrayColumnReader(r) => Self::of(r, leaf, first, move |v| bytes(v.data())),
-            ColumnReader::FixedLenByteArrayColumnReader(r) => Self::of(r, leaf, first, move |v| bytes(v.data())),
+            ColumnReader::BoolColumnReader(r) => Self::from_typed(r, leaf, first, |v| Cell::Text(v.to_string())),
+            ColumnReader::Int32ColumnReader(r) if unsigned => {
+                Self::from_typed(r, leaf, first, |v| Cell::number(v as u32))
+            }
+            ColumnReader::Int64ColumnReader(r) if unsigned => {
+                Self::from_typed(r, leaf, first, |v| Cell::number(v as u64))
+            }
+            ColumnReader::Int32ColumnReader(r) => Self::from_typed(r, leaf, first, Cell::number),
+            ColumnReader::Int64ColumnReader(r) => Self::from_typed(r, leaf, first, Cell::number),
+            ColumnReader::FloatColumnReader(r) => Self::from_typed(r, leaf, first, Cell::number),
+            ColumnReader::DoubleColumnReader(r) => Self::from_typed(r, leaf, first, Cell::number),
+            ColumnReader::ByteArrayColumnReader(r) => Self::from_typed(r, leaf, first, move |v| bytes(v.data())),
+            ColumnReader::FixedLenByteArrayColumnReader(r) => {
+                Self::from_typed(r, leaf, first, move |v| bytes(v.data()))
+            }
             ColumnReader::Int96ColumnReader(_) => Err(RowsError::Int96),
         }
     }
 
-    fn of<T: DataType>(
+    fn from_typed<T: DataType>(
         mut reader: ColumnReaderImpl<T>,
         leaf: Leaf,
         first: usize,

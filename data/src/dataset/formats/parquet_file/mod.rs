@@ -6,7 +6,7 @@ mod nested;
 mod shape;
 
 use super::features::{self, Features};
-use super::{Header, Opened, Projection, Reread, Row, SAMPLED, Sink, Table};
+use super::{Header, Opened, Projection, Reread, Row, SAMPLED, Sink, TableReader};
 use crate::dataset::available::Available;
 use crate::dataset::{OpenOptions, name};
 use crate::error::DataError;
@@ -88,7 +88,7 @@ fn broken(path: &Path, reason: impl ToString) -> DataError {
     DataError::NotParquet { path: path.to_path_buf(), reason: name::quoted(&reason.to_string()) }
 }
 
-impl Table for Parquet {
+impl TableReader for Parquet {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         guarded(&self.path, || self.rows(projection, sink))
     }
@@ -104,8 +104,8 @@ impl Parquet {
         let path = &self.path;
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let columns = projection.iter().filter_map(|&(name, role)| match role {
-            SAMPLED => Column::of(path, schema, name, "image").ok().map(Ok),
-            _ => Some(Column::of(path, schema, name, role)),
+            SAMPLED => Column::find(path, schema, name, "image").ok().map(Ok),
+            _ => Some(Column::find(path, schema, name, role)),
         });
         let columns: Arc<[Column]> = columns.collect::<Result<_, _>>()?;
         let mut number = 0;

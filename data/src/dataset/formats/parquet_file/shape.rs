@@ -74,7 +74,7 @@ pub(super) struct Column {
 
 impl Column {
     /// The column `name`, or what its dots lead to, in its role.
-    pub fn of(path: &Path, schema: &SchemaDescriptor, name: &str, role: &'static str) -> Result<Self, DataError> {
+    pub fn find(path: &Path, schema: &SchemaDescriptor, name: &str, role: &'static str) -> Result<Self, DataError> {
         let fields = schema.root_schema().get_fields();
         let whole = fields.iter().any(|f| f.name() == name);
         let prefix: Vec<&str> = if whole { vec![name] } else { name.split('.').collect() };
