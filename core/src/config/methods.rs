@@ -6,12 +6,21 @@ use super::overlay::Overlay;
 use std::sync::LazyLock;
 use toml::Value;
 
-/// A method's name, the preset to use if no model or data is given, and its settings.
-type Method = (&'static str, &'static str, &'static str);
+struct Method {
+    name: &'static str,
+    /// The preset to use if no model or data is given.
+    preset: &'static str,
+    /// Its settings, as TOML.
+    text: &'static str,
+}
 
 macro_rules! methods {
     ($($name:literal on $preset:literal),* $(,)?) => {
-        [$(($name, $preset, include_str!(concat!("../../../assets/recipes/methods/", $name, ".toml")))),*]
+        [$(Method {
+            name: $name,
+            preset: $preset,
+            text: include_str!(concat!("../../../assets/recipes/methods/", $name, ".toml")),
+        }),*]
     };
 }
 
@@ -38,8 +47,8 @@ const METHODS: [Method; 17] = methods![
 /// Name and summary of every method.
 pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
     static SUMMARIES: LazyLock<Vec<String>> =
-        LazyLock::new(|| METHODS.iter().map(|(_, _, text)| read_summary(text)).collect());
-    METHODS.iter().zip(&*SUMMARIES).map(|((name, _, _), summary)| (*name, summary.as_str()))
+        LazyLock::new(|| METHODS.iter().map(|method| read_summary(method.text)).collect());
+    METHODS.iter().zip(&*SUMMARIES).map(|(method, summary)| (method.name, summary.as_str()))
 }
 
 /// The first paragraph of a recipe's opening comment, on one line.
@@ -59,8 +68,8 @@ pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str,
     let implied = voters.is_some_and(|voters| !voters.is_empty()).then(|| (0, Value::from("ensemble")));
     let Some((at, name)) = requested.or(implied) else { return Ok(None) };
     let name = if let Value::String(name) = name { name } else { name.to_string() };
-    let Some((name, preset, text)) = METHODS.into_iter().find(|(known, ..)| *known == name) else {
-        let names: Vec<&str> = METHODS.iter().map(|(name, ..)| *name).collect();
+    let Some(Method { name, preset, text }) = METHODS.into_iter().find(|method| method.name == name) else {
+        let names: Vec<&str> = METHODS.iter().map(|method| method.name).collect();
         let message = format!("there is no recipe `{name}`, only {}", names.join(", "));
         return Err(ConfigError::Value { key: "recipe".into(), message });
     };

@@ -1,6 +1,6 @@
 //! Measures agreement between voters beyond chance, and derives their weights assuming independent errors.
 
-use super::{Ballots, Doubt, Evidence, mean};
+use super::{Ballots, Doubt, Evidence, Strengths, mean};
 use crate::pool::{MIN_KAPPA, MIN_ROWS, sameness, summed};
 
 /// Cap on a voter's estimated reliability, which keeps its weight finite.
@@ -64,16 +64,17 @@ impl Pairs {
 
     /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed.
     /// Two that only confirm each other get equal weight.
-    pub fn strengths(&self, rows: &[&Ballots]) -> (Vec<f64>, Evidence, Option<Doubt>) {
+    pub fn strengths(&self, rows: &[&Ballots]) -> Strengths {
         let voters = 0..self.0.len();
         let odds = Vec::from_iter(voters.clone().map(|v| self.log_odds(v)));
         if voters.clone().any(|v| odds[v].is_some()) {
-            return (odds.into_iter().map(|odds| odds.unwrap_or(0.0)).collect(), Evidence::Agreement, None);
+            let by_voter = odds.into_iter().map(|odds| odds.unwrap_or(0.0)).collect();
+            return Strengths { by_voter, evidence: Evidence::Agreement, doubt: None };
         }
         let any = voters.clone().any(|v| self.confirmed(v));
         let varies = |v: usize| sameness(rows.iter().filter_map(|row| row[v].answer())) < 1.0;
-        let strengths = voters.map(|v| f64::from(if any { self.confirmed(v) } else { varies(v) })).collect();
-        (strengths, Evidence::None, Some(Doubt::NoEvidence))
+        let by_voter = voters.map(|v| f64::from(if any { self.confirmed(v) } else { varies(v) })).collect();
+        Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }
     }
 
     /// Gives a voter that shares too few rows with the others to be tested the strength of the weakest confirmed one.

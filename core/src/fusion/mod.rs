@@ -105,6 +105,13 @@ pub fn weigh(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threa
     VoterStatistics::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
 }
 
+/// The voters' weights before they are normalised, and what they rest on.
+struct Strengths {
+    by_voter: Vec<f64>,
+    evidence: Evidence,
+    doubt: Option<Doubt>,
+}
+
 /// The evidence on the voters of some rows.
 struct VoterStatistics<'a> {
     rows: &'a [&'a Ballots],
@@ -123,18 +130,25 @@ impl<'a> VoterStatistics<'a> {
         Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency, guarded }
     }
 
+    fn estimate_strengths(&self, voters: usize) -> Strengths {
+        if self.rows.len() < MIN_ROWS {
+            return Strengths { by_voter: vec![1.0; voters], evidence: Evidence::None, doubt: Some(Doubt::FewRows) };
+        }
+        if let Some(consistency) = &self.consistency
+            && consistency.scores.iter().any(|&score| score >= MIN_KAPPA)
+        {
+            let is_confirmed = self.pairs.confirmed(leader(&consistency.scores));
+            let doubt = if is_confirmed { consistency.doubt } else { Some(Doubt::Unconfirmed) };
+            return Strengths { by_voter: consistency.strengths(), evidence: Evidence::Consistency, doubt };
+        }
+        self.pairs.strengths(self.rows)
+    }
+
     fn weigh(&self, fixed: &[Option<f32>]) -> Weighing {
         let Self { rows, pairs, consistency, .. } = self;
         let voters = fixed.len();
         let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
-        let (mut strengths, evidence, doubt) = match consistency {
-            _ if rows.len() < MIN_ROWS => (vec![1.0; voters], Evidence::None, Some(Doubt::FewRows)),
-            Some(found) if found.scores.iter().any(|&score| score >= MIN_KAPPA) => {
-                let unconfirmed = (!pairs.confirmed(leader(&found.scores))).then_some(Doubt::Unconfirmed);
-                (found.strengths(), Evidence::Consistency, unconfirmed.or(found.doubt))
-            }
-            _ => pairs.strengths(rows),
-        };
+        let Strengths { by_voter: mut strengths, evidence, doubt } = self.estimate_strengths(voters);
         if self.guarded {
             match consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
                 Some(consistency) => consistency.favour_surer(&mut strengths),

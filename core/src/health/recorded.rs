@@ -1,7 +1,7 @@
 //! Test data: piecewise-linear approximations of recorded runs' charts.
 
 use super::tests::{line, with};
-use super::{Level, Point};
+use super::{Level, Point, Probe};
 use serde_json::{Value, json};
 
 /// Metrics of a step with `groups` groups of 8.
@@ -39,8 +39,16 @@ pub(super) fn hard() -> Vec<Point> {
     ])
 }
 
+pub(super) struct DocumentedRun {
+    pub name: &'static str,
+    pub points: Vec<Point>,
+    /// The evaluations before and after training.
+    pub probes: [Probe; 2],
+    pub level: Level,
+}
+
 /// The runs of docs/watching-a-run.md, as their charts show them.
-pub(super) fn documented() -> [(&'static str, Vec<Point>, [f64; 4], Level); 4] {
+pub(super) fn documented() -> [DocumentedRun; 4] {
     let default = curve(&[
         (0, votes(128.0, [0.74, 0.65, 0.27, 0.24, 0.12], 0.05, Some(0.0))),
         (5, votes(128.0, [0.80, 0.45, 0.36, 0.18, 0.11], 0.03, Some(0.01))),
@@ -68,10 +76,31 @@ pub(super) fn documented() -> [(&'static str, Vec<Point>, [f64; 4], Level); 4] {
         (140, votes(128.0, [0.5, 1.19, 0.04, 0.65, 0.16], 0.1, Some(0.1))),
     ]);
     random.iter_mut().for_each(|p| p.dropped = Some(0.0));
+    let probe = |greedy, mean| Probe { version: 0, n: 2000.0, greedy, mean };
     [
-        ("default", default, [0.837, 0.839, 0.567, 0.805], Level::Healthy),
-        ("greedy", greedy, [0.837, 0.073, 0.567, 0.072], Level::Collapsing),
-        ("words", words, [0.385, 0.783, 0.06, 0.644], Level::Healthy),
-        ("random", random, [0.837, 0.538, 0.567, 0.283], Level::Collapsing),
+        DocumentedRun {
+            name: "default",
+            points: default,
+            probes: [probe(0.837, 0.567), probe(0.839, 0.805)],
+            level: Level::Healthy,
+        },
+        DocumentedRun {
+            name: "greedy",
+            points: greedy,
+            probes: [probe(0.837, 0.567), probe(0.073, 0.072)],
+            level: Level::Collapsing,
+        },
+        DocumentedRun {
+            name: "words",
+            points: words,
+            probes: [probe(0.385, 0.06), probe(0.783, 0.644)],
+            level: Level::Healthy,
+        },
+        DocumentedRun {
+            name: "random",
+            points: random,
+            probes: [probe(0.837, 0.567), probe(0.538, 0.283)],
+            level: Level::Collapsing,
+        },
     ]
 }

@@ -195,7 +195,7 @@ fn lasts(rule: &str, newest: &Point) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::recorded::{curve, documented, hard, votes};
+    use super::super::recorded::{DocumentedRun, curve, documented, hard, votes};
     use super::super::tests::{line, nothing_answered, start, with};
     use super::*;
     use crate::config::SentinelSection;
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_documented_runs_trip_if_they_collapsed() {
-        for (name, points, _, level) in documented() {
+        for DocumentedRun { name, points, level, .. } in documented() {
             let (trip, sound) = follow(&points, &[]);
             match name {
                 // Votes for one answer from step 7 on.

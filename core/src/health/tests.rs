@@ -1,6 +1,6 @@
 //! Tests of the health rules on synthetic series of step metrics.
 
-use super::recorded::documented;
+use super::recorded::{DocumentedRun, documented};
 use super::*;
 use serde_json::{Value, json};
 
@@ -392,9 +392,7 @@ fn accuracy_counts_only_beyond_its_error() {
 
 #[test]
 fn the_documented_runs_get_the_documented_verdicts() {
-    for (name, points, [a, b, c, d], level) in documented() {
-        let probes =
-            [Probe { version: 0, n: 2000.0, greedy: a, mean: c }, Probe { version: 0, n: 2000.0, greedy: b, mean: d }];
+    for DocumentedRun { name, points, probes, level } in documented() {
         let v = assess_default(&points, &probes);
         assert_eq!(v.level, level, "{name}: {:#?}", v.reasons);
         // The votes give the same level without labels.

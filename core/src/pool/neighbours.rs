@@ -52,7 +52,7 @@ pub struct Similarity {
 
 impl Similarity {
     pub fn new(features: &[Option<&Features>]) -> Self {
-        let (indices, usable, mean) = with_mean(features);
+        let UsableRows { indices, features: usable, mean } = find_usable(features);
         let mut units = vec![Vec::new(); features.len()];
         indices.into_iter().zip(usable).for_each(|(i, row)| units[i] = unit(row, &mean));
         Self { units }
@@ -69,8 +69,15 @@ impl Similarity {
     }
 }
 
-/// The indices and features of the rows that have features as wide as the first, and their mean.
-fn with_mean<'a>(features: &[Option<&'a Features>]) -> (Vec<usize>, Vec<&'a Features>, Vec<f64>) {
+/// The rows whose features are as wide as the first.
+struct UsableRows<'a> {
+    indices: Vec<usize>,
+    features: Vec<&'a Features>,
+    /// The mean of `features`.
+    mean: Vec<f64>,
+}
+
+fn find_usable<'a>(features: &[Option<&'a Features>]) -> UsableRows<'a> {
     let width = features.iter().flatten().next().map_or(0, |first| first.0.len());
     let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));
     let (indices, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
@@ -78,7 +85,7 @@ fn with_mean<'a>(features: &[Option<&'a Features>]) -> (Vec<usize>, Vec<&'a Feat
     for row in &features {
         mean.iter_mut().zip(row.values()).for_each(|(mean, x)| *mean += x / features.len() as f64);
     }
-    (indices, features, mean)
+    UsableRows { indices, features, mean }
 }
 
 fn cosine(dot: i32) -> f32 {
@@ -89,7 +96,7 @@ fn cosine(dot: i32) -> f32 {
 /// Rows without features, or with another width than the first, are excluded.
 pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
     let mut found = vec![Vec::new(); features.len()];
-    let (indices, features, mean) = with_mean(features);
+    let UsableRows { indices, features, mean } = find_usable(features);
     let width = mean.len();
     if features.is_empty() {
         return found;

@@ -33,8 +33,8 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         Some((location, split)) if !path.exists() => (PathBuf::from(location), Some(split)),
         _ => (path.to_path_buf(), None),
     };
-    let (location, card, subset) =
-        if options.rules().layouts { described(location) } else { (location, Card::default(), None) };
+    let Layout { location, card, subset } =
+        if options.rules().layouts { read_layout(location) } else { Layout { location, ..Layout::default() } };
     let missing =
         |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&location, e) };
     if !fs::metadata(&location).map_err(missing)?.is_dir() {
@@ -93,9 +93,16 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
     nothing_in(dir, &Vec::from_iter(visible.map(|(path, _)| path)))
 }
 
-/// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in
-/// `DIR`.
-fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
+/// Where a data set is, and what its card says.
+#[derive(Default)]
+struct Layout {
+    location: PathBuf,
+    card: Card,
+    /// Set if the path was `DIR/SUBSET` according to the card in `DIR`. The location is then `DIR`.
+    subset: Option<String>,
+}
+
+fn read_layout(location: PathBuf) -> Layout {
     let card = |dir: &Path| {
         let text = super::stored::read_file(&dir.join(CARD), 16 << 20).unwrap_or_default();
         Card::parse(&String::from_utf8_lossy(&text))
@@ -106,10 +113,10 @@ fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
         && outer.config(Some(name)).is_some()
     {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        return (dir.to_path_buf(), outer, Some(name.to_owned()));
+        return Layout { location: dir.to_path_buf(), card: outer, subset: Some(name.to_owned()) };
     }
     let own = card(&location);
-    (location, own, None)
+    Layout { location, card: own, subset: None }
 }
 
 #[cfg(test)]

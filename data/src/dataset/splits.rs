@@ -107,7 +107,7 @@ fn name_of<'a>(dir: &Path, file: &'a Input, rules: DataRules) -> (&'a str, bool)
     let stem = if file.kind == Kind::Image { "" } else { stem(file) };
     let parents = parents(dir, file);
     let folder = parents.iter().rev().copied().find(|name| split_word(name).is_some());
-    match (shard(stem).map(|(name, ..)| name), folder) {
+    match (parse_shard(stem).map(|shard| shard.name), folder) {
         (Some("data"), _) if file.kind == Kind::Arrow => (parents.last().copied().unwrap_or("train"), true),
         (Some(name), Some(folder)) if rules.layouts && split_word(name).is_none() => (folder, false),
         (Some(name), _) => (name, split_word(name).is_none_or(|word| name.starts_with(word))),
@@ -151,13 +151,22 @@ fn parents<'a>(dir: &Path, file: &'a Input) -> Vec<&'a str> {
     within.components().filter_map(name).collect()
 }
 
-/// `train`, 0 and 2 of `train-00000-of-00002`.
-fn shard(stem: &str) -> Option<(&str, usize, usize)> {
+/// The parts of a file name such as `train-00000-of-00002`.
+struct Shard<'a> {
+    name: &'a str,
+    number: usize,
+    total: usize,
+}
+
+fn parse_shard(stem: &str) -> Option<Shard<'_>> {
     let number = |s: &str| s.parse::<usize>().ok().filter(|_| s.len() == 5 && s.bytes().all(|b| b.is_ascii_digit()));
     let (of, total) =
         stem.match_indices("-of-").find_map(|(at, _)| Some((at, stem.get(at + 4..at + 9).and_then(number)?)))?;
     let (name, shard) = stem.get(..of)?.rsplit_once('-')?;
-    Some((name, number(shard)?, total)).filter(|_| !name.is_empty())
+    if name.is_empty() {
+        return None;
+    }
+    Some(Shard { name, number: number(shard)?, total })
 }
 
 /// Of files that are numbered `-of-00003` there must be three.
@@ -165,7 +174,7 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
     let mut sets: BTreeMap<(&Path, &str, usize), BTreeSet<usize>> = BTreeMap::new();
     for file in files.iter().filter(|f| f.kind != Kind::Image) {
         let stem = stem(file);
-        if let (Some((name, number, total)), Some(parent)) = (shard(stem), file.path.parent()) {
+        if let (Some(Shard { name, number, total }), Some(parent)) = (parse_shard(stem), file.path.parent()) {
             sets.entry((parent, name, total)).or_default().insert(number);
         }
     }

@@ -13,14 +13,26 @@ pub(super) fn call(name: &str, v: &Value) -> Option<Value> {
     }
 }
 
-/// Evaluates an odd function, f(−v) = −f(v). `known` lists arguments whose result is n/d · π; any other gives an opaque
-/// atom.
-fn odd(name: &str, v: &Value, known: &[(Value, i64, i64)], estimate: impl Fn(Real) -> Real) -> Option<Value> {
+/// An argument for which a function gives exactly `numerator` / `denominator` · π.
+struct KnownAngle {
+    argument: Value,
+    numerator: i64,
+    denominator: i64,
+}
+
+impl KnownAngle {
+    fn new(argument: Value, numerator: i64, denominator: i64) -> Self {
+        Self { argument, numerator, denominator }
+    }
+}
+
+/// Evaluates an odd function, f(−v) = −f(v). An argument that is not `known` gives an opaque atom.
+fn odd(name: &str, v: &Value, known: &[KnownAngle], estimate: impl Fn(Real) -> Real) -> Option<Value> {
     let down = v.real[0].sign() == Some(-1);
     let u = if down { v.neg() } else { *v };
-    let found = known.iter().find(|(at, _, _)| at.same(&u) && u.is_constant());
+    let found = known.iter().find(|angle| angle.argument.same(&u) && u.is_constant());
     let angle = match found {
-        Some((_, n, d)) => pi().mul(&Value::ratio(*n, *d)?),
+        Some(angle) => pi().mul(&Value::ratio(angle.numerator, angle.denominator)?),
         None => Value::atom(name, &u.key()?, u.is_constant(), 24).with_real(|j| estimate(u.real[j])),
     };
     Some(if down { angle.neg() } else { angle })
@@ -29,11 +41,11 @@ fn odd(name: &str, v: &Value, known: &[(Value, i64, i64)], estimate: impl Fn(Rea
 fn arcsine(v: &Value) -> Option<Value> {
     let half = Value::ratio(1, 2)?;
     let known = [
-        (Value::int(0), 0, 1),
-        (half, 1, 6),
-        (root(&Value::int(2), 2)?.mul(&half), 1, 4),
-        (root(&Value::int(3), 2)?.mul(&half), 1, 3),
-        (Value::int(1), 1, 2),
+        KnownAngle::new(Value::int(0), 0, 1),
+        KnownAngle::new(half, 1, 6),
+        KnownAngle::new(root(&Value::int(2), 2)?.mul(&half), 1, 4),
+        KnownAngle::new(root(&Value::int(3), 2)?.mul(&half), 1, 3),
+        KnownAngle::new(Value::int(1), 1, 2),
     ];
     odd("arcsin", v, &known, |r| {
         if r.is_known() && r.v.abs() > 1.0 + r.err {
@@ -47,6 +59,11 @@ fn arcsine(v: &Value) -> Option<Value> {
 
 fn arctangent(v: &Value) -> Option<Value> {
     let three = root(&Value::int(3), 2)?;
-    let known = [(Value::int(0), 0, 1), (three.mul(&Value::ratio(1, 3)?), 1, 6), (Value::int(1), 1, 4), (three, 1, 3)];
+    let known = [
+        KnownAngle::new(Value::int(0), 0, 1),
+        KnownAngle::new(three.mul(&Value::ratio(1, 3)?), 1, 6),
+        KnownAngle::new(Value::int(1), 1, 4),
+        KnownAngle::new(three, 1, 3),
+    ];
     odd("arctan", v, &known, |r| r.map(r.v.atan(), 1.0))
 }
