@@ -16,7 +16,6 @@ mod recipes;
 mod sections;
 mod train;
 mod validate;
-mod validate_pool;
 mod younger;
 
 pub use crate::deprecated::config::*;

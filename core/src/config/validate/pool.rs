@@ -1,7 +1,7 @@
 //! Validates the settings for scored choices, voters and the pool stage.
 
-use super::RunConfig;
-use super::validate::Need;
+use super::Need;
+use crate::config::RunConfig;
 use crate::fusion::voter::{Voter, extra_body};
 use crate::reward::RewardSource;
 use crate::rules;
@@ -13,69 +13,78 @@ const MOST_NEIGHBOURS: u32 = 64;
 const SHOWN_MISTAKES: usize = 3;
 const SHOWN_CHARS: usize = 60;
 
-pub(super) fn pool(c: &RunConfig, need: &mut Need) {
-    let pool = &c.pool;
+pub(super) fn check_pool(config: &RunConfig, need: &mut Need) {
+    let pool = &config.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
     need(rules::pool::is_known(pool.rules), "pool.rules must be 1, 2 or 3");
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
-        !pool.is_on() || c.teacher.votes(),
+        !pool.is_on() || config.teacher.votes(),
         "pool.prior, pool.neighbours and pool.keep work on a teacher's answers: give --choices, or set \
          teacher.samples, e.g. to 16",
     );
     need(
-        !c.teacher.has_known_labels() || c.teacher.votes(),
+        !config.teacher.has_known_labels() || config.teacher.votes(),
         "teacher.known_labels (--known-labels) corrects a teacher's pseudo-labels, and this run has none: give \
          --voter, --choices or --recipe adapt",
     );
     need(
-        !c.pools() || c.rollout.reward == RewardSource::Majority,
+        !config.pools() || config.rollout.reward == RewardSource::Majority,
         "scored choices, voters, known labels and [pool] yield one pseudo-label a question, which only rollout.reward \
          = \"majority\" uses: choose that reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and \
          pool.keep=1",
     );
     need(
-        c.teacher.samples > 0 || !c.imitates() || c.rollout.anchor_share == 0.0,
+        config.teacher.samples > 0 || !config.imitates() || config.rollout.anchor_share == 0.0,
         "rollout.anchor_share needs votes: set teacher.samples, e.g. to 16",
     );
     need(
-        !(c.teacher.scores || c.eval.scores) || !c.vote.open_thought,
+        !(config.teacher.scores || config.eval.scores) || !config.vote.open_thought,
         "choices are scored at the start of a response, where this model begins to think: set template.thinking=off",
     );
-    voters(c, need);
+    check_voters(config, need);
 }
 
-fn voters(c: &RunConfig, need: &mut Need) {
-    let t = &c.teacher;
-    need(t.caption.contains("{}"), "teacher.caption needs {} where the answer goes, as in \"a photo of a {}.\"");
-    need((1..=256).contains(&t.requests), "teacher.requests must be from 1 to 256");
-    need((0.001..=86_400.0).contains(&t.timeout_seconds), "teacher.timeout_seconds must be above 0 and at most 86400");
-    if let Err(mistake) = extra_body(c) {
+fn check_voters(config: &RunConfig, need: &mut Need) {
+    let teacher = &config.teacher;
+    need(teacher.caption.contains("{}"), "teacher.caption needs {} where the answer goes, as in \"a photo of a {}.\"");
+    need((1..=256).contains(&teacher.requests), "teacher.requests must be from 1 to 256");
+    need(
+        (0.001..=86_400.0).contains(&teacher.timeout_seconds),
+        "teacher.timeout_seconds must be above 0 and at most 86400",
+    );
+    if let Err(mistake) = extra_body(config) {
         need(false, &mistake);
     }
-    need(t.has_voters() || t.weights.is_empty(), "teacher.weights (--voter-weight) needs voters: give --voter");
-    if !t.has_voters() {
+    need(
+        teacher.has_voters() || teacher.weights.is_empty(),
+        "teacher.weights (--voter-weight) needs voters: give --voter",
+    );
+    if !teacher.has_voters() {
         return;
     }
-    if let Err(mistake) = Voter::all(c) {
+    if let Err(mistake) = Voter::all(config) {
         need(false, &mistake);
     }
-    need(t.every == 0, "voters answer once, before the first step: set teacher.every=0");
-    need(t.views == 1, "voters see each image as it is: set teacher.views=1");
-    need(c.vote.behaviours().resolves_choices, "teacher.voters (--voter) needs vote.rules = 2");
-    need(!c.vote.by_program(), "vote.extract_command cannot read the responses of voters: remove it, or --voter");
+    need(teacher.every == 0, "voters answer once, before the first step: set teacher.every=0");
+    need(teacher.views == 1, "voters see each image as it is: set teacher.views=1");
+    need(config.vote.behaviours().resolves_choices, "teacher.voters (--voter) needs vote.rules = 2");
+    need(!config.vote.by_program(), "vote.extract_command cannot read the responses of voters: remove it, or --voter");
 }
 
-pub(super) fn choices(c: &RunConfig, need: &mut Need) {
-    let lists = &c.data.choices;
+pub(super) fn check_choices(config: &RunConfig, need: &mut Need) {
+    let lists = &config.data.choices;
     need(lists.len() != 1, "data.choices (--choices) has one answer, but needs two or more: write one answer a line");
-    need(lists.is_empty() || c.vote.behaviours().resolves_choices, "data.choices (--choices) needs vote.rules = 2");
     need(
-        c.data.choice_ids.is_empty() || c.data.choice_ids.len() == lists.len(),
+        lists.is_empty() || config.vote.behaviours().resolves_choices,
+        "data.choices (--choices) needs vote.rules = 2",
+    );
+    need(
+        config.data.choice_ids.is_empty() || config.data.choice_ids.len() == lists.len(),
         "data.choice_ids needs one id for each answer of data.choices, or none",
     );
-    let grader = c.vote.grader();
+    let grader = config.vote.grader();
     let mut seen = HashMap::new();
     let mut wrong = Vec::new();
     let short =
