@@ -16,6 +16,8 @@ mod recipes;
 mod sections;
 mod train;
 mod validate;
+mod versions;
+pub(crate) mod voters;
 mod younger;
 
 pub use crate::deprecated::config::*;
@@ -31,6 +33,7 @@ pub use presets::{preset, preset_names};
 pub use recipes::{BUNDLED, preset_message};
 pub use sections::*;
 pub use train::*;
+pub use versions::keep_stored_versions;
 
 use crate::health::ANOTHER_MODEL;
 use crate::reward::RewardSource;

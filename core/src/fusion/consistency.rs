@@ -1,7 +1,6 @@
 //! Measures how often a voter gives similar images the same answer, beyond chance.
 //! Each voter is scored under every available set of image features.
 
-use super::suspects::is_partial;
 use super::{Ballots, Doubt, leader, mean};
 use crate::pool::{BLOCK, MIN_KAPPA, Nearest, nearest, sameness, summed};
 
@@ -12,6 +11,8 @@ const NEIGHBOURS: usize = 5;
 const POWER: i32 = 6;
 /// Cap on a voter's consistency, which keeps its odds finite.
 const MOST: f64 = 0.98;
+/// A partial voter answers less than this share of the rows.
+const WHOLE: f64 = 0.9;
 /// A partial voter is scored as if it had also answered this many rows by chance, since a few rows can flatter it.
 const UNPROVEN_ROWS: f64 = 5.0;
 /// Among models, the odds of the mean confidence count too, to the power of this number over the number of rows.
@@ -95,6 +96,10 @@ pub(super) fn measure<'a>(
         () => None,
     };
     Some(Consistency { rows, neighbours, scores, doubt })
+}
+
+pub(super) fn is_partial(answered: usize, rows: usize) -> bool {
+    answered > 0 && (answered as f64) < WHOLE * rows as f64
 }
 
 /// Whether the mean is more than two standard errors above 0.

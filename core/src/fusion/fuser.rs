@@ -1,6 +1,7 @@
 //! Fusion under a run's rules: weighs the voters, looks for suspect ones, and fuses rows with both in mind.
 
-use super::suspects::{Coarse, Suspect, find_constant_answer, is_partial};
+use super::consistency::is_partial;
+use super::suspects::{Coarse, Suspect, find_constant_answer};
 use super::{Ballot, Ballots, Doubt, Evidence, VoterStatistics, Weighing, fuse};
 use crate::config::PoolSection;
 

@@ -9,7 +9,11 @@ mod agreement;
 mod consistency;
 mod fuser;
 mod suspects;
-pub mod voter;
+
+/// The voters of a run, with their names and configured weights.
+pub mod voter {
+    pub use crate::config::voters::{Voter, endpoint, extra_body, host, name};
+}
 
 pub use crate::deprecated::fusion::*;
 pub use fuser::Fuser;

@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Fewer rows often have one answer by chance.
 const CONSTANT_FROM: usize = 10;
-/// A partial voter answers less than this share of the rows.
-const WHOLE: f64 = 0.9;
 /// A voter lacks an answer that another gives over this many times as often.
 const LACKING: f64 = 5.0;
 /// It merges that answer into the one that it gives on this share of the answer's rows.
@@ -48,10 +46,6 @@ impl Suspect {
             }
         }
     }
-}
-
-pub(super) fn is_partial(answered: usize, rows: usize) -> bool {
-    answered > 0 && (answered as f64) < WHOLE * rows as f64
 }
 
 /// The voter's only answer, if it has no other.

@@ -140,13 +140,13 @@ fn label_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<V
     let alone = Vec::from_iter(nearest.iter().map(why_alone));
     let used = if unrelated.is_some() { 0 } else { rule.neighbours as usize };
     nearest.iter_mut().for_each(|near| near.truncate(used));
-    let averaged = match rule.guards_steps() {
+    let averaged = match rule.behaviours().guards_steps {
         true => averaging::average_guarded(&corrected, &mut nearest),
         false => averaging::average(&corrected, &nearest),
     };
 
     let label = |(i, mut averaged): (usize, Distribution)| {
-        let favoured = rule.guards_steps().then(|| leader(&corrected[i]));
+        let favoured = rule.behaviours().guards_steps.then(|| leader(&corrected[i]));
         let precedence = |answer: usize| (Some(answer) != favoured, first_seen[&answer]);
         averaged.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| precedence(a.0).cmp(&precedence(b.0))));
         let candidate = |&(answer, confidence): &(usize, f64)| Candidate {
@@ -203,7 +203,7 @@ fn leader(distribution: &[(usize, f64)]) -> usize {
 
 /// As many of each row's most similar images as any step needs.
 fn find_similar(rows: &[&Row], rule: &PoolSection, threads: usize) -> Vec<Nearest> {
-    let for_prior = if rule.guards_steps() && rule.prior > 0.0 { prior::ALIKE } else { 0 };
+    let for_prior = if rule.behaviours().guards_steps && rule.prior > 0.0 { prior::ALIKE } else { 0 };
     match for_prior.max(rule.neighbours as usize) {
         0 => vec![Vec::new(); rows.len()],
         wanted => nearest(&Vec::from_iter(rows.iter().map(|row| row.features.as_ref())), wanted, threads),

@@ -36,7 +36,7 @@ pub(super) fn corrected(
 ) -> (Vec<Distribution>, bool) {
     // Votes contain only answers that the model generated, so they need no guard against listed answers that never
     // occur.
-    let guarded = rule.checks_prior() && rule.prior > 0.0 && rows.iter().any(|row| !row.voted);
+    let guarded = rule.behaviours().checks_prior && rule.prior > 0.0 && rows.iter().any(|row| !row.voted);
     let typical = shares.values().filter(|&&share| share > 0.0).map(|share| share * share.ln()).sum::<f64>().exp();
     let prior = |row: &Row, answer: usize| match (row.voted, guarded) {
         (true, _) => shares[&answer] + VOTE_FLOOR,
@@ -51,7 +51,7 @@ pub(super) fn corrected(
         return (all, false);
     }
     let by_scores = measure_gain_by_scores(rows, &all, shares, threads);
-    if !rule.guards_steps() {
+    if !rule.behaviours().guards_steps {
         return if by_scores > 0.0 { (all, false) } else { (to(0.0), true) };
     }
     let has_images = similar.iter().any(|near| !near.is_empty());

@@ -1,7 +1,5 @@
 //! The versions of `data.rules`: how files and choices are read.
 
-use crate::config::DataSection;
-
 pub(crate) const NEWEST: u32 = 3;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
@@ -25,6 +23,8 @@ pub struct DataRules {
     /// Rows: a broken image column is not replaced, a fixed question needs an image, blank lines and stray spaces do
     /// not count, and options go on past Z.
     pub rows: bool,
+    /// Choices are put to the model in natural words, and checked against its own responses.
+    pub(crate) speaks_choices: bool,
     /// A model is refused if a sub-folder holds an adapter that would not be applied.
     pub refuses_inner_adapters: bool,
 }
@@ -40,6 +40,7 @@ impl DataRules {
             labels: version >= 2,
             folders: version >= 3,
             rows: version >= 3,
+            speaks_choices: version >= 3,
             refuses_inner_adapters: version >= 3,
         }
     }
@@ -47,25 +48,6 @@ impl DataRules {
     /// How a list of choices is read as text, whatever the run's version.
     pub fn for_choice_lists() -> Self {
         Self::new(2)
-    }
-}
-
-impl DataSection {
-    /// What this version of the rules does.
-    pub fn behaviours(&self) -> DataRules {
-        DataRules::new(self.rules)
-    }
-
-    /// Whether choices are put to the model in natural words, and checked against its own responses.
-    pub fn speaks_choices(&self) -> bool {
-        self.rules >= 3
-    }
-
-    /// Moves to the newest version, unless that would change the configuration's digest.
-    pub fn upgrade_rules(&mut self) {
-        if has_newest_digest(self.rules) {
-            self.rules = NEWEST;
-        }
     }
 }
 
@@ -78,8 +60,13 @@ pub(crate) fn version_in_digest(version: u32) -> u32 {
     version.min(2)
 }
 
-pub(super) fn version_to_resume(requested: u32, stored: u32) -> u32 {
+pub(crate) fn version_to_resume(requested: u32, stored: u32) -> u32 {
     if has_newest_digest(requested) { stored } else { requested }
+}
+
+/// The newest version, unless that would change the configuration's digest.
+pub(crate) fn upgrade(version: u32) -> u32 {
+    if has_newest_digest(version) { NEWEST } else { version }
 }
 
 fn has_newest_digest(version: u32) -> bool {

@@ -2,7 +2,7 @@
 
 use super::Need;
 use crate::config::RunConfig;
-use crate::fusion::voter::{Voter, extra_body};
+use crate::config::voters::{Voter, extra_body};
 use crate::reward::RewardSource;
 use crate::rules;
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
 //! The voters of a run: the start model and those in `teacher.voters`, with their names and configured weights.
 
-use crate::RunConfig;
+use super::RunConfig;
 use serde_json::{Map, Value};
 
 /// Stands for the start model in `teacher.weights`.
