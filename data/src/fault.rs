@@ -1,7 +1,7 @@
 //! Why a record cannot be used, and the list of such records. Nothing here decides that.
 
-use crate::dataset::Skipped;
 pub use crate::deprecated::fault::*;
+use crate::skipped::Skipped;
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;

@@ -17,6 +17,7 @@ pub mod prompt;
 pub mod record;
 pub mod scene;
 pub mod schema;
+mod skipped;
 pub mod table;
 pub mod template;
 pub mod writer;

@@ -5,6 +5,7 @@ use crate::decode::{DecodeError, Limits, dimensions};
 use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::schema::FieldQuestion;
+use crate::skipped::Skipped;
 use quorum_core::config::DataSection;
 use std::sync::Arc;
 
@@ -108,6 +109,12 @@ impl Record {
     /// Whether it is no more than its images.
     pub fn asks_nothing(&self) -> bool {
         without_images(&self.question).is_empty()
+    }
+
+    /// What identifies the record if it is skipped. The row and the reason are filled in later.
+    pub(crate) fn to_skipped(&self) -> Skipped {
+        let images = self.images.iter().filter_map(|image| image.path.clone()).collect();
+        Skipped { id: self.id.clone(), images, question: Some(self.question.clone()), ..Skipped::default() }
     }
 }
 

@@ -1,9 +1,8 @@
 //! A folder of images with one question for all of them: which data files beside them are ignored.
 
 use super::OpenOptions;
-use super::kinds::Kind;
+use super::kinds::{Input, Kind};
 use super::reading::FileReader;
-use super::source::Input;
 use crate::template::Template;
 use std::path::Path;
 

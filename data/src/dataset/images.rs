@@ -1,9 +1,8 @@
 //! Images of records: loading and checking each once. A name leaves the data directory only through a link inside it.
 
-use super::formats::Reread;
 use super::name::quoted;
 use super::picture::ImageCell;
-use super::stored::{MAX_INLINE_BYTES, StoredImage, read_file};
+use super::stored::{MAX_INLINE_BYTES, Reread, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
 use crate::decode::{DecodeError, Loss, decode_noting, dimensions};
 use crate::fault::Fault;

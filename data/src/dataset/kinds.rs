@@ -20,6 +20,13 @@ pub(super) enum Kind {
     Image,
 }
 
+/// A file of a kind that can be read.
+#[derive(Debug, Clone)]
+pub(super) struct Input {
+    pub path: PathBuf,
+    pub kind: Kind,
+}
+
 const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of \
                     images (.png, .jpg, .webp, .gif, .bmp)";
 

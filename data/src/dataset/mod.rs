@@ -14,6 +14,7 @@ mod cells;
 mod chat;
 mod choice_list;
 mod choices;
+mod class_folders;
 mod classes;
 mod columns;
 mod digest;
@@ -37,23 +38,23 @@ mod picture;
 mod reading;
 mod repeats;
 mod select;
-mod skipped;
 mod sniff;
 mod source;
 mod split_folders;
+mod split_names;
 mod splits;
 mod stored;
 mod walk;
 
+pub use crate::skipped::Skipped;
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
-pub use classes::may_be_unsorted;
+pub use class_folders::may_be_unsorted;
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 pub use formats::{Worksheet, read_worksheet, workbook_as_csv};
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;
-pub use skipped::Skipped;
 pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
@@ -151,7 +152,7 @@ impl Dataset {
         let mut found = Vec::new();
         self.records.retain(|record| {
             let reason = unfit(record);
-            found.extend(reason.iter().map(|r| (record.row, Fault::new(Fault::UNFIT, r).about(Skipped::of(record)))));
+            found.extend(reason.iter().map(|r| (record.row, Fault::new(Fault::UNFIT, r).about(record.to_skipped()))));
             reason.is_none()
         });
         for (row, fault) in found {

@@ -4,9 +4,10 @@ use super::account::FileCounts;
 use super::answers::Labels;
 use super::build::Built;
 use super::images::Loader;
+use super::kinds::Input;
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
-use super::source::{self, Input, Source};
+use super::source::{self, Source};
 use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
 use crate::fault::{Fault, SkippedRow};
@@ -164,7 +165,7 @@ fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     if has_double_letters || choices.iter().enumerate().any(is_other_mark) {
         let reason = "options after Z must be numbered from 27, and no option may be such a number; give the answers \
                       with --choices";
-        return Err(Fault::new(Fault::BAD_VALUE, reason).about(Skipped::of(&built.record)));
+        return Err(Fault::new(Fault::BAD_VALUE, reason).about(built.record.to_skipped()));
     }
     Ok(built)
 }

@@ -2,8 +2,7 @@
 
 use super::OpenOptions;
 use super::card::{CARD, Card, Config};
-use super::kinds::{Kind, is_description, kind_of, nothing_in};
-use super::source::Input;
+use super::kinds::{Input, Kind, is_description, kind_of, nothing_in};
 use super::splits::{meant, one_split, stem, whole};
 use crate::error::DataError;
 use quorum_core::rules::DataRules;

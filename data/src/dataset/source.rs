@@ -2,8 +2,9 @@
 
 use super::account::{FileCounts, LeftOut};
 use super::card::{CARD, Card};
-use super::kinds::{Kind, kind_of, not_found, nothing_in, unknown};
+use super::kinds::{Input, Kind, kind_of, not_found, nothing_in, unknown};
 use super::select::select;
+use super::split_names::separate_split;
 use super::walk::Walk;
 use super::{OpenOptions, folder};
 use crate::error::DataError;
@@ -11,12 +12,6 @@ use std::collections::HashSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-
-#[derive(Debug, Clone)]
-pub(super) struct Input {
-    pub path: PathBuf,
-    pub kind: Kind,
-}
 
 /// Files in the order they are read, and the directory that image paths may not leave.
 #[derive(Debug)]
@@ -29,10 +24,8 @@ pub(super) struct Source {
 
 /// The files of `path`.
 pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
-    let (location, requested_split) = match path.to_str().and_then(|p| p.rsplit_once('#')) {
-        Some((location, split)) if !path.exists() => (PathBuf::from(location), Some(split)),
-        _ => (path.to_path_buf(), None),
-    };
+    let (location, requested_split) = separate_split(path);
+    let location = location.to_path_buf();
     let Layout { location, card, subset } =
         if options.rules().layouts { read_layout(location) } else { Layout { location, ..Layout::default() } };
     let missing =

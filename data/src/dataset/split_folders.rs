@@ -1,7 +1,7 @@
 //! Which folders of images are splits, and which are classes with such a name, like `train` beside `bus` and `car`.
 //! Pure.
 
-use super::splits::{split_word, usual};
+use super::split_names::{split_word, usual};
 use std::collections::{BTreeSet, HashMap};
 
 /// Words that may stand beside a split's name, as in `train_images`.

@@ -1,8 +1,8 @@
 //! Infers splits and subsets from file and directory names. Nothing here touches the disk.
 
-use super::kinds::Kind;
-use super::source::Input;
+use super::kinds::{Input, Kind};
 use super::split_folders::split_of_each;
+use super::split_names::{split_word, usual};
 use crate::error::DataError;
 use quorum_core::rules::DataRules;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,20 +13,6 @@ use std::path::{Component, Path};
 const LISTED: usize = 5;
 /// Files of no split that are named.
 const NAMED: usize = 20;
-
-/// Words in file and directory names that identify a split, each with the split's usual name.
-const SPLIT_WORDS: [(&str, &str); 10] = [
-    ("train", "train"),
-    ("training", "train"),
-    ("validation", "validation"),
-    ("valid", "validation"),
-    ("val", "validation"),
-    ("dev", "validation"),
-    ("test", "test"),
-    ("testing", "test"),
-    ("eval", "test"),
-    ("evaluation", "test"),
-];
 
 /// Returns the files of the requested split. If none is requested, there must be only one split.
 pub(super) fn one_split(
@@ -189,15 +175,4 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
         }
     }
     Ok(())
-}
-
-/// The first word in `name` that identifies a split.
-pub(super) fn split_word(name: &str) -> Option<&'static str> {
-    let mut words = name.split(|c: char| !c.is_ascii_alphanumeric());
-    words.find_map(|w| SPLIT_WORDS.iter().find(|(word, _)| w.eq_ignore_ascii_case(word)).map(|(word, _)| *word))
-}
-
-/// The usual name of a split, which may be any.
-pub(super) fn usual(split: &str) -> &str {
-    SPLIT_WORDS.iter().find(|(word, _)| split.eq_ignore_ascii_case(word)).map_or(split, |(_, usual)| usual)
 }

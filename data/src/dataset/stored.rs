@@ -1,6 +1,6 @@
 //! Images that are left on disk: what is known of each, and reading it again.
 
-use super::formats::Reread;
+use super::cells::Cell;
 use super::picture;
 use crate::error::DataError;
 use std::fs::File;
@@ -12,6 +12,9 @@ use std::sync::Arc;
 /// An image inside a data file stays in memory if it has at most so many bytes: its index entry would be hardly
 /// smaller.
 pub(super) const MAX_INLINE_BYTES: usize = 1024;
+
+/// Reads the parts of a row that may hold images from its file again.
+pub(super) type Reread = Arc<dyn Fn() -> io::Result<Cell> + Send + Sync>;
 
 /// The index entry of an image that is not in memory.
 pub struct StoredImage {

@@ -1,9 +1,8 @@
 //! Lists every file below a directory: those that may be read, and the others, each with its reason.
 
 use super::account::LeftOut;
-use super::kinds::{is_unsupported_image, kind_of};
+use super::kinds::{Input, is_unsupported_image, kind_of};
 use super::picture;
-use super::source::Input;
 use super::stored::read_file;
 use crate::error::DataError;
 use quorum_core::rules::DataRules;

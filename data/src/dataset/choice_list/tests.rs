@@ -1,4 +1,5 @@
 use super::*;
+use std::path::Path;
 
 fn read(bytes: &[u8]) -> Result<Vec<Vec<String>>, String> {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -22,6 +22,7 @@ use super::OpenOptions;
 use super::available::Available;
 use super::cells::Cell;
 use super::kinds::Kind;
+use super::stored::Reread;
 use crate::error::DataError;
 use crate::fault::{Fault, shortened};
 use std::fs::File;
@@ -31,9 +32,6 @@ use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-
-/// Reads the parts of a row that may hold images from its file again.
-pub(super) type Reread = Arc<dyn Fn() -> io::Result<Cell> + Send + Sync>;
 
 pub(super) struct Row {
     /// Counted from 0 within the file.
