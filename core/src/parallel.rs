@@ -4,6 +4,11 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+/// The number of cores that this process may use; 1 if the system does not say.
+pub fn count_cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 /// Runs jobs `0..n` on up to `threads` threads; results in job order.
 ///
 /// # Errors
@@ -41,7 +46,7 @@ pub fn parallel<R: Send, E: Send>(
 /// Maps `one` over `items` on all cores, preserving order.
 /// If a thread panics, every item of its chunk maps to `failed()`.
 pub fn each<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync, failed: impl Fn() -> R) -> Vec<R> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = count_cores();
     let share = items.len().div_ceil(threads).max(1);
     let of = |part: &[T]| part.iter().map(&one).collect::<Vec<R>>();
     std::thread::scope(|scope| {

@@ -32,7 +32,7 @@ impl LeftOut {
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Unnamed => ("image", " that no row names"),
-            Self::UnsupportedImage => ("image", " with an unsupported format or ending; use .png or .jpg"),
+            Self::UnsupportedImage => ("image", " with an unsupported format or ending"),
             Self::BrokenLink => ("broken link", ""),
             Self::TooDeep => ("file", " more than four folders deep"),
             Self::Unreadable => ("unreadable folder", ""),
@@ -43,6 +43,13 @@ impl LeftOut {
             Self::Hidden => ("hidden file", ""),
             Self::FolderLink => ("further link", " to a folder"),
             Self::Other => ("other file", ""),
+        }
+    }
+
+    fn remedy(self) -> Option<&'static str> {
+        match self {
+            Self::UnsupportedImage => Some("use .png or .jpg"),
+            _ => None,
         }
     }
 }
@@ -81,7 +88,7 @@ impl std::fmt::Display for FileCounts {
         let reason = |(reason, (files, example)): (&LeftOut, &(u64, PathBuf))| {
             let (noun, why) = reason.words();
             let example = quoted(&example.to_string_lossy());
-            let (why, fix) = why.split_once(';').map_or((why, String::new()), |(why, fix)| (why, format!(";{fix}")));
+            let fix = reason.remedy().map(|remedy| format!("; {remedy}")).unwrap_or_default();
             format!("{}{why} ({}{example}{fix})", count(*files, noun), if *files > 1 { "such as " } else { "" })
         };
         let total = count(self.total(), "file");

@@ -135,7 +135,7 @@ impl Gathered {
         for Outcome { number, built, .. } in outcomes {
             let row = first + number;
             self.rows = row + 1;
-            match built.and_then(|built| past_z(built, &self.data.options)) {
+            match built.and_then(|built| add_options_past_z(built, &self.data.options)) {
                 Ok(Built { record, labels, notes, .. }) => {
                     self.labels.extend((!labels.texts.is_empty()).then_some((self.data.len(), labels)));
                     self.data.records.push(Record { row, ..record });
@@ -149,7 +149,7 @@ impl Gathered {
 
 /// Adds the options that a question lists after Z, as 27, 28 and so on.
 /// Refuses a row whose options cannot be told apart by their marks.
-fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
+fn add_options_past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     let Record { question, choices, .. } = &mut built.record;
     if !options.rules().rows || choices.len() < 26 {
         return Ok(built);

@@ -15,7 +15,7 @@ use crate::error::DataError;
 use crate::fault::Fault;
 use crate::progress::Progress;
 use crate::record::ImageBytes;
-use quorum_core::parallel::each;
+use quorum_core::parallel::{count_cores, each};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -45,12 +45,8 @@ pub(super) struct FileReader<'a> {
 /// Images by the value of their row's `index` column.
 type Lent = HashMap<String, Vec<ImageBytes>>;
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
 pub(super) fn batch_rows() -> usize {
-    BATCH_ROWS * cores()
+    BATCH_ROWS * count_cores()
 }
 
 pub(super) fn failed() -> Result<Built, Fault> {
@@ -97,7 +93,12 @@ impl<'a> FileReader<'a> {
 
     /// Looks for images in the unread columns, and chooses those that have them. Returns whether any has.
     pub fn find_images(&mut self) -> Result<bool, DataError> {
-        let found = self.sniff(&self.unread())?.columns;
+        let found = self.sniff(&self.unread())?;
+        self.choose_images(found.columns)
+    }
+
+    /// Makes the `found` columns the image columns. Returns whether there are any.
+    fn choose_images(&mut self, found: Vec<String>) -> Result<bool, DataError> {
         let Some(chosen) = &mut self.chosen else { return Ok(false) };
         if found.is_empty() {
             return chosen.check_text_only(self.path, self.loader.options, &self.header.columns).map(|()| false);
@@ -110,41 +111,39 @@ impl<'a> FileReader<'a> {
         Ok(true)
     }
 
-    /// If no file that these columns name is beside the table, looks for the one folder there that has them.
-    /// Returns whether it found it.
-    fn find_folder(&mut self, columns: &[String]) -> Result<bool, DataError> {
+    fn may_search_folders(&self) -> bool {
         let options = self.loader.options;
-        if !options.rules().folders || options.image_root.is_some() || self.sniff(columns)?.existing > 0 {
-            return Ok(false);
-        }
+        options.rules().folders && options.image_root.is_none()
+    }
+
+    /// Looks for the one folder beside the table that has the files which these columns name, and reads images from
+    /// there. Returns the columns that have images in it.
+    fn find_folder(&mut self, columns: &[String]) -> Result<Option<ImageColumns>, DataError> {
         let base = self.path.parent().unwrap_or(Path::new(""));
         let mut holders = Vec::new();
         let below = |dir: &Path| Vec::from_iter(sub_folders(dir).into_iter().map(|name| dir.join(name)));
         let near = below(base);
         for folder in near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).take(SEARCHED_FOLDERS) {
             self.loader.folder = Some(folder.clone());
-            holders.extend(Some((self.sniff(columns)?.existing, folder)).filter(|(existing, _)| *existing > 0));
+            let found = self.sniff(columns)?;
+            if found.any_exists {
+                holders.push((folder, found));
+            }
         }
         self.loader.folder = None;
         // `train.csv` goes with `train/` even if `test/` has files of the same names.
         let split = |path: &Path| split_word(&path.strip_prefix(base).unwrap_or(path).to_string_lossy()).map(usual);
         let own = split(self.path);
-        holders.retain(|(_, folder)| own.is_none() || split(folder).is_none_or(|split| Some(split) == own));
+        holders.retain(|(folder, _)| own.is_none() || split(folder).is_none_or(|split| Some(split) == own));
         let shown = |folder: &Path| quoted(&folder.to_string_lossy());
-        match &holders[..] {
-            [] => return Ok(false),
-            [(_, folder)] => {
-                self.header.notes.push(format!("images are found in {}; data.image_root names another", shown(folder)));
-                self.loader.folder = Some(folder.clone());
-            }
-            [(_, first), (_, second), ..] => {
-                let path = self.path.to_owned();
-                let first = shown(first);
-                let second = shown(second);
-                return Err(DataError::SeveralImageFolders { path, first, second });
-            }
+        if let [(first, _), (second, _), ..] = &holders[..] {
+            let path = self.path.to_owned();
+            return Err(DataError::SeveralImageFolders { path, first: shown(first), second: shown(second) });
         }
-        Ok(true)
+        let Some((folder, found)) = holders.pop() else { return Ok(None) };
+        self.header.notes.push(format!("images are found in {}; data.image_root names another", shown(&folder)));
+        self.loader.folder = Some(folder);
+        Ok(Some(found))
     }
 
     /// Every row, in order.
@@ -169,10 +168,10 @@ impl<'a> FileReader<'a> {
         let needs_images = chosen.needs_images(options);
         let is_broken = |o: &Outcome| o.built.as_ref().is_err_and(|fault| fault.kind != Fault::MISSING_FIELD);
         if !named.is_empty() && outcomes.iter().any(is_broken) {
-            if self.find_folder(&named)? {
+            if self.may_search_folders() && !self.sniff(&named)?.any_exists && self.find_folder(&named)?.is_some() {
                 return Ok(true);
             }
-            let other = self.sniff(&self.unread()).ok().filter(|found| found.existing > 0);
+            let other = self.sniff(&self.unread()).ok().filter(|found| found.any_exists);
             self.header.notes.extend(other.map(|found| {
                 let named = quoted(&named.join("+"));
                 let other = quoted(&found.columns.join("+"));
@@ -184,10 +183,12 @@ impl<'a> FileReader<'a> {
         }
         let unread = self.unread();
         let hinted = self.header.columns.iter().any(|column| column.looks_like_images);
-        if needs_images || hinted || !self.sniff(&unread)?.columns.is_empty() {
-            self.find_folder(&unread)?;
+        let mut sampled = self.sniff(&unread)?;
+        let expects_images = needs_images || hinted || !sampled.columns.is_empty();
+        if expects_images && !sampled.any_exists && self.may_search_folders() {
+            sampled = self.find_folder(&unread)?.unwrap_or(sampled);
         }
-        let found = self.find_images()?;
+        let found = self.choose_images(sampled.columns)?;
         if needs_images && !found && named.is_empty() {
             return Err(DataError::NoImages { path: self.path.to_owned() });
         }
@@ -200,7 +201,7 @@ impl<'a> FileReader<'a> {
         let mut borrowers = Vec::new();
         let mut batch = Vec::new();
         let mut bytes = 0;
-        let most = (batch_rows(), BATCH_BYTES * cores());
+        let most = (batch_rows(), BATCH_BYTES * count_cores());
         let chosen = self.chosen.as_ref();
         self.table.scan(&chosen.map(Chosen::projection).unwrap_or_default(), &mut |row| {
             progress.tick();

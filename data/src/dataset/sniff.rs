@@ -50,8 +50,8 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
 #[derive(Default)]
 pub(super) struct ImageColumns {
     pub columns: Vec<String>,
-    /// How many of their sampled values are images that exist.
-    pub existing: usize,
+    /// Whether any of their sampled values is an image that exists.
+    pub any_exists: bool,
 }
 
 /// Looks for images among the `candidates`.
@@ -86,6 +86,6 @@ pub(super) fn image_columns(
         return Err(DataError::SeveralImageColumns { path: path.to_path_buf(), columns: quoted(&names.join("+")) });
     }
     names.sort_by_key(|name| (name.len(), name.clone()));
-    let existing = samples.iter().flat_map(|(.., signs)| signs).filter(|(sign, _)| *sign > Sign::Name).count();
-    Ok(ImageColumns { columns: names, existing })
+    let any_exists = samples.iter().flat_map(|(.., signs)| signs).any(|(sign, _)| *sign > Sign::Name);
+    Ok(ImageColumns { columns: names, any_exists })
 }

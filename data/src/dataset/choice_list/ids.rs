@@ -17,15 +17,14 @@ pub(super) fn is_id(text: &str) -> bool {
 
 /// Whether these are the ids of these names, rather than numbers with their units (`2 stars`) or synonyms (`2, two`).
 pub(super) fn belong_to(ids: &[String], names: &[String]) -> bool {
+    if ids.len() < 2 || !ids.iter().all(|id| is_id(id)) || HashSet::<&String>::from_iter(ids).len() < ids.len() {
+        return false;
+    }
     let grader = Grader::from(Notation::Text);
     let words = Grader::from(Notation::Wide);
     let keys: HashSet<_> = names.iter().map(|name| grader.read(name).map(|answer| answer.key)).collect();
     let synonyms = ids.iter().zip(names).filter(|(id, name)| words.same(id, name)).count();
-    ids.iter().all(|id| is_id(id))
-        && HashSet::<&String>::from_iter(ids).len() == ids.len()
-        && ids.len() > 1
-        && 10 * keys.len() >= 9 * names.len()
-        && 2 * synonyms < ids.len()
+    10 * keys.len() >= 9 * names.len() && 2 * synonyms < ids.len()
 }
 
 /// The ids and the names, if every text is like `0 banana`, `1. pear` or `n02085620-Chihuahua`.
