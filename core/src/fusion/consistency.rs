@@ -12,7 +12,7 @@ const POWER: i32 = 6;
 /// Cap on a voter's consistency, which keeps its odds finite.
 const MOST: f64 = 0.98;
 /// A partial voter answers less than this share of the rows.
-const WHOLE: f64 = 0.9;
+pub(super) const WHOLE: f64 = 0.9;
 /// A partial voter is scored as if it had also answered this many rows by chance, since a few rows can flatter it.
 const UNPROVEN_ROWS: f64 = 5.0;
 /// Among models, the odds of the mean confidence count too, to the power of this number over the number of rows.

@@ -1,7 +1,7 @@
 //! Finds the voters whose weights would mislead: constant, partial, coarse and copied ones.
 
 use super::Ballots;
-use super::consistency::Consistency;
+use super::consistency::{Consistency, WHOLE};
 use crate::pool::{MIN_ROWS, summed};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
