@@ -207,6 +207,7 @@ mod tests {
         let values = [0.0f32, -0.0, 1.5, f32::NAN, f32::MIN_POSITIVE / 4.0];
         let mut back = Vec::new();
         f32_from_le(&f32_to_le(&values), &mut back);
+        assert_eq!(back.len(), values.len());
         assert!(values.iter().zip(&back).all(|(a, b)| a.to_bits() == b.to_bits()));
     }
 

@@ -136,6 +136,7 @@ mod tests {
                 let steps = (n * per_step) as u64;
                 let walked: Vec<usize> =
                     (0..steps).flat_map(|s| prompts_of_step(seed, s, per_step, n, false)).collect();
+                assert_eq!(walked.len(), steps as usize * per_step);
                 for chunk in walked.chunks(n) {
                     let mut sorted = chunk.to_vec();
                     sorted.sort_unstable();

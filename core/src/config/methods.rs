@@ -89,6 +89,7 @@ mod tests {
 
     #[test]
     fn every_method_is_a_run_on_ones_own_data_and_on_the_bundled() {
+        assert_eq!(methods().count(), METHODS.len());
         for (name, summary) in methods() {
             let setting = format!("recipe={name}");
             let own = ["model.path=m", "data.train=d", "data.train_labels=l", &setting];

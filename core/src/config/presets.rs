@@ -131,6 +131,7 @@ mod tests {
 
     #[test]
     fn every_preset_is_a_valid_section() {
+        assert!(preset_names().contains(&"verl"));
         for name in preset_names() {
             let section: DataSection = Value::Table(preset(name)).try_into().unwrap();
             // The prompts in verl's files already include their instructions.

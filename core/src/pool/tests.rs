@@ -150,6 +150,7 @@ fn neighbours_are_those_of_a_plain_search_on_any_number_of_threads() {
     let values = random(70, 37);
     let features: Vec<_> = values.iter().map(|v| Features::new(v)).collect();
     let found = |threads| neighbours::nearest(&Vec::from_iter(features.iter().map(Option::as_ref)), 4, threads);
+    assert_eq!(found(1).len(), 70);
     assert_eq!(found(1), found(3));
     let mean = |j: usize| values.iter().map(|v| v[j]).sum::<f32>() / 70.0;
     let dot = |a: usize, b: usize| (0..37).map(|j| (values[a][j] - mean(j)) * (values[b][j] - mean(j))).sum::<f32>();
@@ -168,6 +169,7 @@ fn neighbours_are_those_of_a_plain_search_on_any_number_of_threads() {
 fn a_large_pool_is_searched_in_equal_blocks() {
     let features: Vec<_> = random(BLOCK + 2, 2).iter().map(|v| Features::new(v)).collect();
     let found = neighbours::nearest(&Vec::from_iter(features.iter().map(Option::as_ref)), 1, 2);
+    assert_eq!(found.len(), BLOCK + 2);
     assert!(found.iter().enumerate().all(|(i, near)| (i <= BLOCK / 2) == (near[0].0 <= BLOCK / 2)));
 }
 

@@ -23,6 +23,7 @@ fn every_key_has_a_meaning_and_every_choice_too() {
 
 #[test]
 fn choices_are_read_and_places_are_not_digested() {
+    assert!(key("objective.kind").unwrap().choices.iter().any(|(choice, _)| choice == "imitation"));
     for key in sections().iter().flat_map(|s| &s.keys) {
         for (choice, _) in &key.choices {
             let mut needed = vec!["preset=digits-grpo", "data.train_labels=x", "data.template={question}{a}"];
