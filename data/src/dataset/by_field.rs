@@ -1,6 +1,6 @@
 //! With a schema, a data set has a row for each image and field question: a *cell*.
 
-use super::{Dataset, OpenOptions};
+use super::{CellSource, Dataset, OpenOptions};
 use crate::error::DataError;
 use crate::record::Record;
 use crate::schema::Schema;
@@ -8,12 +8,6 @@ use std::path::Path;
 
 /// The question with which the images are read. The schema's own may hold anything, such as a list of options.
 const PLACEHOLDER: &str = "Read these fields from the image.";
-
-#[derive(Debug, Clone)]
-pub(super) struct CellSource {
-    schema: Schema,
-    images: Dataset,
-}
 
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.

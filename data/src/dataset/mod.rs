@@ -59,6 +59,7 @@ pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
+use crate::schema::Schema;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -81,9 +82,15 @@ pub struct Dataset {
     /// Whether each record is an image file, with its path in the folder as its id.
     is_image_folder: bool,
     /// With a schema: what its cells were made from.
-    source: Option<Box<by_field::CellSource>>,
+    source: Option<Box<CellSource>>,
     /// Cleared whenever the records change.
     digests: OnceLock<[String; 2]>,
+}
+
+#[derive(Debug, Clone)]
+struct CellSource {
+    schema: Schema,
+    images: Dataset,
 }
 
 /// A file that was read.

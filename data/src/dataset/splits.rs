@@ -138,13 +138,13 @@ fn parents<'a>(dir: &Path, file: &'a Input) -> Vec<&'a str> {
 }
 
 /// The parts of a file name such as `train-00000-of-00002`.
-struct Shard<'a> {
+struct ShardName<'a> {
     name: &'a str,
     number: usize,
     total: usize,
 }
 
-fn parse_shard(stem: &str) -> Option<Shard<'_>> {
+fn parse_shard(stem: &str) -> Option<ShardName<'_>> {
     let number = |s: &str| s.parse::<usize>().ok().filter(|_| s.len() == 5 && s.bytes().all(|b| b.is_ascii_digit()));
     let (of, total) =
         stem.match_indices("-of-").find_map(|(at, _)| Some((at, stem.get(at + 4..at + 9).and_then(number)?)))?;
@@ -152,7 +152,7 @@ fn parse_shard(stem: &str) -> Option<Shard<'_>> {
     if name.is_empty() {
         return None;
     }
-    Some(Shard { name, number: number(shard)?, total })
+    Some(ShardName { name, number: number(shard)?, total })
 }
 
 /// Of files that are numbered `-of-00003` there must be three.
@@ -160,7 +160,7 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
     let mut sets: BTreeMap<(&Path, &str, usize), BTreeSet<usize>> = BTreeMap::new();
     for file in files.iter().filter(|f| f.kind != Kind::Image) {
         let stem = stem(file);
-        if let (Some(Shard { name, number, total }), Some(parent)) = (parse_shard(stem), file.path.parent()) {
+        if let (Some(ShardName { name, number, total }), Some(parent)) = (parse_shard(stem), file.path.parent()) {
             sets.entry((parent, name, total)).or_default().insert(number);
         }
     }
