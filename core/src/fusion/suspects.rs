@@ -1,15 +1,13 @@
 //! Finds the voters whose weights would mislead: constant, partial, coarse and copied ones.
 
-use super::Row;
-use super::consistency::Consistency;
+use super::Ballots;
+use super::consistency::{Consistency, WHOLE};
 use crate::pool::{MIN_ROWS, summed};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Fewer rows often have one answer by chance.
 const CONSTANT_FROM: usize = 10;
-/// A partial voter answers less than this share of the rows.
-const WHOLE: f64 = 0.9;
 /// A voter lacks an answer that another gives over this many times as often.
 const LACKING: f64 = 5.0;
 /// It merges that answer into the one that it gives on this share of the answer's rows.
@@ -50,12 +48,8 @@ impl Suspect {
     }
 }
 
-pub(super) fn is_partial(answered: usize, rows: usize) -> bool {
-    answered > 0 && (answered as f64) < WHOLE * rows as f64
-}
-
 /// The voter's only answer, if it has no other.
-pub(super) fn find_constant_answer(rows: &[&Row], voter: usize) -> Option<usize> {
+pub(super) fn find_constant_answer(rows: &[&Ballots], voter: usize) -> Option<usize> {
     let answers = Vec::from_iter(rows.iter().filter_map(|row| row[voter].answer()));
     (answers.len() >= CONSTANT_FROM && answers.iter().all(|answer| *answer == answers[0])).then(|| answers[0])
 }
@@ -80,7 +74,7 @@ struct Merge {
 }
 
 impl Coarse {
-    pub fn find(rows: &[&Row], voter: usize, finer: usize) -> Option<Self> {
+    pub fn find(rows: &[&Ballots], voter: usize, finer: usize) -> Option<Self> {
         let both = Vec::from_iter(rows.iter().filter_map(|row| row[voter].answer().zip(row[finer].answer())));
         let given = summed(both.iter().map(|&(coarse, _)| (coarse, 1.0)));
         let mut by_fine = BTreeMap::<usize, Vec<usize>>::new();

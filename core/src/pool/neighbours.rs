@@ -51,8 +51,8 @@ pub struct Similarity {
 }
 
 impl Similarity {
-    pub fn of(features: &[Option<&Features>]) -> Self {
-        let (indices, usable, mean) = with_mean(features);
+    pub fn new(features: &[Option<&Features>]) -> Self {
+        let UsableRows { indices, features: usable, mean } = find_usable(features);
         let mut units = vec![Vec::new(); features.len()];
         indices.into_iter().zip(usable).for_each(|(i, row)| units[i] = unit(row, &mean));
         Self { units }
@@ -69,8 +69,15 @@ impl Similarity {
     }
 }
 
-/// The indices and features of the rows that have features as wide as the first, and their mean.
-fn with_mean<'a>(features: &[Option<&'a Features>]) -> (Vec<usize>, Vec<&'a Features>, Vec<f64>) {
+/// The rows whose features are as wide as the first.
+struct UsableRows<'a> {
+    indices: Vec<usize>,
+    features: Vec<&'a Features>,
+    /// The mean of `features`.
+    mean: Vec<f64>,
+}
+
+fn find_usable<'a>(features: &[Option<&'a Features>]) -> UsableRows<'a> {
     let width = features.iter().flatten().next().map_or(0, |first| first.0.len());
     let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));
     let (indices, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
@@ -78,7 +85,7 @@ fn with_mean<'a>(features: &[Option<&'a Features>]) -> (Vec<usize>, Vec<&'a Feat
     for row in &features {
         mean.iter_mut().zip(row.values()).for_each(|(mean, x)| *mean += x / features.len() as f64);
     }
-    (indices, features, mean)
+    UsableRows { indices, features, mean }
 }
 
 fn cosine(dot: i32) -> f32 {
@@ -89,7 +96,7 @@ fn cosine(dot: i32) -> f32 {
 /// Rows without features, or with another width than the first, are excluded.
 pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
     let mut found = vec![Vec::new(); features.len()];
-    let (indices, features, mean) = with_mean(features);
+    let UsableRows { indices, features, mean } = find_usable(features);
     let width = mean.len();
     if features.is_empty() {
         return found;
@@ -97,7 +104,7 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
     let size = features.len().div_ceil(features.len().div_ceil(BLOCK));
     for (indices, block) in indices.chunks(size).zip(features.chunks(size)) {
         let units: Vec<i16> = block.iter().flat_map(|row| unit(row, &mean)).collect();
-        let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
+        let tile = |t: usize| Ok(search_tile(&units, width, t * TILE, k));
         let tiles = parallel(threads, block.len().div_ceil(TILE), |message| message, tile);
         // Only a bug can fail here, so panic rather than report a pool without neighbours.
         for (&row, best) in
@@ -117,7 +124,7 @@ fn unit(row: &Features, mean: &[f64]) -> Vec<i16> {
 }
 
 /// The `k` largest dot products for each row of the tile that starts at row `first`.
-fn of_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
+fn search_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
     let tile: Vec<&[i16]> = units.chunks_exact(width).skip(first).take(TILE).collect();
     let mut best: Vec<Vec<(usize, i32)>> = vec![Vec::new(); tile.len()];
     for (j, other) in units.chunks_exact(width).enumerate() {

@@ -14,6 +14,7 @@ mod cells;
 mod chat;
 mod choice_list;
 mod choices;
+mod class_folders;
 mod classes;
 mod columns;
 mod digest;
@@ -37,27 +38,28 @@ mod picture;
 mod reading;
 mod repeats;
 mod select;
-mod skipped;
 mod sniff;
 mod source;
 mod split_folders;
+mod split_names;
 mod splits;
 mod stored;
 mod walk;
 
+pub use crate::skipped::Skipped;
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
-pub use classes::may_be_unsorted;
+pub use class_folders::may_be_unsorted;
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 pub use formats::{Worksheet, read_worksheet, workbook_as_csv};
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;
-pub use skipped::Skipped;
 pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
+use crate::schema::Schema;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -80,9 +82,15 @@ pub struct Dataset {
     /// Whether each record is an image file, with its path in the folder as its id.
     is_image_folder: bool,
     /// With a schema: what its cells were made from.
-    source: Option<Box<by_field::CellSource>>,
+    source: Option<Box<CellSource>>,
     /// Cleared whenever the records change.
     digests: OnceLock<[String; 2]>,
+}
+
+#[derive(Debug, Clone)]
+struct CellSource {
+    schema: Schema,
+    images: Dataset,
 }
 
 /// A file that was read.
@@ -151,7 +159,7 @@ impl Dataset {
         let mut found = Vec::new();
         self.records.retain(|record| {
             let reason = unfit(record);
-            found.extend(reason.iter().map(|r| (record.row, Fault::new(Fault::UNFIT, r).about(Skipped::of(record)))));
+            found.extend(reason.iter().map(|r| (record.row, Fault::new(Fault::UNFIT, r).about(record.to_skipped()))));
             reason.is_none()
         });
         for (row, fault) in found {

@@ -4,9 +4,10 @@ use super::account::FileCounts;
 use super::answers::Labels;
 use super::build::Built;
 use super::images::Loader;
+use super::kinds::Input;
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
-use super::source::{self, Input, Source};
+use super::source::{self, Source};
 use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
 use crate::fault::{Fault, SkippedRow};
@@ -46,7 +47,7 @@ impl Dataset {
         let progress = Progress::new("reading", path);
         let source = source::find(path, options)?;
         let is_image_folder = source::is_images(&source.files);
-        let progress = progress.of(is_image_folder.then_some(source.files.len()));
+        let progress = progress.with_total(is_image_folder.then_some(source.files.len()));
         let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
         let mut all =
             Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress, named: HashSet::new() };
@@ -55,7 +56,7 @@ impl Dataset {
             false => all.read_tables(&source, options)?,
         }
         let Gathered { mut data, rows, labels, mut notes, named, .. } = all;
-        data.file_counts = source.rest.map(|rest| FileCounts::of(&source.root, source.files.len(), &rest, &named));
+        data.file_counts = source.rest.map(|rest| FileCounts::new(&source.root, source.files.len(), &rest, &named));
         if data.records.is_empty() {
             let first = data.skipped_rows.first().map_or_else(|| "it is empty".to_string(), SkippedRow::to_string);
             let first = data.notes.iter().fold(first, |text, note| format!("{text}; {note}"));
@@ -134,7 +135,7 @@ impl Gathered {
         for Outcome { number, built, .. } in outcomes {
             let row = first + number;
             self.rows = row + 1;
-            match built.and_then(|built| past_z(built, &self.data.options)) {
+            match built.and_then(|built| add_options_past_z(built, &self.data.options)) {
                 Ok(Built { record, labels, notes, .. }) => {
                     self.labels.extend((!labels.texts.is_empty()).then_some((self.data.len(), labels)));
                     self.data.records.push(Record { row, ..record });
@@ -148,7 +149,7 @@ impl Gathered {
 
 /// Adds the options that a question lists after Z, as 27, 28 and so on.
 /// Refuses a row whose options cannot be told apart by their marks.
-fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
+fn add_options_past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     let Record { question, choices, .. } = &mut built.record;
     if !options.rules().rows || choices.len() < 26 {
         return Ok(built);
@@ -164,7 +165,7 @@ fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
     if has_double_letters || choices.iter().enumerate().any(is_other_mark) {
         let reason = "options after Z must be numbered from 27, and no option may be such a number; give the answers \
                       with --choices";
-        return Err(Fault::new(Fault::BAD_VALUE, reason).about(Skipped::of(&built.record)));
+        return Err(Fault::new(Fault::BAD_VALUE, reason).about(built.record.to_skipped()));
     }
     Ok(built)
 }

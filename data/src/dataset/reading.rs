@@ -4,19 +4,18 @@ use super::OpenOptions;
 use super::build::{Builder, Built};
 use super::cells::Cell;
 use super::columns::Chosen;
-use super::formats::{self, Header, Row, Table};
+use super::formats::{self, Header, Row, TableReader};
 use super::images::Loader;
-use super::kinds::Kind;
+use super::kinds::{Input, Kind};
 use super::name::quoted;
-use super::sniff::{self, Found};
-use super::source::Input;
-use super::splits::{split_word, usual};
+use super::sniff::{self, ImageColumns};
+use super::split_names::{split_word, usual};
 use super::walk::sub_folders;
 use crate::error::DataError;
 use crate::fault::Fault;
 use crate::progress::Progress;
 use crate::record::ImageBytes;
-use quorum_core::parallel::each;
+use quorum_core::parallel::{count_cores, each};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -37,7 +36,7 @@ pub(super) struct Outcome {
 pub(super) struct FileReader<'a> {
     path: &'a Path,
     loader: Loader<'a>,
-    pub table: Box<dyn Table>,
+    pub table: Box<dyn TableReader>,
     pub header: Header,
     /// `None` if the file has no columns. The errors of its rows then give the reason.
     pub chosen: Option<Chosen>,
@@ -46,12 +45,8 @@ pub(super) struct FileReader<'a> {
 /// Images by the value of their row's `index` column.
 type Lent = HashMap<String, Vec<ImageBytes>>;
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
 pub(super) fn batch_rows() -> usize {
-    BATCH_ROWS * cores()
+    BATCH_ROWS * count_cores()
 }
 
 pub(super) fn failed() -> Result<Built, Fault> {
@@ -64,7 +59,7 @@ impl<'a> FileReader<'a> {
         if options.rules().folders && file.kind == Kind::Json && is_coco(&*table, &header)? {
             return Err(DataError::Coco { path: file.path.clone() });
         }
-        let chosen = (!header.columns.is_empty()).then(|| Chosen::of_file(&file.path, options, &header.columns));
+        let chosen = (!header.columns.is_empty()).then(|| Chosen::for_file(&file.path, options, &header.columns));
         let chosen = chosen.transpose().map_err(|error| table.explain().unwrap_or(error))?;
         Ok(Self { path: &file.path, loader: Loader::new(&file.path, root, options), table, header, chosen })
     }
@@ -89,16 +84,21 @@ impl<'a> FileReader<'a> {
         names.filter(|_| options.rules().columns && options.columns.image.ends_with("|none")).cloned().collect()
     }
 
-    fn sniff(&self, names: &[String]) -> Result<Found, DataError> {
+    fn sniff(&self, names: &[String]) -> Result<ImageColumns, DataError> {
         if names.is_empty() {
-            return Ok(Found::default());
+            return Ok(ImageColumns::default());
         }
         sniff::image_columns(self.path, &*self.table, &Vec::from_iter(names.iter().map(String::as_str)), &self.loader)
     }
 
     /// Looks for images in the unread columns, and chooses those that have them. Returns whether any has.
     pub fn find_images(&mut self) -> Result<bool, DataError> {
-        let found = self.sniff(&self.unread())?.columns;
+        let found = self.sniff(&self.unread())?;
+        self.choose_images(found.columns)
+    }
+
+    /// Makes the `found` columns the image columns. Returns whether there are any.
+    fn choose_images(&mut self, found: Vec<String>) -> Result<bool, DataError> {
         let Some(chosen) = &mut self.chosen else { return Ok(false) };
         if found.is_empty() {
             return chosen.check_text_only(self.path, self.loader.options, &self.header.columns).map(|()| false);
@@ -111,41 +111,39 @@ impl<'a> FileReader<'a> {
         Ok(true)
     }
 
-    /// If no file that these columns name is beside the table, looks for the one folder there that has them.
-    /// Returns whether it found it.
-    fn find_folder(&mut self, columns: &[String]) -> Result<bool, DataError> {
+    fn may_search_folders(&self) -> bool {
         let options = self.loader.options;
-        if !options.rules().folders || options.image_root.is_some() || self.sniff(columns)?.existing > 0 {
-            return Ok(false);
-        }
+        options.rules().folders && options.image_root.is_none()
+    }
+
+    /// Looks for the one folder beside the table that has the files which these columns name, and reads images from
+    /// there. Returns the columns that have images in it.
+    fn find_folder(&mut self, columns: &[String]) -> Result<Option<ImageColumns>, DataError> {
         let base = self.path.parent().unwrap_or(Path::new(""));
         let mut holders = Vec::new();
         let below = |dir: &Path| Vec::from_iter(sub_folders(dir).into_iter().map(|name| dir.join(name)));
         let near = below(base);
         for folder in near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).take(SEARCHED_FOLDERS) {
             self.loader.folder = Some(folder.clone());
-            holders.extend(Some((self.sniff(columns)?.existing, folder)).filter(|(existing, _)| *existing > 0));
+            let found = self.sniff(columns)?;
+            if found.any_exists {
+                holders.push((folder, found));
+            }
         }
         self.loader.folder = None;
         // `train.csv` goes with `train/` even if `test/` has files of the same names.
         let split = |path: &Path| split_word(&path.strip_prefix(base).unwrap_or(path).to_string_lossy()).map(usual);
         let own = split(self.path);
-        holders.retain(|(_, folder)| own.is_none() || split(folder).is_none_or(|split| Some(split) == own));
+        holders.retain(|(folder, _)| own.is_none() || split(folder).is_none_or(|split| Some(split) == own));
         let shown = |folder: &Path| quoted(&folder.to_string_lossy());
-        match &holders[..] {
-            [] => return Ok(false),
-            [(_, folder)] => {
-                self.header.notes.push(format!("images are found in {}; data.image_root names another", shown(folder)));
-                self.loader.folder = Some(folder.clone());
-            }
-            [(_, first), (_, second), ..] => {
-                let path = self.path.to_owned();
-                let first = shown(first);
-                let second = shown(second);
-                return Err(DataError::SeveralImageFolders { path, first, second });
-            }
+        if let [(first, _), (second, _), ..] = &holders[..] {
+            let path = self.path.to_owned();
+            return Err(DataError::SeveralImageFolders { path, first: shown(first), second: shown(second) });
         }
-        Ok(true)
+        let Some((folder, found)) = holders.pop() else { return Ok(None) };
+        self.header.notes.push(format!("images are found in {}; data.image_root names another", shown(&folder)));
+        self.loader.folder = Some(folder);
+        Ok(Some(found))
     }
 
     /// Every row, in order.
@@ -170,10 +168,10 @@ impl<'a> FileReader<'a> {
         let needs_images = chosen.needs_images(options);
         let is_broken = |o: &Outcome| o.built.as_ref().is_err_and(|fault| fault.kind != Fault::MISSING_FIELD);
         if !named.is_empty() && outcomes.iter().any(is_broken) {
-            if self.find_folder(&named)? {
+            if self.may_search_folders() && !self.sniff(&named)?.any_exists && self.find_folder(&named)?.is_some() {
                 return Ok(true);
             }
-            let other = self.sniff(&self.unread()).ok().filter(|found| found.existing > 0);
+            let other = self.sniff(&self.unread()).ok().filter(|found| found.any_exists);
             self.header.notes.extend(other.map(|found| {
                 let named = quoted(&named.join("+"));
                 let other = quoted(&found.columns.join("+"));
@@ -185,10 +183,12 @@ impl<'a> FileReader<'a> {
         }
         let unread = self.unread();
         let hinted = self.header.columns.iter().any(|column| column.looks_like_images);
-        if needs_images || hinted || !self.sniff(&unread)?.columns.is_empty() {
-            self.find_folder(&unread)?;
+        let mut sampled = self.sniff(&unread)?;
+        let expects_images = needs_images || hinted || !sampled.columns.is_empty();
+        if expects_images && !sampled.any_exists && self.may_search_folders() {
+            sampled = self.find_folder(&unread)?.unwrap_or(sampled);
         }
-        let found = self.find_images()?;
+        let found = self.choose_images(sampled.columns)?;
         if needs_images && !found && named.is_empty() {
             return Err(DataError::NoImages { path: self.path.to_owned() });
         }
@@ -201,7 +201,7 @@ impl<'a> FileReader<'a> {
         let mut borrowers = Vec::new();
         let mut batch = Vec::new();
         let mut bytes = 0;
-        let most = (batch_rows(), BATCH_BYTES * cores());
+        let most = (batch_rows(), BATCH_BYTES * count_cores());
         let chosen = self.chosen.as_ref();
         self.table.scan(&chosen.map(Chosen::projection).unwrap_or_default(), &mut |row| {
             progress.tick();
@@ -247,7 +247,7 @@ impl<'a> FileReader<'a> {
 }
 
 /// Whether a JSON file is one object that lists all images of a data set, with their annotations.
-fn is_coco(table: &dyn Table, header: &Header) -> Result<bool, DataError> {
+fn is_coco(table: &dyn TableReader, header: &Header) -> Result<bool, DataError> {
     let has = |name: &str| header.columns.iter().any(|column| column.name == name);
     if !has("images") || !["annotations", "categories", "licenses"].into_iter().any(has) {
         return Ok(false);

@@ -2,8 +2,9 @@
 
 use super::account::{FileCounts, LeftOut};
 use super::card::{CARD, Card};
-use super::kinds::{Kind, kind_of, not_found, nothing_in, unknown};
+use super::kinds::{Input, Kind, kind_of, not_found, nothing_in, unknown};
 use super::select::select;
+use super::split_names::separate_split;
 use super::walk::Walk;
 use super::{OpenOptions, folder};
 use crate::error::DataError;
@@ -11,12 +12,6 @@ use std::collections::HashSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-
-#[derive(Debug, Clone)]
-pub(super) struct Input {
-    pub path: PathBuf,
-    pub kind: Kind,
-}
 
 /// Files in the order they are read, and the directory that image paths may not leave.
 #[derive(Debug)]
@@ -29,12 +24,10 @@ pub(super) struct Source {
 
 /// The files of `path`.
 pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
-    let (location, requested_split) = match path.to_str().and_then(|p| p.rsplit_once('#')) {
-        Some((location, split)) if !path.exists() => (PathBuf::from(location), Some(split)),
-        _ => (path.to_path_buf(), None),
-    };
-    let (location, card, subset) =
-        if options.rules().layouts { described(location) } else { (location, Card::default(), None) };
+    let (location, requested_split) = separate_split(path);
+    let location = location.to_path_buf();
+    let Layout { location, card, subset } =
+        if options.rules().layouts { read_layout(location) } else { Layout { location, ..Layout::default() } };
     let missing =
         |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&location, e) };
     if !fs::metadata(&location).map_err(missing)?.is_dir() {
@@ -49,7 +42,7 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         let root = location.parent().unwrap_or(Path::new("")).to_path_buf();
         return Ok(Source { root, files: vec![Input { path: location, kind }], rest: None });
     }
-    let Walk { files, mut rest, .. } = Walk::of(&location, options.rules())?;
+    let Walk { files, mut rest, .. } = Walk::scan(&location, options.rules())?;
     let has_images = files.iter().any(|f| f.kind == Kind::Image);
     let mut readable = Vec::new();
     for file in files {
@@ -86,16 +79,23 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
         _ => None,
     };
     if let Some(hint) = rest.iter().find_map(hint) {
-        let what = FileCounts::of(dir, 0, &rest, &HashSet::new()).to_string();
+        let what = FileCounts::new(dir, 0, &rest, &HashSet::new()).to_string();
         return DataError::UnknownKind { path: dir.to_owned(), what, hint: hint.to_owned() };
     }
     let visible = rest.into_iter().filter(|(_, reason)| !matches!(reason, LeftOut::Hidden | LeftOut::System));
     nothing_in(dir, &Vec::from_iter(visible.map(|(path, _)| path)))
 }
 
-/// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in
-/// `DIR`.
-fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
+/// Where a data set is, and what its card says.
+#[derive(Default)]
+struct Layout {
+    location: PathBuf,
+    card: Card,
+    /// Set if the path was `DIR/SUBSET` according to the card in `DIR`. The location is then `DIR`.
+    subset: Option<String>,
+}
+
+fn read_layout(location: PathBuf) -> Layout {
     let card = |dir: &Path| {
         let text = super::stored::read_file(&dir.join(CARD), 16 << 20).unwrap_or_default();
         Card::parse(&String::from_utf8_lossy(&text))
@@ -106,10 +106,10 @@ fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
         && outer.config(Some(name)).is_some()
     {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        return (dir.to_path_buf(), outer, Some(name.to_owned()));
+        return Layout { location: dir.to_path_buf(), card: outer, subset: Some(name.to_owned()) };
     }
     let own = card(&location);
-    (location, own, None)
+    Layout { location, card: own, subset: None }
 }
 
 #[cfg(test)]

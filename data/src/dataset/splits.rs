@@ -1,8 +1,8 @@
 //! Infers splits and subsets from file and directory names. Nothing here touches the disk.
 
-use super::kinds::Kind;
-use super::source::Input;
+use super::kinds::{Input, Kind};
 use super::split_folders::split_of_each;
+use super::split_names::{split_word, usual};
 use crate::error::DataError;
 use quorum_core::rules::DataRules;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,20 +13,6 @@ use std::path::{Component, Path};
 const LISTED: usize = 5;
 /// Files of no split that are named.
 const NAMED: usize = 20;
-
-/// Words in file and directory names that identify a split, each with the split's usual name.
-const SPLIT_WORDS: [(&str, &str); 10] = [
-    ("train", "train"),
-    ("training", "train"),
-    ("validation", "validation"),
-    ("valid", "validation"),
-    ("val", "validation"),
-    ("dev", "validation"),
-    ("test", "test"),
-    ("testing", "test"),
-    ("eval", "test"),
-    ("evaluation", "test"),
-];
 
 /// Returns the files of the requested split. If none is requested, there must be only one split.
 pub(super) fn one_split(
@@ -107,7 +93,7 @@ fn name_of<'a>(dir: &Path, file: &'a Input, rules: DataRules) -> (&'a str, bool)
     let stem = if file.kind == Kind::Image { "" } else { stem(file) };
     let parents = parents(dir, file);
     let folder = parents.iter().rev().copied().find(|name| split_word(name).is_some());
-    match (shard(stem).map(|(name, ..)| name), folder) {
+    match (parse_shard(stem).map(|shard| shard.name), folder) {
         (Some("data"), _) if file.kind == Kind::Arrow => (parents.last().copied().unwrap_or("train"), true),
         (Some(name), Some(folder)) if rules.layouts && split_word(name).is_none() => (folder, false),
         (Some(name), _) => (name, split_word(name).is_none_or(|word| name.starts_with(word))),
@@ -151,13 +137,22 @@ fn parents<'a>(dir: &Path, file: &'a Input) -> Vec<&'a str> {
     within.components().filter_map(name).collect()
 }
 
-/// `train`, 0 and 2 of `train-00000-of-00002`.
-fn shard(stem: &str) -> Option<(&str, usize, usize)> {
+/// The parts of a file name such as `train-00000-of-00002`.
+struct ShardName<'a> {
+    name: &'a str,
+    number: usize,
+    total: usize,
+}
+
+fn parse_shard(stem: &str) -> Option<ShardName<'_>> {
     let number = |s: &str| s.parse::<usize>().ok().filter(|_| s.len() == 5 && s.bytes().all(|b| b.is_ascii_digit()));
     let (of, total) =
         stem.match_indices("-of-").find_map(|(at, _)| Some((at, stem.get(at + 4..at + 9).and_then(number)?)))?;
     let (name, shard) = stem.get(..of)?.rsplit_once('-')?;
-    Some((name, number(shard)?, total)).filter(|_| !name.is_empty())
+    if name.is_empty() {
+        return None;
+    }
+    Some(ShardName { name, number: number(shard)?, total })
 }
 
 /// Of files that are numbered `-of-00003` there must be three.
@@ -165,7 +160,7 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
     let mut sets: BTreeMap<(&Path, &str, usize), BTreeSet<usize>> = BTreeMap::new();
     for file in files.iter().filter(|f| f.kind != Kind::Image) {
         let stem = stem(file);
-        if let (Some((name, number, total)), Some(parent)) = (shard(stem), file.path.parent()) {
+        if let (Some(ShardName { name, number, total }), Some(parent)) = (parse_shard(stem), file.path.parent()) {
             sets.entry((parent, name, total)).or_default().insert(number);
         }
     }
@@ -180,15 +175,4 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
         }
     }
     Ok(())
-}
-
-/// The first word in `name` that identifies a split.
-pub(super) fn split_word(name: &str) -> Option<&'static str> {
-    let mut words = name.split(|c: char| !c.is_ascii_alphanumeric());
-    words.find_map(|w| SPLIT_WORDS.iter().find(|(word, _)| w.eq_ignore_ascii_case(word)).map(|(word, _)| *word))
-}
-
-/// The usual name of a split, which may be any.
-pub(super) fn usual(split: &str) -> &str {
-    SPLIT_WORDS.iter().find(|(word, _)| split.eq_ignore_ascii_case(word)).map_or(split, |(_, usual)| usual)
 }

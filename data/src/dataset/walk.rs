@@ -1,9 +1,8 @@
 //! Lists every file below a directory: those that may be read, and the others, each with its reason.
 
 use super::account::LeftOut;
-use super::kinds::{is_unsupported_image, kind_of};
+use super::kinds::{Input, is_unsupported_image, kind_of};
 use super::picture;
-use super::source::Input;
 use super::stored::read_file;
 use crate::error::DataError;
 use quorum_core::rules::DataRules;
@@ -52,7 +51,7 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub fn of(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
+    pub fn scan(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
         let mut walk = Self::default();
         walk.enter(dir, DEPTH, rules).map_err(|e| DataError::io(dir, e))?;
         Ok(walk)

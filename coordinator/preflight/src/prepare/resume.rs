@@ -108,7 +108,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     // A run that began before labels could be lists keeps its records.
     now.data.answer_lists &= then.data.answer_lists;
     // A run also keeps the rules that it began with, and what it took from its chat template.
-    quorum_core::rules::keep_stored_versions(&mut now, &then);
+    quorum_core::config::keep_stored_versions(&mut now, &then);
     now.vote.open_thought = then.vote.open_thought;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);

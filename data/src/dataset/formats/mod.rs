@@ -22,6 +22,7 @@ use super::OpenOptions;
 use super::available::Available;
 use super::cells::Cell;
 use super::kinds::Kind;
+use super::stored::Reread;
 use crate::error::DataError;
 use crate::fault::{Fault, shortened};
 use std::fs::File;
@@ -31,9 +32,6 @@ use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-
-/// Reads the parts of a row that may hold images from its file again.
-pub(super) type Reread = Arc<dyn Fn() -> io::Result<Cell> + Send + Sync>;
 
 pub(super) struct Row {
     /// Counted from 0 within the file.
@@ -56,7 +54,7 @@ pub(super) const SAMPLED: &str = "sampled";
 pub(super) const IMPLIED: &str = "implied";
 
 /// An open data file.
-pub(super) trait Table {
+pub(super) trait TableReader {
     /// Passes the rows to `sink` in order, with at least the requested columns.
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError>;
 
@@ -80,7 +78,7 @@ pub(super) struct Header {
     pub decimal_comma: bool,
 }
 
-type Opened = Result<(Box<dyn Table>, Header), DataError>;
+type Opened = Result<(Box<dyn TableReader>, Header), DataError>;
 
 pub(super) fn open(path: &Path, kind: Kind, options: &OpenOptions) -> Opened {
     match kind {
