@@ -1,15 +1,15 @@
 //! Turns a batch into this rank's packs: decodes images, reproduces the worker's augmentations and encodes each prompt
 //! once per augmentation.
 
-use crate::batch::{Batch, Item, Outline, PackName, TrainPack, Usage};
+use crate::batch::{Batch, Item, Outline, PackName, Sequence, TrainPack, Usage};
 use crate::error::LearnerError;
-use crate::passes::of_item;
+use crate::passes::assign_passes;
 use quorum_core::config::RunConfig;
 use quorum_core::parallel::parallel;
 use quorum_core::task::TaskKind;
 use quorum_data::Scene;
 use quorum_model::{EncodedPrompt, Processor};
-use std::collections::btree_map::Entry;
+use quorum_proto::v1::PromptSpec;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -20,49 +20,62 @@ pub type Blobs = HashMap<String, Arc<[u8]>>;
 pub fn is_computed(item: &Item, config: &RunConfig) -> bool {
     match item.usage {
         Usage::Train => true,
-        // Nothing pulls on such a group but the reference and an entropy bonus.
+        // Only the KL term and the entropy bonus give such a group a gradient.
         Usage::Flat => {
-            (config.objective.keeps_reference() || config.objective.entropy_bonus > 0.0) && !skipped(item, config)
+            (config.objective.keeps_reference() || config.objective.entropy_bonus > 0.0) && !is_skipped(item, config)
         }
         Usage::Dropped => false,
     }
 }
 
 /// Whether the configuration leaves the item out of the batch, its loss mean included.
-fn skipped(item: &Item, config: &RunConfig) -> bool {
+fn is_skipped(item: &Item, config: &RunConfig) -> bool {
     config.objective.skip_flat_groups && item.usage == Usage::Flat
 }
 
-/// What a batch asks to compute.
+/// Lists a batch's packs, and the sequences that count in its loss mean.
 pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
-    let names = |(prompt_index, item): (usize, &Item)| {
-        let passes = of_item(&item.sequences, config);
-        let names: BTreeSet<PackName> =
-            item.sequences.iter().zip(passes).map(|(s, p)| (prompt_index, s.view, p)).collect();
-        names
-    };
-    let items = || batch.items.iter().enumerate();
-    let counted = items()
-        .filter(|(_, item)| !skipped(item, config))
-        .flat_map(|(prompt_index, item)| item.sequences.iter().map(move |s| (prompt_index, s.tokens.len())))
-        .collect();
-    let packs = items().filter(|(_, item)| is_computed(item, config)).flat_map(names).collect();
-    Outline { packs, prompts: batch.items.len(), counted, tokens: None }
+    let mut packs = BTreeSet::new();
+    let mut counted = Vec::new();
+    for (prompt_index, item) in batch.items.iter().enumerate() {
+        if !is_skipped(item, config) {
+            counted.extend(item.sequences.iter().map(|sequence| (prompt_index, sequence.tokens.len())));
+        }
+        if is_computed(item, config) {
+            packs.extend(assign_packs(prompt_index, item, config).map(|(name, _)| name));
+        }
+    }
+    Outline { packs: packs.into_iter().collect(), prompts: batch.items.len(), counted, tokens: None }
 }
 
-/// Tokens of each pack. Those of a prompt are a guess, because only its owner fetches the images.
-pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunConfig) -> Vec<usize> {
-    const IMAGE_TOKENS: usize = 256;
-    const TOKEN_BYTES: usize = 4;
-    let of = |&(prompt_index, augmentation, pass): &PackName| {
-        let Item { prompt, sequences, .. } = &batch.items[prompt_index];
-        let own =
-            sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (augmentation, pass));
-        prompt.images.len() * IMAGE_TOKENS
-            + prompt.text.len() / TOKEN_BYTES
-            + own.map(|(s, _)| s.tokens.len()).sum::<usize>()
-    };
-    packs.iter().map(of).collect()
+/// Yields each of an item's sequences, in sample order, with the name of its pack.
+fn assign_packs<'a>(
+    prompt_index: usize,
+    item: &'a Item,
+    config: &RunConfig,
+) -> impl Iterator<Item = (PackName, &'a Sequence)> {
+    let passes = assign_passes(&item.sequences, config);
+    item.sequences.iter().zip(passes).map(move |(sequence, pass)| ((prompt_index, sequence.view, pass), sequence))
+}
+
+/// Estimates the tokens of each pack. The prompt's are a guess, because only the pack's owner fetches the images.
+pub(crate) fn estimate_tokens(batch: &Batch, packs: &[PackName], config: &RunConfig) -> Vec<usize> {
+    const TOKENS_PER_IMAGE: usize = 256;
+    const BYTES_PER_TOKEN: usize = 4;
+
+    let mut estimates = Vec::with_capacity(packs.len());
+    for &pack in packs {
+        let (prompt_index, ..) = pack;
+        let item = &batch.items[prompt_index];
+        let mut tokens = item.prompt.images.len() * TOKENS_PER_IMAGE + item.prompt.text.len() / BYTES_PER_TOKEN;
+        for (name, sequence) in assign_packs(prompt_index, item, config) {
+            if name == pack {
+                tokens += sequence.tokens.len();
+            }
+        }
+        estimates.push(tokens);
+    }
+    estimates
 }
 
 /// Encodes the packs `own` of a batch on `threads` threads and returns them in order.
@@ -78,7 +91,7 @@ pub fn encode(
     config: &RunConfig,
     threads: usize,
 ) -> Result<Vec<TrainPack>, LearnerError> {
-    let one = |prompt_index: usize| {
+    let encode_own_packs = |prompt_index: usize| {
         let names: BTreeSet<PackName> =
             own.range((prompt_index, 0, 0)..=(prompt_index, u32::MAX, u32::MAX)).copied().collect();
         match batch.items.get(prompt_index) {
@@ -88,11 +101,12 @@ pub fn encode(
             _ => Ok(Vec::new()),
         }
     };
-    let ended = |_| LearnerError::Batch { step: batch.step, reason: "encoding ended abnormally".into() };
-    let packs = parallel(threads, batch.items.len(), ended, one)?;
+    let on_panic = |_| LearnerError::Batch { step: batch.step, reason: "encoding ended abnormally".into() };
+    let packs = parallel(threads, batch.items.len(), on_panic, encode_own_packs)?;
     Ok(packs.into_iter().flatten().collect())
 }
 
+/// Encodes the packs `needed` of one prompt.
 fn encode_item(
     step: u64,
     prompt_index: usize,
@@ -102,26 +116,18 @@ fn encode_item(
     processor: &Processor,
     config: &RunConfig,
 ) -> Result<Vec<TrainPack>, LearnerError> {
-    let wrong = |reason: String| LearnerError::Batch { step, reason: format!("slot {prompt_index}: {reason}") };
-    let missing = |hash: &String| wrong(format!("image {hash} was not fetched"));
-    let bytes = |hash: &String| blobs.get(hash).map(|b| &b[..]).ok_or_else(|| missing(hash));
-    let images = item.prompt.images.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
-    let scene = Scene::new(images, config, TaskKind::Train, (config.run.seed, step, item.prompt.row));
-    let scene = scene.map_err(|e| wrong(e.to_string()))?;
-    let mut prompts: BTreeMap<u32, Arc<EncodedPrompt>> = BTreeMap::new();
-    let mut read = |augmentation: u32| match prompts.entry(augmentation) {
-        Entry::Occupied(known) => Ok(known.get().clone()),
-        Entry::Vacant(new) => {
-            let system = item.prompt.system.as_deref();
-            let text = scene.text(&item.prompt.text, augmentation);
-            let encoded = processor.encode_prompt_with_system(system, &text, &scene.augmented(augmentation));
-            encoded.map(|prompt| new.insert(Arc::new(prompt)).clone()).map_err(|e| wrong(e.to_string()))
-        }
-    };
+    let invalid = |reason: String| LearnerError::Batch { step, reason: format!("slot {prompt_index}: {reason}") };
+    let mut images = Vec::new();
+    for hash in &item.prompt.images {
+        let bytes = blobs.get(hash).ok_or_else(|| invalid(format!("image {hash} was not fetched")))?;
+        images.push(&bytes[..]);
+    }
+    let scene = Scene::new(images, config, TaskKind::Train, (config.run.seed, step, item.prompt.row))
+        .map_err(|e| invalid(e.to_string()))?;
+    let mut encoder = PromptEncoder { prompt: &item.prompt, scene, processor, cache: BTreeMap::new() };
+
     let mut packs: BTreeMap<PackName, TrainPack> = BTreeMap::new();
-    let passes = of_item(&item.sequences, config);
-    for (sequence, pass) in item.sequences.iter().zip(passes) {
-        let name = (prompt_index, sequence.view, pass);
+    for (name, sequence) in assign_packs(prompt_index, item, config) {
         if !needed.contains(&name) {
             continue;
         }
@@ -129,19 +135,40 @@ fn encode_item(
             pack.sequences.push(sequence.clone());
             continue;
         }
-        let prompt = read(sequence.view)?;
-        // A teacher reads the prompt as it is.
-        let reference = if config.objective.distils() { read(0)? } else { prompt.clone() };
+        let prompt = encoder.encode(sequence.view).map_err(invalid)?;
+        // A teacher sees the prompt without augmentation.
+        let reference = if config.objective.distils() { encoder.encode(0).map_err(invalid)? } else { prompt.clone() };
         packs.insert(name, TrainPack { slot: prompt_index, prompt, reference, sequences: vec![sequence.clone()] });
     }
     Ok(packs.into_values().collect())
 }
 
+/// Encodes the augmentations of one prompt, each at most once.
+struct PromptEncoder<'a> {
+    prompt: &'a PromptSpec,
+    scene: Scene,
+    processor: &'a Processor,
+    cache: BTreeMap<u32, Arc<EncodedPrompt>>,
+}
+
+impl PromptEncoder<'_> {
+    fn encode(&mut self, augmentation: u32) -> Result<Arc<EncodedPrompt>, String> {
+        if let Some(encoded) = self.cache.get(&augmentation) {
+            return Ok(encoded.clone());
+        }
+        let system = self.prompt.system.as_deref();
+        let text = self.scene.text(&self.prompt.text, augmentation);
+        let images = self.scene.augmented(augmentation);
+        let encoded = self.processor.encode_prompt_with_system(system, &text, &images).map_err(|e| e.to_string())?;
+        let encoded = Arc::new(encoded);
+        self.cache.insert(augmentation, encoded.clone());
+        Ok(encoded)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::Sequence;
-    use quorum_proto::v1::PromptSpec;
 
     #[test]
     fn a_pack_is_estimated_by_its_images_its_text_and_its_own_responses() {
@@ -164,6 +191,6 @@ mod tests {
         let items = vec![item];
         let batch =
             Batch { step: 0, expected_digest, checkpoint: false, rollback_to: None, rollbacks: 0, gated: 0, items };
-        assert_eq!(estimated_tokens(&batch, &[(0, 0, 0), (0, 1, 0)], &RunConfig::default()), [529, 542]);
+        assert_eq!(estimate_tokens(&batch, &[(0, 0, 0), (0, 1, 0)], &RunConfig::default()), [529, 542]);
     }
 }

@@ -2,32 +2,40 @@
 //! The gradient of a group is the sum over its passes, the prompt's part included.
 
 use crate::batch::Sequence;
+pub use crate::deprecated::passes::*;
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use std::collections::BTreeMap;
 
-/// The passes of what is trained on a prompt. A pair is compared, so it goes together, however long.
-pub fn of_item(sequences: &[Sequence], config: &RunConfig) -> Vec<u32> {
-    let together = config.objective.kind == ObjectiveKind::Dpo;
-    passes(sequences, if together { 0 } else { config.train.micro_batch_tokens })
+/// Returns the pass of each of a prompt's sequences. A DPO pair always shares one pass, because its loss needs both.
+pub fn assign_passes(sequences: &[Sequence], config: &RunConfig) -> Vec<u32> {
+    let is_pair = config.objective.kind == ObjectiveKind::Dpo;
+    fill_passes(sequences, if is_pair { 0 } else { config.train.micro_batch_tokens })
+}
+
+/// The pass that is being filled.
+#[derive(Default)]
+struct OpenPass {
+    index: u32,
+    tokens: usize,
 }
 
 /// Returns each sequence's pass, counted from 0 within its augmentation. Passes are filled in sample order up to
 /// `limit` tokens (0 = no limit). A sequence longer than the limit gets its own pass.
-fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
+fn fill_passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
     let limit = if limit == 0 { usize::MAX } else { limit as usize };
-    // The current pass and its token count, by augmentation.
-    let mut open: BTreeMap<u32, (u32, usize)> = BTreeMap::new();
-    let assign_pass = |s: &Sequence| {
-        let (pass, tokens) = open.entry(s.view).or_default();
-        let n = s.tokens.len();
-        if *tokens > 0 && tokens.saturating_add(n) > limit {
-            *pass += 1;
-            *tokens = 0;
+    let mut by_augmentation: BTreeMap<u32, OpenPass> = BTreeMap::new();
+    let mut passes = Vec::with_capacity(sequences.len());
+    for sequence in sequences {
+        let pass = by_augmentation.entry(sequence.view).or_default();
+        let length = sequence.tokens.len();
+        if pass.tokens > 0 && pass.tokens.saturating_add(length) > limit {
+            pass.index += 1;
+            pass.tokens = 0;
         }
-        *tokens += n;
-        *pass
-    };
-    sequences.iter().map(assign_pass).collect()
+        pass.tokens += length;
+        passes.push(pass.index);
+    }
+    passes
 }
 
 #[cfg(test)]
@@ -47,11 +55,11 @@ mod tests {
 
     #[test]
     fn each_view_is_filled_in_order() {
-        let of = |lengths: &[(u32, usize)]| lengths.iter().map(|&(v, n)| sequence(v, n)).collect::<Vec<_>>();
-        let group = of(&[(0, 4), (1, 9), (0, 6), (1, 1), (0, 1), (0, 30), (0, 2)]);
-        assert_eq!(passes(&group, 10), [0, 0, 0, 0, 1, 2, 3]);
-        assert_eq!(passes(&group, 0), [0; 7]);
-        assert_eq!(passes(&group, 1), [0, 0, 1, 1, 2, 3, 4]);
-        assert_eq!(passes(&[], 5), Vec::<u32>::new());
+        let make_group = |lengths: &[(u32, usize)]| lengths.iter().map(|&(v, n)| sequence(v, n)).collect::<Vec<_>>();
+        let group = make_group(&[(0, 4), (1, 9), (0, 6), (1, 1), (0, 1), (0, 30), (0, 2)]);
+        assert_eq!(fill_passes(&group, 10), [0, 0, 0, 0, 1, 2, 3]);
+        assert_eq!(fill_passes(&group, 0), [0; 7]);
+        assert_eq!(fill_passes(&group, 1), [0, 0, 1, 1, 2, 3, 4]);
+        assert_eq!(fill_passes(&[], 5), Vec::<u32>::new());
     }
 }

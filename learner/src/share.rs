@@ -1,5 +1,7 @@
-//! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one
-//! rank, or an equal part of the tokens.
+//! Decides which packs of a gradient batch each rank computes.
+//!
+//! A *lane* is a buffer that sums the gradients of its packs in order. Giving each rank whole lanes keeps those sums
+//! the same for any number of ranks. Where the order does not matter, packs are balanced by their tokens instead.
 
 /// A rank's position in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,7 +13,7 @@ pub struct Share {
 }
 
 impl Share {
-    /// Everything, on one rank.
+    /// The share of a single rank, which has all lanes.
     pub fn all(lanes: usize) -> Self {
         Self { rank: 0, world: 1, lanes: lanes.max(1) }
     }
@@ -21,27 +23,29 @@ impl Share {
         i % self.lanes % self.world
     }
 
-    /// Whether pack `i` of a gradient batch is of this rank.
+    /// Whether pack `i` of a gradient batch belongs to this rank.
     pub fn owns(&self, i: usize) -> bool {
         self.owner(i) == self.rank
     }
 
-    /// Lanes of this rank: number k of them is lane `k·world + rank` of the group.
-    /// Its packs go round them as the packs of all ranks go round all lanes.
+    /// The number of this rank's lanes. Its lane k is lane `k·world + rank` of the group, so dealing its packs to its
+    /// lanes in turn puts each pack into the right lane of the group.
     pub fn own_lanes(&self) -> usize {
         self.lanes.saturating_sub(self.rank).div_ceil(self.world)
     }
 }
 
-/// The bin of each item: the largest first, each into the bin that holds least so far.
+/// Returns a bin for each item. Items are placed from the largest down, each into the bin that holds least so far.
 pub(crate) fn balance(sizes: &[usize], bins: usize) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..sizes.len()).collect();
-    order.sort_by_key(|&i| std::cmp::Reverse(sizes[i]));
-    let mut held = vec![0; bins.max(1)];
+    let mut largest_first: Vec<usize> = (0..sizes.len()).collect();
+    largest_first.sort_by_key(|&item| std::cmp::Reverse(sizes[item]));
+
+    let mut loads = vec![0; bins.max(1)];
     let mut bin_of = vec![0; sizes.len()];
-    for i in order {
-        bin_of[i] = (0..held.len()).min_by_key(|&bin| held[bin]).unwrap_or(0);
-        held[bin_of[i]] += sizes[i];
+    for item in largest_first {
+        let lightest = (0..loads.len()).min_by_key(|&bin| loads[bin]).unwrap_or(0);
+        bin_of[item] = lightest;
+        loads[lightest] += sizes[item];
     }
     bin_of
 }
@@ -57,8 +61,9 @@ mod tests {
                 let shares: Vec<Share> = (0..world).map(|rank| Share { rank, world, lanes }).collect();
                 assert_eq!(shares.iter().map(Share::own_lanes).sum::<usize>(), lanes);
                 for share in &shares {
-                    let own = (0..40).filter(|i| share.owns(*i));
-                    for (k, i) in own.enumerate() {
+                    let own: Vec<usize> = (0..40).filter(|i| share.owns(*i)).collect();
+                    assert!(!own.is_empty(), "{share:?} has no packs");
+                    for (k, i) in own.into_iter().enumerate() {
                         let lane = k % share.own_lanes() * world + share.rank;
                         assert_eq!(lane, i % lanes, "pack {i} of rank {} of {world}, {lanes} lanes", share.rank);
                     }
