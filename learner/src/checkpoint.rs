@@ -1,24 +1,26 @@
-//! Checkpoints: written whole or not at all, verified before use. Which of them count is the ledger's business, and so
-//! is pruning. One rank writes its moments into one file; of several each writes its own (`sharded`). Either can be
-//! loaded by any number of ranks.
+//! Checkpoints, which are written atomically and verified before use. The coordinator's ledger decides which of them
+//! count, and the coordinator prunes them.
+//!
+//! A single rank writes Adam's moments into one file, and several ranks write one file each (`sharded`). Any number of
+//! ranks can load either form.
 
 pub(crate) mod distributed;
 mod draft;
+mod manifest;
 pub mod sharded;
 
 pub(crate) use draft::Draft;
 pub use draft::write;
+pub(crate) use manifest::Files;
 
 use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;
-use quorum_core::digest::{Sha256, params_digest, sha256_hex};
-use quorum_core::parallel::parallel;
+use manifest::Manifest;
+use quorum_core::digest::params_digest;
 use quorum_model::{Layout, ModelError, Partition, load_buffers, load_safetensors};
 use quorum_proto::v1::CheckpointRef;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Read as _;
+use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -43,18 +45,6 @@ impl CheckpointError {
             _ => false,
         }
     }
-}
-
-/// Size and digest of one file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    sha256: String,
-    pub bytes: u64,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Manifest {
-    files: BTreeMap<String, Entry>,
 }
 
 /// Contents of `state.json`.
@@ -105,7 +95,7 @@ fn weights_file(parts: &Partition) -> &'static str {
     if parts.lora.is_some() { ADAPTER } else { MODEL }
 }
 
-/// `step-000042`.
+/// The name of a step's checkpoint, such as `step-000042`.
 pub fn name_of(step: u64) -> String {
     format!("step-{step:06}")
 }
@@ -121,48 +111,70 @@ pub fn load(
     parts: &Partition,
     owned: &Range<usize>,
 ) -> Result<Loaded, CheckpointError> {
+    let Metadata { dir, manifest, state } = Metadata::read(run_dir, named, FORMAT)?;
+    let moment_files = list_moment_files(&manifest);
+    let has_teacher = manifest.files.contains_key(TEACHER);
+
+    let mut files: Vec<&str> = moment_files.iter().map(String::as_str).collect();
+    files.push(weights_file(parts));
+    if has_teacher {
+        files.push(TEACHER);
+    }
+    manifest.verify(&dir, &files)?;
+
     let layout = &parts.trainable;
-    let file = weights_file(parts);
-    let (dir, manifest, state) = open(run_dir, named, FORMAT)?;
-    let (moments, has_teacher) = verify(&dir, &manifest, file)?;
-    let weights = load_safetensors(&dir.join(file), layout)?;
-    let [m, v] = load_moments(&dir, &moments, layout, owned)?;
+    let weights = load_safetensors(&dir.join(weights_file(parts)), layout)?;
+    let [m, v] = load_moments(&dir, &moment_files, layout, owned)?;
     let digest = params_digest(&weights);
     if digest != state.weights_sha256 {
-        return Err(damaged(&dir, format!("its weights have digest {digest}, {STATE} says {}", state.weights_sha256)));
+        return Err(damage_error(
+            &dir,
+            format!("its weights have digest {digest}, {STATE} says {}", state.weights_sha256),
+        ));
     }
     let teacher = if has_teacher { Some(load_safetensors(&dir.join(TEACHER), layout)?) } else { None };
     Ok(Loaded { state, weights, teacher, m, v })
 }
 
-/// The directory, the manifest, whose SHA-256 the ledger has, and the state of a checkpoint.
-fn open(run_dir: &Path, named: &CheckpointRef, format: u32) -> Result<(PathBuf, Manifest, State), CheckpointError> {
-    let name = named.name.as_str();
-    let digits = name.strip_prefix("step-").unwrap_or_default();
-    let step: u64 =
-        digits.parse().ok().filter(|_| digits.len() >= 6).ok_or_else(|| CheckpointError::Name(name.to_owned()))?;
-    let dir = run_dir.join("checkpoints").join(name);
-    let path = dir.join(MANIFEST);
-    let text = fs::read(&path).map_err(io(&path, "read it"))?;
-    let found = sha256_hex(&text);
-    let promised = &named.manifest;
-    if found != *promised {
-        return Err(damaged(&dir, format!("{MANIFEST} has SHA-256 {found}, the ledger says {promised}")));
-    }
-    let manifest: Manifest = serde_json::from_slice(&text).map_err(|e| damaged(&dir, format!("{MANIFEST}: {e}")))?;
-    check_files(&dir, &manifest, &[STATE])?;
-    let text = fs::read(dir.join(STATE)).map_err(io(&dir, "read state.json"))?;
-    let state: State = serde_json::from_slice(&text).map_err(|e| damaged(&dir, format!("{STATE}: {e}")))?;
-    if state.format != format {
-        return Err(damaged(&dir, format!("{STATE} has format {}, this build reads {format}", state.format)));
-    }
-    if state.step != step {
-        return Err(damaged(&dir, format!("{STATE} says step {}", state.step)));
-    }
-    Ok((dir, manifest, state))
+/// A checkpoint whose manifest and state are verified, but whose tensors are not.
+struct Metadata {
+    dir: PathBuf,
+    manifest: Manifest,
+    state: State,
 }
 
-/// The stretch `owned` of both moments, from one file or from those of several ranks.
+impl Metadata {
+    fn read(run_dir: &Path, checkpoint: &CheckpointRef, format: u32) -> Result<Self, CheckpointError> {
+        let step = parse_step(&checkpoint.name).ok_or_else(|| CheckpointError::Name(checkpoint.name.clone()))?;
+        let dir = run_dir.join("checkpoints").join(&checkpoint.name);
+        let manifest = Manifest::read(&dir, &checkpoint.manifest)?;
+
+        manifest.verify(&dir, &[STATE])?;
+        let text = fs::read(dir.join(STATE)).map_err(io_error(&dir, "read state.json"))?;
+        let state: State = serde_json::from_slice(&text).map_err(|e| damage_error(&dir, format!("{STATE}: {e}")))?;
+        if state.format != format {
+            return Err(damage_error(&dir, format!("{STATE} has format {}, this build reads {format}", state.format)));
+        }
+        if state.step != step {
+            return Err(damage_error(&dir, format!("{STATE} says step {}", state.step)));
+        }
+        Ok(Self { dir, manifest, state })
+    }
+}
+
+/// The inverse of [`name_of`].
+fn parse_step(name: &str) -> Option<u64> {
+    let digits = name.strip_prefix("step-")?;
+    if digits.len() >= 6 { digits.parse().ok() } else { None }
+}
+
+/// Lists the files that hold Adam's moments: the shards if there are any, or else the single file.
+fn list_moment_files(manifest: &Manifest) -> Vec<String> {
+    let shards: Vec<String> = manifest.files.keys().filter(|name| sharded::is_shard(name)).cloned().collect();
+    if shards.is_empty() { vec![OPTIMIZER.to_owned()] } else { shards }
+}
+
+/// Loads the range `owned` of both moments, from one file or from those of several ranks.
 fn load_moments(
     dir: &Path,
     files: &[String],
@@ -172,44 +184,46 @@ fn load_moments(
     if files != [OPTIMIZER] {
         return sharded::load(dir, files, layout.total(), owned);
     }
-    let mut buffers = load_buffers(&dir.join(OPTIMIZER), layout, &MOMENTS)?.into_iter().map(|buffer| {
-        if *owned == (0..buffer.len()) { Some(buffer) } else { buffer.get(owned.clone()).map(<[f32]>::to_vec) }
-    });
-    match (buffers.next().flatten(), buffers.next().flatten()) {
-        (Some(m), Some(v)) => Ok([m, v]),
-        _ => Err(damaged(dir, format!("{OPTIMIZER} lacks a moment"))),
-    }
+    let missing = || damage_error(dir, format!("{OPTIMIZER} lacks a moment"));
+    let buffers = load_buffers(&dir.join(OPTIMIZER), layout, &MOMENTS)?;
+    let [m, v] = buffers.try_into().map_err(|_| missing())?;
+    Ok([keep_range(m, owned).ok_or_else(missing)?, keep_range(v, owned).ok_or_else(missing)?])
 }
 
-/// The run a checkpoint must be of.
+/// Returns a range of `buffer`, without a copy if that is all of it.
+fn keep_range(buffer: Vec<f32>, range: &Range<usize>) -> Option<Vec<f32>> {
+    if *range == (0..buffer.len()) { Some(buffer) } else { buffer.get(range.clone()).map(<[f32]>::to_vec) }
+}
+
+/// The run that a checkpoint must belong to.
 #[derive(Debug, Clone, Copy)]
 pub struct Origin<'a> {
     pub run_id: &'a str,
-    /// The run's own, and those it was extended from.
+    /// The digests of the run's configuration: the current one, then those from before each extension.
     pub config_digests: &'a [String],
 }
 
 impl Origin<'_> {
-    /// A directory copied from another run, or from one with other settings, is whole and wrong all the same.
+    /// Refuses a checkpoint that is intact, but was copied from another run or from one with other settings.
     fn check(&self, dir: &Path, state: &State) -> Result<(), CheckpointError> {
-        let run = state.run_id == self.run_id;
-        let configuration = self.config_digests.contains(&state.config_digest);
-        let own = self.config_digests.first().map(String::as_str).unwrap_or_default();
-        for (right, what, found, expected) in
-            [(run, "run", &state.run_id, self.run_id), (configuration, "configuration", &state.config_digest, own)]
-        {
-            if !right {
-                return Err(damaged(
-                    dir,
-                    format!("it is of {what} {found}, this is {what} {expected}; put the run's own back"),
-                ));
-            }
+        let refuse = |what: &str, found: &str, expected: &str| {
+            Err(damage_error(
+                dir,
+                format!("it is of {what} {found}, this is {what} {expected}; put the run's own back"),
+            ))
+        };
+        if state.run_id != self.run_id {
+            return refuse("run", &state.run_id, self.run_id);
+        }
+        if !self.config_digests.contains(&state.config_digest) {
+            let current = self.config_digests.first().map(String::as_str).unwrap_or_default();
+            return refuse("configuration", &state.config_digest, current);
         }
         Ok(())
     }
 }
 
-/// The first of `named` that verifies on every rank and is of this run; each that does not is named in the log.
+/// Loads the first of `named` that belongs to this run and verifies on every rank. Logs each one that it skips.
 ///
 /// # Errors
 /// A rank is lost or late.
@@ -221,26 +235,28 @@ pub fn load_newest(
     owned: &Range<usize>,
     group: &mut Group,
 ) -> Result<Option<Loaded>, LearnerError> {
-    first_usable(named, group, |one| {
-        let loaded = load(run_dir, one, parts, owned)?;
-        origin.check(&run_dir.join("checkpoints").join(&one.name), &loaded.state).map(|()| loaded)
+    load_first_usable(named, group, |checkpoint| {
+        let loaded = load(run_dir, checkpoint, parts, owned)?;
+        origin.check(&run_dir.join("checkpoints").join(&checkpoint.name), &loaded.state)?;
+        Ok(loaded)
     })
 }
 
-fn first_usable<T>(
+/// Tries `load` on each checkpoint in turn, until it succeeds on every rank.
+fn load_first_usable<T>(
     named: &[CheckpointRef],
     group: &mut Group,
     load: impl Fn(&CheckpointRef) -> Result<T, CheckpointError>,
 ) -> Result<Option<T>, LearnerError> {
-    for one in named {
-        let name = &one.name;
-        let loaded = load(one);
+    for checkpoint in named {
+        let name = &checkpoint.name;
+        let loaded = load(checkpoint);
         if let Err(error) = &loaded {
             quorum_core::metric::CHECKPOINT_FAILURES.with(["verify"]).increment(1);
             tracing::warn!(%error, "checkpoint not used; falling back to an older one");
         }
-        let everywhere = group.agree("a checkpoint", Ok(vec![u8::from(loaded.is_ok())]))?;
-        match everywhere.iter().position(|status| *status != [1]) {
+        let usable_by_rank = group.agree("a checkpoint", Ok(vec![u8::from(loaded.is_ok())]))?;
+        match usable_by_rank.iter().position(|status| *status != [1]) {
             None => return Ok(loaded.ok()),
             Some(rank) if loaded.is_ok() => tracing::warn!(name, rank, "checkpoint not used: that rank cannot use it"),
             Some(_) => {}
@@ -249,7 +265,7 @@ fn first_usable<T>(
     Ok(None)
 }
 
-/// A fresh `State`.
+/// Builds a `State` in the native backend's format.
 pub fn state(step: u64, adam_steps: u64, weights_sha256: &str, run_id: &str, config_digest: &str) -> State {
     State {
         format: FORMAT,
@@ -261,70 +277,13 @@ pub fn state(step: u64, adam_steps: u64, weights_sha256: &str, run_id: &str, con
     }
 }
 
-/// Checks the weights and moments; returns the files that hold moments, and whether there is a teacher.
-fn verify(dir: &Path, manifest: &Manifest, weights: &str) -> Result<(Vec<String>, bool), CheckpointError> {
-    let shards = manifest.files.keys().filter(|name| sharded::is_shard(name)).cloned();
-    let moments = match shards.collect::<Vec<_>>() {
-        none if none.is_empty() => vec![OPTIMIZER.to_owned()],
-        some => some,
-    };
-    let has_teacher = manifest.files.contains_key(TEACHER);
-    let files: Vec<&str> =
-        moments.iter().map(String::as_str).chain([weights]).chain(has_teacher.then_some(TEACHER)).collect();
-    check_files(dir, manifest, &files)?;
-    Ok((moments, has_teacher))
-}
-
-fn check_files(dir: &Path, manifest: &Manifest, files: &[&str]) -> Result<(), CheckpointError> {
-    if let Some(file) = files.iter().find(|file| !manifest.files.contains_key(**file)) {
-        return Err(damaged(dir, format!("{MANIFEST} lacks {file}")));
-    }
-    for (file, found) in files.iter().zip(measured(dir, files)?) {
-        let Some(promised) = manifest.files.get(*file) else { continue };
-        if found.bytes != promised.bytes {
-            return Err(damaged(dir, format!("{file} has {} bytes, {MANIFEST} says {}", found.bytes, promised.bytes)));
-        }
-        if found.sha256 != promised.sha256 {
-            return Err(damaged(
-                dir,
-                format!("{file} has SHA-256 {}, {MANIFEST} says {}", found.sha256, promised.sha256),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Files that are read at once.
-const READERS: usize = 4;
-
-/// Sizes and digests of some files of a directory, in their order.
-fn measured(dir: &Path, files: &[&str]) -> Result<Vec<Entry>, CheckpointError> {
-    let ended = |message: String| damaged(dir, format!("reading it ended abnormally: {message}"));
-    parallel(READERS, files.len(), ended, |i| measure(&dir.join(files.get(i).copied().unwrap_or_default())))
-}
-
-/// Size and digest of a file as it lies on disk.
-fn measure(path: &Path) -> Result<Entry, CheckpointError> {
-    let mut file = File::open(path).map_err(io(path, "open it"))?;
-    let mut hash = Sha256::new();
-    let mut part = vec![0u8; 1 << 20];
-    let mut bytes = 0u64;
-    loop {
-        let n = file.read(&mut part).map_err(io(path, "read it"))?;
-        if n == 0 {
-            return Ok(Entry { sha256: hash.finish_hex(), bytes });
-        }
-        hash.update(part.get(..n).unwrap_or_default());
-        bytes += n as u64;
-    }
-}
-
-pub(crate) fn io(path: &Path, action: &'static str) -> impl FnOnce(std::io::Error) -> CheckpointError + use<> {
+/// Returns a function for `map_err` that adds the path and the failed action to an I/O error.
+pub(crate) fn io_error(path: &Path, action: &'static str) -> impl FnOnce(std::io::Error) -> CheckpointError + use<> {
     let path = path.to_path_buf();
     move |source| CheckpointError::Io { path, action, source }
 }
 
-fn damaged(path: &Path, reason: String) -> CheckpointError {
+fn damage_error(path: &Path, reason: String) -> CheckpointError {
     CheckpointError::Damaged { path: path.to_path_buf(), reason }
 }
 

@@ -1,6 +1,7 @@
 //! Damage of every kind is found, and the newest checkpoint that is whole is the one loaded.
 
 use super::{load as load_part, load_newest as newest_of, *};
+use quorum_core::digest::sha256_hex;
 use quorum_engine::OptimState;
 
 fn parts() -> Partition {
@@ -9,12 +10,12 @@ fn parts() -> Partition {
 }
 
 /// As the ledger names it.
-fn named(written: &Written) -> CheckpointRef {
+fn to_reference(written: &Written) -> CheckpointRef {
     CheckpointRef { name: written.name.clone(), step: 0, manifest: written.manifest_sha256.clone() }
 }
 
 fn load(dir: &Path, written: &Written, parts: &Partition) -> Result<Loaded, CheckpointError> {
-    load_part(dir, &named(written), parts, &(0..parts.trainable.total()))
+    load_part(dir, &to_reference(written), parts, &(0..parts.trainable.total()))
 }
 
 fn test_params(seed: f32) -> Vec<f32> {
@@ -22,12 +23,12 @@ fn test_params(seed: f32) -> Vec<f32> {
 }
 
 fn write_step(dir: &Path, step: u64) -> Written {
-    let w = test_params(step as f32);
+    let weights = test_params(step as f32);
     let m = test_params(0.5);
     let v = test_params(0.25);
-    let state = state(step, step * 2, &params_digest(&w), "run", "config");
-    let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
-    write(dir, held, OptimState { m: &m, v: &v, t: step * 2 }).unwrap()
+    let state = state(step, step * 2, &params_digest(&weights), "run", "config");
+    let contents = Contents { parts: &parts(), state: &state, weights: &weights, teacher: None };
+    write(dir, contents, OptimState { m: &m, v: &v, t: step * 2 }).unwrap()
 }
 
 #[test]
@@ -37,7 +38,10 @@ fn a_checkpoint_comes_back_bit_for_bit() {
     assert_eq!(written.name, "step-000007");
     let manifest = fs::read(dir.path().join("checkpoints/step-000007/MANIFEST.json")).unwrap();
     assert_eq!(written.manifest_sha256, sha256_hex(&manifest));
-    for (name, entry) in serde_json::from_slice::<serde_json::Value>(&manifest).unwrap()["files"].as_object().unwrap() {
+    let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
+    let files = manifest["files"].as_object().unwrap();
+    assert_eq!(files.keys().collect::<Vec<_>>(), [MODEL, OPTIMIZER, STATE]);
+    for (name, entry) in files {
         assert_eq!(entry["bytes"], fs::metadata(dir.path().join("checkpoints/step-000007").join(name)).unwrap().len());
     }
     let loaded = load(dir.path(), &written, &parts()).unwrap();
@@ -50,39 +54,39 @@ fn a_checkpoint_comes_back_bit_for_bit() {
 #[test]
 fn moments_in_several_files_come_back() {
     let dir = tempfile::tempdir().unwrap();
-    let w = test_params(1.0);
+    let weights = test_params(1.0);
     let m = test_params(0.5);
     let v = test_params(0.25);
     let draft = draft::Draft::begin(dir.path(), 3).unwrap();
     let moments = sharded::write_all(&draft.temporary, 4, OptimState { m: &m, v: &v, t: 6 }).unwrap();
     // Shards consist of whole blocks, and so few parameters fit in one.
     assert_eq!(moments.keys().collect::<Vec<_>>(), ["optimizer-00001-of-00004.safetensors"]);
-    let held = Contents {
+    let contents = Contents {
         parts: &parts(),
-        state: &state(3, 6, &params_digest(&w), "run", "config"),
-        weights: &w,
+        state: &state(3, 6, &params_digest(&weights), "run", "config"),
+        weights: &weights,
         teacher: None,
     };
-    let written = draft.finish(held, moments).unwrap();
+    let written = draft.finish(contents, moments).unwrap();
     let loaded = load(dir.path(), &written, &parts()).unwrap();
-    assert_eq!((loaded.weights, loaded.m, loaded.v), (w, m, v));
+    assert_eq!((loaded.weights, loaded.m, loaded.v), (weights, m, v));
 }
 
 #[test]
 fn a_teacher_of_its_own_weights_comes_back_and_its_damage_is_found() {
     let dir = tempfile::tempdir().unwrap();
-    let w = test_params(1.0);
+    let weights = test_params(1.0);
     let teacher = test_params(9.0);
     let m = test_params(0.5);
-    let held = Contents {
+    let contents = Contents {
         parts: &parts(),
-        state: &state(4, 8, &params_digest(&w), "run", "config"),
-        weights: &w,
+        state: &state(4, 8, &params_digest(&weights), "run", "config"),
+        weights: &weights,
         teacher: Some(&teacher),
     };
-    let written = write(dir.path(), held, OptimState { m: &m, v: &m, t: 8 }).unwrap();
+    let written = write(dir.path(), contents, OptimState { m: &m, v: &m, t: 8 }).unwrap();
     let loaded = load(dir.path(), &written, &parts()).unwrap();
-    assert_eq!((loaded.weights, loaded.teacher), (w, Some(teacher)));
+    assert_eq!((loaded.weights, loaded.teacher), (weights, Some(teacher)));
     let path = dir.path().join("checkpoints/step-000004").join(TEACHER);
     let mut bytes = fs::read(&path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
@@ -108,6 +112,7 @@ fn every_flipped_byte_and_every_truncation_is_found() {
     for file in [MODEL, OPTIMIZER, STATE, MANIFEST] {
         let path = at.join(file);
         let good = fs::read(&path).unwrap();
+        assert!(!good.is_empty(), "{file}");
         for i in (0..good.len()).step_by(if file == MANIFEST { 1 } else { 13 }) {
             let mut bad = good.clone();
             bad[i] ^= 0x10;
@@ -127,16 +132,18 @@ fn every_flipped_byte_and_every_truncation_is_found() {
 fn older_files_under_their_own_manifest_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().join("checkpoints/step-000002");
-    let w = test_params(2.0);
+    let weights = test_params(2.0);
     let older = test_params(0.125);
-    let state = state(2, 4, &params_digest(&w), "run", "config");
-    let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
-    let write = |m: &[f32]| write(dir.path(), held, OptimState { m, v: &older, t: 4 }).unwrap();
+    let state = state(2, 4, &params_digest(&weights), "run", "config");
+    let contents = Contents { parts: &parts(), state: &state, weights: &weights, teacher: None };
+    let write = |m: &[f32]| write(dir.path(), contents, OptimState { m, v: &older, t: 4 }).unwrap();
     write(&older);
     let saved = [MANIFEST, OPTIMIZER].map(|name| (name, fs::read(at.join(name)).unwrap()));
     let written = write(&test_params(0.5));
     assert!(load(dir.path(), &written, &parts()).is_ok());
-    saved.iter().for_each(|(name, bytes)| fs::write(at.join(name), bytes).unwrap());
+    for (name, bytes) in saved {
+        fs::write(at.join(name), bytes).unwrap();
+    }
     let error = load(dir.path(), &written, &parts()).unwrap_err().to_string();
     assert!(error.contains("MANIFEST.json") && error.contains("the ledger says"), "{error}");
 }
@@ -144,9 +151,9 @@ fn older_files_under_their_own_manifest_are_found() {
 #[test]
 fn the_newest_whole_one_is_loaded() {
     let dir = tempfile::tempdir().unwrap();
-    let names = [2, 4, 6].map(|step| named(&write_step(dir.path(), step)));
+    let names = [2, 4, 6].map(|step| to_reference(&write_step(dir.path(), step)));
     let names: Vec<CheckpointRef> = names.into_iter().rev().collect();
-    let of = |run_id, config: &str| {
+    let newest_step = |run_id, config: &str| {
         // The second is what the run was before it was extended.
         let digests = ["extended".to_owned(), config.to_owned()];
         let origin = Origin { run_id, config_digests: &digests };
@@ -155,8 +162,12 @@ fn the_newest_whole_one_is_loaded() {
         let loaded = newest_of(dir.path(), &names, &parts(), origin, &whole, &mut group).unwrap();
         loaded.map(|l| l.state.step)
     };
-    assert_eq!((of("another", "config"), of("run", "another")), (None, None), "whole, but of another run");
-    let newest = || of("run", "config");
+    assert_eq!(
+        (newest_step("another", "config"), newest_step("run", "another")),
+        (None, None),
+        "whole, but of another run"
+    );
+    let newest = || newest_step("run", "config");
     assert_eq!(newest(), Some(6));
     fs::remove_file(dir.path().join("checkpoints/step-000006/MANIFEST.json")).unwrap();
     assert_eq!(newest(), Some(4));
@@ -186,13 +197,13 @@ fn a_checkpoint_that_cannot_be_written_leaves_nothing_behind() {
     fs::create_dir_all(dir.path().join("checkpoints")).unwrap();
     // A file blocks the directory's path, which is only discovered after all files are written.
     fs::write(dir.path().join("checkpoints/step-000001"), b"").unwrap();
-    let w = test_params(1.0);
+    let weights = test_params(1.0);
     let state = state(1, 2, &params_digest(&test_params(1.0)), "run", "config");
-    let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
-    let error = write(dir.path(), held, OptimState { m: &w, v: &w, t: 2 }).unwrap_err();
+    let contents = Contents { parts: &parts(), state: &state, weights: &weights, teacher: None };
+    let error = write(dir.path(), contents, OptimState { m: &weights, v: &weights, t: 2 }).unwrap_err();
     assert!(!error.is_full() && error.to_string().contains("step-000001"), "{error}");
     assert_eq!(fs::read_dir(dir.path().join("checkpoints")).unwrap().count(), 1, "no draft is left");
-    let full = io(dir.path(), "write it")(std::io::ErrorKind::StorageFull.into());
+    let full = io_error(dir.path(), "write it")(std::io::ErrorKind::StorageFull.into());
     assert!(full.is_full(), "{full}");
 }
 

@@ -1,4 +1,4 @@
-//! Opening a learner, and rolling it back: the model, the newest checkpoint that verifies, the reference policy.
+//! Opens a learner from the newest usable checkpoint or the start model, and rolls it back to an earlier checkpoint.
 
 use crate::backend::native::Native;
 use crate::backend::torch::Torch;
@@ -29,12 +29,14 @@ impl<'g> Learner<'g> {
         let learner_start = session.reply.learner.clone().unwrap_or_default();
         let model_dir = PathBuf::from(&learner_start.model_dir);
         let run_dir = PathBuf::from(&learner_start.run_dir);
+
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
-        same_files(&session.reply.model_files, &model, &model_dir)?;
+        check_model_files(&session.reply.model_files, &model, &model_dir)?;
         let threads = options.threads(&config);
         let parts = Partition::of(&model.config, &model.layout, &config.train)?;
-        let policy = policy(&config, &model);
+        let policy = configure_policy(&config, &model);
         metric::LEARNER_ROLLOUT_MISMATCH_BOUND_NATS.with([]).set(config.mismatch_bound());
+
         let cx = Context {
             config: &config,
             connection: &connection,
@@ -46,15 +48,11 @@ impl<'g> Learner<'g> {
             group,
             step: 0,
         };
-        let backend: Box<dyn Backend> = match cx.group.python.clone() {
-            Some(python) => {
-                Box::new(Torch::open(cx, python, options, adamw(&config)).map_err(|e| connection.cause(e))?)
-            }
-            None => Box::new(Native::open(cx, options, adamw(&config))?),
-        };
+        let backend = open_backend(cx, options)?;
+
         let mut learner = Self {
-            rule: Rule::of(&config.objective),
-            instruction_set: own_kernels(&options.device, &config),
+            rule: Rule::from_config(&config.objective),
+            instruction_set: describe_instruction_set(&options.device, &config),
             config,
             connection,
             model,
@@ -70,20 +68,24 @@ impl<'g> Learner<'g> {
             timer: Timer::default(),
             background: None,
         };
-        learner.begin(&checkpoints(&learner_start)).map_err(|e| learner.cause(e))?;
+        learner.restore(&list_checkpoints(&learner_start)).map_err(|e| learner.cause(e))?;
+
         let version = learner.step;
         let digest = &learner.digest;
         tracing::info!(version, committed = learner_start.committed_steps, digest, threads, "learner ready");
         Ok(learner)
     }
 
-    /// A step that learns nothing: weights and optimiser are those of `to` again.
+    /// Restores the weights and the optimiser of checkpoint `to`, instead of training on `batch`.
     ///
     /// # Errors
-    /// That checkpoint, or the start model, is not what it was.
+    /// That checkpoint or the start model is missing or has changed.
     pub fn roll_back(&mut self, batch: &Batch, to: &v1::CheckpointRef) -> Result<StepRecord, LearnerError> {
-        let (backend, cx) = self.backend();
-        if backend.load(cx, if to.step == 0 { &[] } else { std::slice::from_ref(to) })? != to.step {
+        // Step 0 has no checkpoint. With no candidates, the backend loads the start model.
+        let candidates = if to.step == 0 { &[] } else { std::slice::from_ref(to) };
+        let (backend, cx) = self.backend_and_context();
+        let loaded_step = backend.load(cx, candidates)?;
+        if loaded_step != to.step {
             let reason = format!(
                 "it rolls back to checkpoints/{}, which is damaged or gone; put it back from a copy of the run \
                  directory",
@@ -91,29 +93,46 @@ impl<'g> Learner<'g> {
             );
             return Err(LearnerError::Batch { step: self.step, reason });
         }
-        Ok(StepRecord::of(batch, 0.0, false, 0))
+        Ok(StepRecord::new(batch, 0.0, false, 0))
     }
 
-    fn begin(&mut self, named: &[v1::CheckpointRef]) -> Result<(), LearnerError> {
-        let (backend, cx) = self.backend();
-        self.step = backend.load(cx, named)?;
+    /// Loads the first usable checkpoint, or else the start model, and continues from its step.
+    fn restore(&mut self, candidates: &[v1::CheckpointRef]) -> Result<(), LearnerError> {
+        let (backend, cx) = self.backend_and_context();
+        self.step = backend.load(cx, candidates)?;
         self.seal()
     }
 }
 
-/// Instruction set of our own kernels, whose bits are the same in every process; empty where another backend computes.
-fn own_kernels(devices: &Devices, config: &RunConfig) -> String {
+fn open_backend(cx: Context<'_>, options: &Options) -> Result<Box<dyn Backend>, LearnerError> {
+    let adamw = configure_adamw(cx.config);
+    let Some(python) = cx.group.python.clone() else {
+        return Ok(Box::new(Native::open(cx, options, adamw)?));
+    };
+    let connection = cx.connection;
+    let torch = Torch::open(cx, python, options, adamw).map_err(|error| connection.cause(error))?;
+    Ok(Box::new(torch))
+}
+
+/// Names the instruction set of Quorum's CPU kernels, or returns an empty string if the learner does not use them.
+fn describe_instruction_set(devices: &Devices, config: &RunConfig) -> String {
     if devices.first() == Device::Cpu && !config.learner.uses_torch() { devices.describe() } else { String::new() }
 }
 
-fn adamw(config: &RunConfig) -> AdamW {
-    let o = &config.optim;
-    let max_grad_norm = if o.grad_clip > 0.0 { o.grad_clip } else { f32::INFINITY };
-    AdamW { beta1: o.beta1, beta2: o.beta2, eps: o.epsilon, weight_decay: o.weight_decay, max_grad_norm }
+fn configure_adamw(config: &RunConfig) -> AdamW {
+    let optim = &config.optim;
+    let max_grad_norm = if optim.grad_clip > 0.0 { optim.grad_clip } else { f32::INFINITY };
+    AdamW {
+        beta1: optim.beta1,
+        beta2: optim.beta2,
+        eps: optim.epsilon,
+        weight_decay: optim.weight_decay,
+        max_grad_norm,
+    }
 }
 
-/// π: at the sampling temperature for policy optimisation, the model's own for supervised tuning.
-fn policy(config: &RunConfig, model: &Checkpoint) -> PolicyDist {
+/// Returns how logits become the policy π: at the sampling temperature, or at 1 in supervised training.
+fn configure_policy(config: &RunConfig, model: &Checkpoint) -> PolicyDist {
     let temperature = if config.objective.kind.samples() { config.rollout.temperature } else { 1.0 };
     PolicyDist {
         temperature,
@@ -122,11 +141,11 @@ fn policy(config: &RunConfig, model: &Checkpoint) -> PolicyDist {
     }
 }
 
-/// The model directory as this machine sees it must be the coordinator's.
-fn same_files(files: &[v1::SideFile], model: &Checkpoint, dir: &Path) -> Result<(), LearnerError> {
+/// Checks that this machine's copy of the model's configuration and tokenizer files equals the coordinator's.
+fn check_model_files(files: &[v1::SideFile], model: &Checkpoint, dir: &Path) -> Result<(), LearnerError> {
     for file in files {
-        let here = model.side_files().get(&file.name).map(|bytes| blake3::hash(bytes).to_hex().to_string());
-        if here.as_deref() != Some(file.hash.as_str()) {
+        let local_hash = model.side_files().get(&file.name).map(|bytes| blake3::hash(bytes).to_hex().to_string());
+        if local_hash.as_deref() != Some(file.hash.as_str()) {
             return Err(LearnerError::AnotherModel {
                 dir: dir.display().to_string(),
                 what: format!("{} differs", file.name),
@@ -137,11 +156,14 @@ fn same_files(files: &[v1::SideFile], model: &Checkpoint, dir: &Path) -> Result<
 }
 
 /// The checkpoints that the ledger names, newest first.
-fn checkpoints(learner_start: &v1::LearnerStart) -> Vec<v1::CheckpointRef> {
+fn list_checkpoints(learner_start: &v1::LearnerStart) -> Vec<v1::CheckpointRef> {
     let newest = v1::CheckpointRef {
         name: learner_start.checkpoint.clone(),
         step: learner_start.checkpoint_step,
         manifest: learner_start.checkpoint_manifest.clone(),
     };
-    [newest].into_iter().chain(learner_start.older.iter().cloned()).filter(|c| !c.name.is_empty()).collect()
+    let mut checkpoints = vec![newest];
+    checkpoints.extend_from_slice(&learner_start.older);
+    checkpoints.retain(|checkpoint| !checkpoint.name.is_empty());
+    checkpoints
 }

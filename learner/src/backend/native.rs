@@ -1,4 +1,4 @@
-//! Quorum's own engine as the backend. Every rank holds all weights, and its stretch of the optimiser.
+//! Quorum's own engine as the backend. Every rank holds all weights, and its shard of the optimiser's state.
 
 use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
@@ -11,6 +11,7 @@ use crate::options::Options;
 use crate::publish::{Whose, publish};
 use crate::reference::{self, Reader, follow};
 use crate::zero::{StepError, Zero};
+use quorum_core::config::RunConfig;
 use quorum_core::digest::{params_digest, policy_digest};
 use quorum_core::parallel::each;
 use quorum_engine::{AdamW, Engine, Objective, Pack, PackScores, StepStats, Trainer};
@@ -19,13 +20,17 @@ use quorum_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How many weights a thread checks for non-finite values at a time.
+const FINITE_CHECK_CHUNK: usize = 1 << 24;
+
 pub(crate) struct Native {
     trainer: Trainer,
     zero: Zero,
-    /// The trainable weights, f32 masters.
+    /// The f32 master copy of the trainable weights.
     weights: Arc<Vec<f32>>,
-    /// With adapters that is little: the base is the frozen part of both.
+    /// The trainable weights of [`Teacher::Reference`]. It shares the frozen weights with the policy.
     reference: Option<Vec<f32>>,
+    /// The trainable weights of [`Teacher::Average`].
     average: Option<Arc<Vec<f32>>>,
     /// To the workers of this learner's fabric.
     #[cfg(feature = "nccl")]
@@ -36,17 +41,19 @@ impl Native {
     /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
         let config = cx.config;
-        let share = cx.group.share();
-        let source = cx.frozen()?;
-        let at = |e| cx.engine(e);
+        let frozen = cx.open_frozen_weights()?;
+        let engine_error = |e| cx.engine_error(e);
         let devices = options.device.clone();
         let threads = options.threads(config);
-        let loader = Engine::loader_on(devices, &cx.model.config, cx.parts.clone(), source.bf16(), threads);
+        let loader = Engine::loader_on(devices, &cx.model.config, cx.parts.clone(), frozen.bf16(), threads);
         let cache = FeatureCache::configured(&config.cache);
-        let mut loader = loader.map_err(at)?.with_cache(cache).with_int8(config.model.int8);
-        source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(at))?;
+        let mut loader = loader.map_err(engine_error)?.with_cache(cache).with_int8(config.model.int8);
+        frozen.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(engine_error))?;
+
+        let share = cx.group.share();
         let zero = Zero::new(cx.parts.trainable.total(), share, config.learner.reduction);
-        let trainer = Trainer::sharded(loader.finish().map_err(at)?, share.own_lanes(), optim, zero.owned())
+        let engine = loader.finish().map_err(engine_error)?;
+        let trainer = Trainer::sharded(engine, share.own_lanes(), optim, zero.owned())
             .with_checkpointing(config.train.checkpointing)
             .with_shared_prefixes(config.learner.share_prefixes);
         Ok(Self {
@@ -63,42 +70,68 @@ impl Native {
                 .map(|f| crate::broadcast::Broadcaster::new(f, options.device_index())),
         })
     }
+
+    /// Sets the teachers that the run uses, after the policy of `step` is loaded.
+    /// A checkpoint stores at most one teacher; any other has the start weights.
+    fn restore_teachers(
+        &mut self,
+        cx: &Context<'_>,
+        step: u64,
+        mut stored: Option<Vec<f32>>,
+    ) -> Result<(), LearnerError> {
+        let mut take_weights = || match stored.take() {
+            Some(weights) => Ok(weights),
+            None if step == 0 => Ok(self.weights.to_vec()),
+            None => load_start_weights(cx),
+        };
+        if cx.config.teacher.averages() {
+            self.average = Some(Arc::new(take_weights()?));
+        }
+        if cx.config.objective.keeps_reference() {
+            self.reference = Some(take_weights()?);
+        }
+        Ok(())
+    }
+
+    /// The weights of the teacher that is a moving average, which a checkpoint must store.
+    fn ema_teacher(&self, config: &RunConfig) -> Option<&[f32]> {
+        match &self.reference {
+            Some(reference) if config.objective.averages() => Some(reference),
+            _ => self.average.as_deref().map(Vec::as_slice),
+        }
+    }
 }
 
 impl Backend for Native {
-    fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
-        let config = cx.config;
-        let owned = self.zero.owned();
+    fn load(&mut self, cx: Context<'_>, candidates: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         // Free the old state first, or a rollback would hold two copies.
         // Zeros use no memory until written, and are the start model's moments.
-        self.weights = Default::default();
-        self.reference = Default::default();
-        self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine(e))?;
+        self.weights = Arc::default();
+        self.reference = None;
+        let owned = self.zero.owned();
+        self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine_error(e))?;
+
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
-        let loaded = checkpoint::load_newest(cx.run_dir, named, cx.parts, origin, &owned, cx.group)?;
-        let (step, weights, teacher) = match loaded {
-            Some(Loaded { state, weights, teacher, m, v }) => {
-                let restored = self.trainer.restore(m, v, state.adam_steps);
-                restored.map_err(|source| LearnerError::Engine { step: state.step, source })?;
-                (state.step, weights, teacher)
-            }
-            None => (0, start_weights(&cx)?, None),
+        let loaded = checkpoint::load_newest(cx.run_dir, candidates, cx.parts, origin, &owned, cx.group)?;
+        let Some(Loaded { state, weights, teacher, m, v }) = loaded else {
+            self.weights = Arc::new(load_start_weights(&cx)?);
+            self.restore_teachers(&cx, 0, None)?;
+            return Ok(0);
         };
-        let or_start = |stored: Option<Vec<f32>>| match stored {
-            Some(stored) => Ok(stored),
-            None if step == 0 => Ok(weights.clone()),
-            None => start_weights(&cx),
-        };
-        let (average, reference) = if config.teacher.averages() { (teacher, None) } else { (None, teacher) };
-        self.average = config.teacher.averages().then(|| or_start(average).map(Arc::new)).transpose()?;
-        self.reference = config.objective.keeps_reference().then(|| or_start(reference)).transpose()?;
+
+        let step = state.step;
+        self.trainer.restore(m, v, state.adam_steps).map_err(|source| LearnerError::Engine { step, source })?;
         self.weights = Arc::new(weights);
+        self.restore_teachers(&cx, step, teacher)?;
         Ok(step)
     }
 
     fn score(&mut self, cx: Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
-        let weights = self.reference.as_ref().filter(|_| reader == Reader::Reference).unwrap_or(&self.weights);
-        reference::of_step(self.trainer.engine(), weights, packs, reader, cx.policy).map_err(|e| cx.engine(e))
+        let weights = match &self.reference {
+            Some(reference) if reader == Reader::Reference => reference,
+            _ => &*self.weights,
+        };
+        reference::score_step(self.trainer.engine(), weights, packs, reader, cx.policy).map_err(|e| cx.engine_error(e))
     }
 
     fn backward(
@@ -111,10 +144,10 @@ impl Backend for Native {
         if let Some(bytes) = self.trainer.engine().gpu_memory() {
             metrics::gpu_memory(cx.group.share().rank, bytes);
         }
-        scores.map_err(|e| cx.engine(e))
+        scores.map_err(|e| cx.engine_error(e))
     }
 
-    fn clear(&mut self) -> Result<(), LearnerError> {
+    fn clear_gradient(&mut self) -> Result<(), LearnerError> {
         self.trainer.clear();
         Ok(())
     }
@@ -123,24 +156,27 @@ impl Backend for Native {
         let weights: &mut Vec<f32> = Arc::make_mut(&mut self.weights);
         match self.zero.step(cx.group.ranks(), &mut self.trainer, weights, part.packs.len(), rate) {
             Ok(stats) => Ok((stats, self.zero.take_spent())),
-            Err(StepError::Engine(e)) => Err(cx.engine(e)),
+            Err(StepError::Engine(e)) => Err(cx.engine_error(e)),
             Err(StepError::Collective(source)) => Err(LearnerError::Group { what: "optimiser step", source }),
         }
     }
 
-    fn follow(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
+    fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
         let teacher_weights = match teacher {
             Teacher::Reference => self.reference.as_mut(),
             Teacher::Average => self.average.as_mut().map(Arc::make_mut),
         };
-        teacher_weights.into_iter().for_each(|teacher_weights| follow(teacher_weights, &self.weights, rate));
+        if let Some(teacher_weights) = teacher_weights {
+            follow(teacher_weights, &self.weights, rate);
+        }
         Ok(())
     }
 
     fn seal(&mut self, cx: Context<'_>) -> Result<String, LearnerError> {
-        let parts: Vec<&[f32]> = self.weights.chunks(1 << 24).collect();
-        if !each(&parts, |part| part.iter().all(|w| w.is_finite()), || false).into_iter().all(|finite| finite) {
-            return Err(cx.not_finite());
+        let chunks: Vec<&[f32]> = self.weights.chunks(FINITE_CHECK_CHUNK).collect();
+        let finite_by_chunk = each(&chunks, |chunk| chunk.iter().all(|weight| weight.is_finite()), || false);
+        if finite_by_chunk.contains(&false) {
+            return Err(cx.not_finite_error());
         }
         Ok(policy_digest(&self.weights, cx.parts.precision))
     }
@@ -149,16 +185,18 @@ impl Backend for Native {
         if !cx.group.leads() {
             return Ok(());
         }
-        let c = cx.connection;
-        if let Some(average) = self.average.as_ref().filter(|_| cx.config.average_answers(cx.step)) {
+        let connection = cx.connection;
+        if let Some(average) = &self.average
+            && cx.config.average_answers(cx.step)
+        {
             let digest = policy_digest(average, cx.parts.precision);
-            c.wait(publish(&c.session, Whose::Teacher, average, cx.step, &digest, RETRY_TIMEOUT))?;
+            connection.wait(publish(&connection.session, Whose::Teacher, average, cx.step, &digest, RETRY_TIMEOUT))?;
         }
-        c.wait(publish(&c.session, Whose::Policy, &self.weights, cx.step, digest, RETRY_TIMEOUT))?;
+        connection.wait(publish(&connection.session, Whose::Policy, &self.weights, cx.step, digest, RETRY_TIMEOUT))?;
         #[cfg(feature = "nccl")]
         if let Some(broadcaster) = &mut self.broadcaster {
-            c.wait(async {
-                broadcaster.begin(&c.session, &self.weights, cx.step).await;
+            connection.wait(async {
+                broadcaster.begin(&connection.session, &self.weights, cx.step).await;
                 Ok::<(), LearnerError>(())
             })?;
         }
@@ -168,25 +206,24 @@ impl Backend for Native {
     fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
         let reply = &cx.connection.session.reply;
         let optim = self.trainer.state();
-        let state =
-            checkpoint::state(cx.step, optim.t, &params_digest(&self.weights), &reply.run_id, &reply.config_digest);
-        let teacher = self.reference.as_deref().filter(|_| cx.config.objective.averages());
-        let teacher = teacher.or(self.average.as_deref().map(Vec::as_slice));
-        let held = Contents { parts: cx.parts, state: &state, weights: &self.weights, teacher };
+        let digest = params_digest(&self.weights);
+        let state = checkpoint::state(cx.step, optim.t, &digest, &reply.run_id, &reply.config_digest);
+        let teacher = self.ema_teacher(cx.config);
+        let contents = Contents { parts: cx.parts, state: &state, weights: &self.weights, teacher };
         let written = match cx.group.share().world {
-            1 => checkpoint::write(cx.run_dir, held, optim)?,
-            _ => sharded::write(cx.group, cx.run_dir, held, optim)?,
+            1 => checkpoint::write(cx.run_dir, contents, optim)?,
+            _ => sharded::write(cx.group, cx.run_dir, contents, optim)?,
         };
         Ok(Saved::Durable(written))
     }
 }
 
-/// The trainable weights of version 0, if they are those the run began with.
-fn start_weights(cx: &Context<'_>) -> Result<Vec<f32>, LearnerError> {
+/// Loads the trainable weights of version 0, and checks that they are those the run began with.
+fn load_start_weights(cx: &Context<'_>) -> Result<Vec<f32>, LearnerError> {
     let weights = match cx.parts.lora {
         Some(_) => cx.parts.fresh_adapters(cx.config.run.seed),
         None => cx.model.stored()?.load(&cx.parts.trainable)?,
     };
-    cx.same_start(|| policy_digest(&weights, cx.parts.precision))?;
+    cx.check_start_digest(|| policy_digest(&weights, cx.parts.precision))?;
     Ok(weights)
 }

@@ -1,9 +1,10 @@
-//! Writing a checkpoint: temporary directory → files, each durable → directory → MANIFEST.json with sizes and digests →
-//! rename → parent directory.
+//! Writes a checkpoint atomically. Its files are made durable in a temporary directory, the manifest last, and then the
+//! directory is renamed.
 
+use super::manifest::{Files, Manifest, measure, measure_files};
 use super::{
-    CheckpointError, Contents, Entry, MANIFEST, MOMENTS, Manifest, OPTIMIZER, STATE, State, TEACHER, Written, damaged,
-    io, measure, measured, name_of, sharded, weights_file,
+    CheckpointError, Contents, MANIFEST, MOMENTS, OPTIMIZER, STATE, State, TEACHER, Written, damage_error, io_error,
+    name_of, sharded, weights_file,
 };
 use crate::error::LearnerError;
 use crate::group::Group;
@@ -12,32 +13,30 @@ use quorum_core::durable;
 use quorum_core::footprint::LARGE_PARAMS;
 use quorum_engine::OptimState;
 use quorum_model::{save_buffers, save_safetensors};
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Files that the moments of a large model are written to at once.
-const STRETCHES: usize = 8;
+/// A large model's moments are split into this many files, which are written in parallel.
+const LARGE_MODEL_SHARDS: usize = 8;
 
-/// Writes `run_dir/checkpoints/step-NNNNNN`. One that is there already was never committed (or is this very one again)
-/// and is replaced.
+/// Writes `run_dir/checkpoints/step-NNNNNN`. An existing directory of that name is replaced: either it was never
+/// committed, or it holds this same checkpoint.
 ///
 /// # Errors
 /// Names the file that could not be written; nothing under the final name has changed then.
-pub fn write(run_dir: &Path, held: Contents<'_>, optim: OptimState<'_>) -> Result<Written, CheckpointError> {
-    let draft = Draft::begin(run_dir, held.state.step)?;
+pub fn write(run_dir: &Path, contents: Contents<'_>, optim: OptimState<'_>) -> Result<Written, CheckpointError> {
+    let draft = Draft::begin(run_dir, contents.state.step)?;
     if optim.m.len() > LARGE_PARAMS {
-        let moments = sharded::write_all(&draft.temporary, STRETCHES, optim)?;
-        return draft.finish(held, moments);
+        let moments = sharded::write_all(&draft.temporary, LARGE_MODEL_SHARDS, optim)?;
+        return draft.finish(contents, moments);
     }
     let path = draft.temporary.join(OPTIMIZER);
-    save_buffers(&path, &held.parts.trainable, &[(MOMENTS[0], optim.m), (MOMENTS[1], optim.v)])?;
+    save_buffers(&path, &contents.parts.trainable, &[(MOMENTS[0], optim.m), (MOMENTS[1], optim.v)])?;
     let moments = [(OPTIMIZER.to_owned(), measure(&path)?)].into();
-    draft.finish(held, moments)
+    draft.finish(contents, moments)
 }
 
-/// A checkpoint while it is written. One that gets no name leaves nothing behind: a disk that is full must not get
-/// fuller.
+/// A checkpoint that is being written. Dropping it unfinished removes its files, so that a full disk gets no fuller.
 pub(crate) struct Draft {
     parent: PathBuf,
     pub(super) temporary: PathBuf,
@@ -45,14 +44,14 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// An empty directory under a temporary name.
+    /// Creates an empty directory under a temporary name.
     pub(super) fn begin(run_dir: &Path, step: u64) -> Result<Self, CheckpointError> {
         let parent = run_dir.join("checkpoints");
         let name = name_of(step);
         let temporary = parent.join(format!(".tmp-{name}-{}", std::process::id()));
-        remove(&temporary)?;
+        remove_if_present(&temporary)?;
         let draft = Self { parent, temporary, name };
-        fs::create_dir_all(&draft.temporary).map_err(io(&draft.temporary, "create it"))?;
+        fs::create_dir_all(&draft.temporary).map_err(io_error(&draft.temporary, "create it"))?;
         Ok(draft)
     }
 
@@ -62,63 +61,67 @@ impl Draft {
         run_dir: &Path,
         step: u64,
     ) -> Result<(Option<Self>, PathBuf), LearnerError> {
-        let mut draft = None;
-        let begun = group.leads().then(|| Self::begin(run_dir, step)).transpose();
-        let path = begun.map(|own| own.map(|own| draft.insert(own).temporary.clone()).unwrap_or_default());
-        Ok((draft, group.gather("beginning a checkpoint", path.map_err(Into::into))?.swap_remove(0)))
+        let created = if group.leads() { Self::begin(run_dir, step).map(Some) } else { Ok(None) };
+        let (own_path, draft) = match created {
+            Ok(Some(draft)) => (Ok(draft.temporary.clone()), Some(draft)),
+            Ok(None) => (Ok(PathBuf::new()), None),
+            Err(error) => (Err(error.into()), None),
+        };
+        let mut paths_by_rank = group.gather("beginning a checkpoint", own_path)?;
+        Ok((draft, paths_by_rank.swap_remove(0)))
     }
 
-    /// Adds the other files to the moments that lie there, and gives the whole its name.
-    pub(super) fn finish(
-        self,
-        held: Contents<'_>,
-        mut moments: BTreeMap<String, Entry>,
-    ) -> Result<Written, CheckpointError> {
-        let Contents { parts, state, weights, teacher } = held;
-        let file = weights_file(parts);
-        let temporary = &self.temporary;
-        save_safetensors(&temporary.join(file), &parts.trainable, weights)?;
+    /// Writes the weights next to the `moments`, which are already in the directory, and commits the checkpoint.
+    pub(super) fn finish(self, contents: Contents<'_>, moments: Files) -> Result<Written, CheckpointError> {
+        let Contents { parts, state, weights, teacher } = contents;
+        save_safetensors(&self.temporary.join(weights_file(parts)), &parts.trainable, weights)?;
+        let mut names = vec![weights_file(parts)];
         if let Some(teacher) = teacher {
-            save_safetensors(&temporary.join(TEACHER), &parts.trainable, teacher)?;
+            save_safetensors(&self.temporary.join(TEACHER), &parts.trainable, teacher)?;
+            names.push(TEACHER);
         }
-        let files: Vec<&str> = [file].into_iter().chain(teacher.map(|_| TEACHER)).collect();
-        let entries = measured(temporary, &files)?;
-        moments.extend(files.into_iter().map(str::to_owned).zip(entries));
-        self.name(state, moments)
+
+        let mut files = moments;
+        for (&name, entry) in names.iter().zip(measure_files(&self.temporary, &names)?) {
+            files.insert(name.to_owned(), entry);
+        }
+        self.commit(state, files)
     }
 
-    /// Adds state and manifest to the durable `files` that lie there, and gives the whole its name.
-    pub(crate) fn name(self, state: &State, files: BTreeMap<String, Entry>) -> Result<Written, CheckpointError> {
+    /// Writes the state and the manifest next to `files`, which are already durable, and renames the directory.
+    pub(crate) fn commit(self, state: &State, files: Files) -> Result<Written, CheckpointError> {
         let Self { parent, temporary, name } = &self;
-        let target = parent.join(name);
-        let text = serde_json::to_vec_pretty(state).map_err(|e| damaged(temporary, e.to_string()))?;
-        write_durable(&temporary.join(STATE), &text)?;
+        let state_json = serde_json::to_vec_pretty(state).map_err(|e| damage_error(temporary, e.to_string()))?;
+        write_durable(&temporary.join(STATE), &state_json)?;
+
         let mut manifest = Manifest { files };
         manifest.files.insert(STATE.to_owned(), measure(&temporary.join(STATE))?);
-        let text = serde_json::to_vec_pretty(&manifest).map_err(|e| damaged(temporary, e.to_string()))?;
-        write_durable(&temporary.join(MANIFEST), &text)?;
-        remove(&target)?;
-        durable::rename(temporary, &target).map_err(io(&target, "rename it into place"))?;
-        let bytes = manifest.files.values().map(|f| f.bytes).sum();
-        Ok(Written { name: name.clone(), manifest_sha256: sha256_hex(&text), bytes })
+        let manifest_json = serde_json::to_vec_pretty(&manifest).map_err(|e| damage_error(temporary, e.to_string()))?;
+        write_durable(&temporary.join(MANIFEST), &manifest_json)?;
+
+        let target = parent.join(name);
+        remove_if_present(&target)?;
+        durable::rename(temporary, &target).map_err(io_error(&target, "rename it into place"))?;
+        let bytes = manifest.files.values().map(|file| file.bytes).sum();
+        Ok(Written { name: name.clone(), manifest_sha256: sha256_hex(&manifest_json), bytes })
     }
 }
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        if let Err(error) = remove(&self.temporary) {
+        if let Err(error) = remove_if_present(&self.temporary) {
             tracing::warn!(%error, "what is left of a checkpoint");
         }
     }
 }
 
 fn write_durable(path: &Path, bytes: &[u8]) -> Result<(), CheckpointError> {
-    durable::write(path, bytes).map_err(io(path, "write it"))
+    durable::write(path, bytes).map_err(io_error(path, "write it"))
 }
 
-fn remove(path: &Path) -> Result<(), CheckpointError> {
+fn remove_if_present(path: &Path) -> Result<(), CheckpointError> {
     match fs::remove_dir_all(path) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(io(path, "remove the old one")(e)),
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(io_error(path, "remove the old one")(e)),
         _ => Ok(()),
     }
 }

@@ -9,11 +9,12 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-/// Between two looks at whether to go on waiting.
-const GLANCE: Duration = Duration::from_millis(100);
-const WAITING: &str = "waiting for python3";
-/// No answer is longer.
-const LONGEST: u64 = 1 << 31;
+/// How often a blocked read or write checks whether to give up.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Names the wait in error messages.
+const OPERATION: &str = "waiting for python3";
+/// A larger length means that the bytes are not a message at all.
+const MAX_REPLY_BYTES: u64 = 1 << 31;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -24,10 +25,10 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// As an error after which the group forms anew.
-    pub fn of_group(self, what: &'static str) -> LearnerError {
+    /// Converts this to an error after which the ranks form a new group.
+    pub fn into_group_error(self, what: &'static str) -> LearnerError {
         let source = match self {
-            Self::Io(error) => CollectiveError::Interrupted { operation: WAITING.into(), reason: error.to_string() },
+            Self::Io(error) => CollectiveError::Interrupted { operation: OPERATION.into(), reason: error.to_string() },
             Self::GivenUp(source) => source,
         };
         LearnerError::Group { what, source }
@@ -40,40 +41,49 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    /// With the child's end.
+    /// Returns a channel, and its other end for the child process.
     pub fn pair(timeout: Timeout) -> io::Result<(Self, OwnedFd)> {
         let (socket, other) = UnixStream::pair()?;
-        socket.set_read_timeout(Some(GLANCE))?;
-        socket.set_write_timeout(Some(GLANCE))?;
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        socket.set_write_timeout(Some(POLL_INTERVAL))?;
         Ok((Self { socket, timeout }, other.into()))
     }
 
     pub fn send(&self, value: &impl Serialize, data: &[u8]) -> Result<(), Failure> {
         let head = serde_json::to_vec(value).map_err(io::Error::from)?;
         let lengths = [head.len(), data.len()].map(|n| (n as u64).to_le_bytes());
-        [lengths.as_flattened(), &head, data]
-            .into_iter()
-            .try_for_each(|part| self.all(part.len(), |done| (&self.socket).write(&part[done..])))
+        self.write_all(lengths.as_flattened())?;
+        self.write_all(&head)?;
+        self.write_all(data)
     }
 
     pub fn receive<T: DeserializeOwned>(&self) -> Result<(T, Vec<u8>), Failure> {
-        let fill = |part: &mut [u8]| self.all(part.len(), |done| (&self.socket).read(&mut part[done..]));
         let mut lengths = [[0; 8]; 2];
-        fill(lengths.as_flattened_mut())?;
-        let lengths = lengths.map(u64::from_le_bytes);
-        if lengths.iter().any(|n| *n > LONGEST) {
-            return Err(io::Error::other(
-                "python3 printed something as it started; remove that from its wrapper or sitecustomize",
-            )
-            .into());
+        self.read_exact(lengths.as_flattened_mut())?;
+        let [head_length, data_length] = lengths.map(u64::from_le_bytes);
+        if head_length.max(data_length) > MAX_REPLY_BYTES {
+            let reason = "python3 printed something as it started; remove that from its wrapper or sitecustomize";
+            return Err(io::Error::other(reason).into());
         }
-        let [mut head, mut data] = lengths.map(|n| vec![0; n as usize]);
-        fill(&mut head).and_then(|()| fill(&mut data))?;
-        Ok((serde_json::from_slice(&head).map_err(io::Error::from)?, data))
+
+        let mut head = vec![0; head_length as usize];
+        let mut data = vec![0; data_length as usize];
+        self.read_exact(&mut head)?;
+        self.read_exact(&mut data)?;
+        let value = serde_json::from_slice(&head).map_err(io::Error::from)?;
+        Ok((value, data))
+    }
+
+    fn write_all(&self, bytes: &[u8]) -> Result<(), Failure> {
+        self.transfer_all(bytes.len(), |done| (&self.socket).write(&bytes[done..]))
+    }
+
+    fn read_exact(&self, buffer: &mut [u8]) -> Result<(), Failure> {
+        self.transfer_all(buffer.len(), |done| (&self.socket).read(&mut buffer[done..]))
     }
 
     /// Calls `transfer` with the number of bytes done so far, until all `bytes` are transferred.
-    fn all(&self, bytes: usize, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> Result<(), Failure> {
+    fn transfer_all(&self, bytes: usize, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> Result<(), Failure> {
         let start = Instant::now();
         let mut done = 0;
         while done < bytes {
@@ -81,7 +91,7 @@ impl Channel {
                 Ok(0) => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
                 Ok(n) => done += n,
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-                    self.timeout.check(WAITING, start, Vec::new)?
+                    self.timeout.check(OPERATION, start, Vec::new)?
                 }
                 Err(e) => return Err(e.into()),
             }

@@ -6,6 +6,7 @@ mod files;
 mod passes;
 mod process;
 mod ranks;
+mod settings;
 
 pub(crate) use process::Python;
 pub use process::check;
@@ -13,23 +14,24 @@ pub(crate) use ranks::Ranks;
 
 use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
-use crate::checkpoint::distributed::{self, Files, POLICY, TEACHER};
-use crate::checkpoint::{self, Draft, Origin, State, Written};
+use crate::checkpoint::distributed::{self, POLICY, TEACHER};
+use crate::checkpoint::{self, Draft, Files, Origin, State, Written};
 use crate::error::LearnerError;
 use crate::metrics;
 use crate::objective::LogProbs;
 use crate::options::Options;
 use crate::publish::{Whose, announce};
 use crate::reference::{self, Reader};
-use files::{WriteFailure, assigned, shapes};
+use channel::Channel;
+use files::{WriteFailure, assign_shards, check_start_weights};
 use quorum_cluster::member::TRY_OFFLOAD;
-use quorum_core::config::{Precision, RunConfig};
+use quorum_core::config::RunConfig;
 use quorum_core::footprint;
 use quorum_engine::{AdamW, EngineError, Objective, Pack, PackScores, StepStats};
-use quorum_model::spec::ImageLayout;
-use quorum_model::{ModelConfig, Projection, StoredWeights};
+use quorum_model::StoredWeights;
 use quorum_proto::v1;
-use serde_json::{Value, json};
+use serde_json::json;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,61 +39,47 @@ pub(crate) struct Torch {
     python: Rc<Python>,
     micro_batch_tokens: usize,
     adam_steps: u64,
-    /// Digests of what was sealed last: the policy, and the EMA teacher if it is to answer.
-    sealed: (String, Option<String>),
+    /// Digest of the policy that was sealed last.
+    policy_digest: String,
+    /// Digest of the EMA teacher that was sealed with it, if the workers need one for that version.
+    teacher_digest: Option<String>,
 }
 
 impl Torch {
     /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, python: Rc<Python>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
-        let train = &cx.config.train;
-        let (rows, logits) = match options.device.is_cuda() {
-            true => (footprint::GPU_ROWS, footprint::GPU_LOGITS),
-            false => (footprint::TORCH_ROWS, footprint::LOGITS),
-        };
-        let projector = |(_, _, scale)| {
-            let last = Projection::of(&cx.model.config, &cx.model.layout);
-            last.map(|last| json!({"weight": last.weight.name, "scale": scale}))
-        };
-        let projector = cx.parts.projector_adapter().map(projector).transpose()?;
-        let request = json!({
-            "settings": {
-                "model_dir": cx.model_dir.to_string_lossy(),
-                "tied": cx.model.config.tie_word_embeddings,
-                "trainable": shapes(&cx.parts.trainable),
-                "frozen": shapes(&cx.parts.frozen),
-                "lora_rank": train.lora.rank,
-                "lora_alpha": train.lora.alpha,
-                "projector": projector,
-                "precision": if train.precision == Precision::Bf16 { "bfloat16" } else { "float32" },
-                "checkpointing": train.checkpointing,
-                "temperature": if cx.policy.temperature > 0.0 { cx.policy.temperature } else { 1.0 },
-                "forbidden": cx.policy.forbidden,
-                "logits": logits,
-                "own_processor": cx.model.config.family.has_own_processor(),
-            },
-            "vision": vision(&cx.model.config),
-            "optimizer": {
-                "beta1": optim.beta1,
-                "beta2": optim.beta2,
-                "eps": optim.eps,
-                "weight_decay": optim.weight_decay,
-                "max_grad_norm": Some(optim.max_grad_norm).filter(|norm| norm.is_finite()),
-            },
-        });
-        let state_bytes: u64 = python.call("build", request)?;
+        let state_bytes: u64 = python.call("build", settings::describe(&cx, &options.device, optim)?)?;
         tracing::info!(state_bytes, "model and optimiser sharded");
         if cx.group.leads() {
-            files::sweep(&cx.run_dir.join("checkpoints"), |name| name.starts_with(".tmp-"));
+            files::remove_leftovers(&cx.run_dir.join("checkpoints"), |name| name.starts_with(".tmp-"));
         }
-        let micro_batch_tokens = if train.micro_batch_tokens > 0 { train.micro_batch_tokens as usize } else { rows };
-        let torch = Self { python, micro_batch_tokens, adam_steps: 0, sealed: Default::default() };
-        torch.read(cx.frozen()?.stored(), &cx.parts.frozen)?;
+
+        let micro_batch_tokens = match cx.config.train.micro_batch_tokens {
+            0 if options.device.is_cuda() => footprint::GPU_ROWS,
+            0 => footprint::TORCH_ROWS,
+            tokens => tokens as usize,
+        };
+        let torch =
+            Self { python, micro_batch_tokens, adam_steps: 0, policy_digest: String::new(), teacher_digest: None };
+        torch.read_weights(cx.open_frozen_weights()?.stored(), &cx.parts.frozen)?;
         Ok(torch)
     }
 
+    /// Computes log-probs under the weights that are swapped in. It uses the same micro-batches as training, so that
+    /// equal weights give equal log-probs.
+    fn score_parts(&self, cx: &mut Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
+        let mut logprobs = Vec::new();
+        for part in &packs.parts {
+            let inputs = reference::packs(packs.in_part(part), reader);
+            for scores in self.run_passes(cx, &inputs, None)? {
+                logprobs.push(scores.unwrap_or_default().logprobs);
+            }
+        }
+        Ok(logprobs)
+    }
+
     /// Runs `work` with a teacher's weights swapped in for the policy's.
-    fn as_teacher<T>(
+    fn with_teacher<T>(
         &self,
         teacher: Teacher,
         work: impl FnOnce() -> Result<T, LearnerError>,
@@ -99,64 +87,82 @@ impl Torch {
         let swap = || self.python.call::<()>("swap", json!({"copy": teacher}));
         swap()?;
         let result = work();
-        let back = swap();
-        result.and_then(|value| back.map(|()| value))
+        // Swap back even if `work` failed, but report its error first.
+        let swapped_back = swap();
+        let value = result?;
+        swapped_back?;
+        Ok(value)
     }
 }
 
-fn vision(model: &ModelConfig) -> Option<Value> {
-    let v = model.vision.as_ref()?;
-    let images = v.spec().images;
-    let tile = if matches!(images, ImageLayout::Tiled { .. }) { v.position_grid() } else { 0 };
-    Some(json!({
-        "token": model.image_token_id,
-        "patch": v.patch_size,
-        "patch_numbers": v.patch_dim(),
-        "merge": v.spatial_merge_size,
-        "tile": tile,
-        "nested": matches!(images, ImageLayout::Tiled { by_aspect: false, .. }),
-    }))
+/// Lists the teachers that have weights of their own in this run.
+fn list_teachers(config: &RunConfig) -> Vec<Teacher> {
+    let mut teachers = Vec::new();
+    if config.objective.keeps_reference() {
+        teachers.push(Teacher::Reference);
+    }
+    if config.teacher.averages() {
+        teachers.push(Teacher::Average);
+    }
+    teachers
 }
 
-/// The teacher that is an EMA, and so part of a checkpoint.
-fn moving(config: &RunConfig) -> Option<Teacher> {
-    config.objective.averages().then_some(Teacher::Reference).or(config.teacher.averages().then_some(Teacher::Average))
+/// The teacher that is a moving average, which a checkpoint must store.
+fn ema_teacher(config: &RunConfig) -> Option<Teacher> {
+    if config.objective.averages() {
+        Some(Teacher::Reference)
+    } else if config.teacher.averages() {
+        Some(Teacher::Average)
+    } else {
+        None
+    }
+}
+
+/// Whether the learner frees its GPUs between steps, as it must when it shares them with inference servers.
+/// `quorum doctor` tests this without a server, where `cluster.colocate` is refused, so it sets [`TRY_OFFLOAD`].
+fn should_offload(config: &RunConfig) -> bool {
+    config.cluster.colocate || std::env::var_os(TRY_OFFLOAD).is_some()
 }
 
 impl Backend for Torch {
-    fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
+    fn load(&mut self, cx: Context<'_>, candidates: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
-        let (dir, state) = distributed::newest(cx.run_dir, named, origin, cx.group)?.unzip();
-        let config = cx.config;
+        let (dir, state) = distributed::find_newest(cx.run_dir, candidates, origin, cx.group)?.unzip();
+
+        // Whatever the checkpoint does not store is read from the start model.
+        let teachers = list_teachers(cx.config);
+        let is_stored = |teacher: Teacher| ema_teacher(cx.config) == Some(teacher);
+        if dir.is_none() || teachers.iter().any(|&teacher| !is_stored(teacher)) {
+            check_start_weights(&cx)?;
+        }
+
+        // Python reads into the policy's tensors, so each teacher is read first and then copied aside.
         let layout = &cx.parts.trainable;
-        let mut checked = false;
-        let mut read = |stem: Option<&str>| match dir.as_ref().zip(stem) {
-            Some((dir, stem)) => self.read(&StoredWeights::of_shards(dir, stem, layout)?, layout),
-            None => self.read_start(&cx, std::mem::replace(&mut checked, true)),
-        };
-        let reference = config.objective.keeps_reference().then_some(Teacher::Reference);
-        for teacher in reference.into_iter().chain(config.teacher.averages().then_some(Teacher::Average)) {
-            read((moving(config) == Some(teacher)).then_some(TEACHER))?;
+        let read_shards =
+            |dir: &Path, stem: &str| self.read_weights(&StoredWeights::of_shards(dir, stem, layout)?, layout);
+        for teacher in teachers {
+            match &dir {
+                Some(dir) if is_stored(teacher) => read_shards(dir, TEACHER)?,
+                _ => self.read_start_weights(&cx)?,
+            }
             self.python.call::<()>("keep", json!({"copy": teacher}))?;
         }
-        read(Some(POLICY))?;
+        match &dir {
+            Some(dir) => read_shards(dir, POLICY)?,
+            None => self.read_start_weights(&cx)?,
+        }
+
         self.python.call::<()>("load_moments", json!({"directory": dir.as_ref().map(|dir| dir.to_string_lossy())}))?;
         self.adam_steps = state.as_ref().map_or(0, |state| state.adam_steps);
         Ok(state.map_or(0, |state| state.step))
     }
 
     fn score(&mut self, mut cx: Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
-        let other = reader == Reader::Reference && cx.config.objective.keeps_reference();
-        // In the micro-batches that will be trained on, so that equal weights give equal log-probs.
-        let mut score = || {
-            let mut all = Vec::new();
-            for part in &packs.parts {
-                let own = reference::packs(packs.packs.get(part.own.clone()).unwrap_or_default(), reader);
-                all.extend(self.passes(&mut cx, &own, None)?.into_iter().map(|s| s.unwrap_or_default().logprobs));
-            }
-            Ok(all)
-        };
-        if other { self.as_teacher(Teacher::Reference, score) } else { score() }
+        if reader == Reader::Reference && cx.config.objective.keeps_reference() {
+            self.with_teacher(Teacher::Reference, || self.score_parts(&mut cx, packs, reader))
+        } else {
+            self.score_parts(&mut cx, packs, reader)
+        }
     }
 
     fn backward(
@@ -165,79 +171,115 @@ impl Backend for Torch {
         packs: &[Pack],
         objective: &Objective,
     ) -> Result<Vec<PackScores>, LearnerError> {
-        let scores: Option<_> = self.passes(&mut cx, packs, Some(objective))?.into_iter().collect();
-        scores.ok_or_else(|| cx.engine(EngineError::NotFinite("log-probs".into())))
+        let scores: Option<Vec<PackScores>> = self.run_passes(&mut cx, packs, Some(objective))?.into_iter().collect();
+        scores.ok_or_else(|| cx.engine_error(EngineError::NotFinite("log-probs".into())))
     }
 
-    fn clear(&mut self) -> Result<(), LearnerError> {
+    fn clear_gradient(&mut self) -> Result<(), LearnerError> {
         self.python.call("clear", json!({}))
     }
 
     fn step(&mut self, cx: Context<'_>, _: &Part, rate: f32) -> Result<(StepStats, Duration), LearnerError> {
         #[derive(serde::Deserialize)]
-        struct Stepped {
+        struct StepReply {
+            /// `None` if the gradient is not finite, in which case no step was taken.
             norm: Option<f64>,
             clipped: bool,
             gpu_bytes: Option<u64>,
         }
-        let Stepped { norm, clipped, gpu_bytes } =
+        let StepReply { norm, clipped, gpu_bytes } =
             self.python.call("step", json!({"rate": rate, "steps": self.adam_steps}))?;
-        self.adam_steps += u64::from(norm.is_some());
-        gpu_bytes.into_iter().for_each(|bytes| metrics::gpu_memory(cx.group.share().rank, bytes));
-        Ok((StepStats { grad_norm: norm.unwrap_or(f64::NAN), clipped, finite: norm.is_some() }, Duration::ZERO))
+
+        let stats = StepStats { grad_norm: norm.unwrap_or(f64::NAN), clipped, finite: norm.is_some() };
+        if stats.finite {
+            self.adam_steps += 1;
+        }
+        if let Some(bytes) = gpu_bytes {
+            metrics::gpu_memory(cx.group.share().rank, bytes);
+        }
+        Ok((stats, Duration::ZERO))
     }
 
-    fn follow(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
+    fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
         self.python.call("follow", json!({"copy": teacher, "rate": rate}))
     }
 
     fn seal(&mut self, mut cx: Context<'_>) -> Result<String, LearnerError> {
-        if cx.group.any("weights that are not finite", !self.python.call::<bool>("is_finite", json!({}))?)? {
-            return Err(cx.not_finite());
+        let is_finite: bool = self.python.call("is_finite", json!({}))?;
+        if cx.group.any("weights that are not finite", !is_finite)? {
+            return Err(cx.not_finite_error());
         }
-        let teacher = cx
-            .config
-            .average_answers(cx.step)
-            .then(|| self.as_teacher(Teacher::Average, || self.write_version(&mut cx)))
-            .transpose()?;
-        self.sealed = (self.write_version(&mut cx)?, teacher);
-        Ok(self.sealed.0.clone())
+
+        let teacher_digest = if cx.config.average_answers(cx.step) {
+            Some(self.with_teacher(Teacher::Average, || self.write_version(&mut cx))?)
+        } else {
+            None
+        };
+        self.policy_digest = self.write_version(&mut cx)?;
+        self.teacher_digest = teacher_digest;
+        Ok(self.policy_digest.clone())
     }
 
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError> {
-        if cx.config.cluster.colocate || std::env::var_os(TRY_OFFLOAD).is_some() {
-            // The servers wake for this version. The next call that needs the shards brings them back.
-            let state_bytes: u64 = cx.group.all_did("freeing the GPUs", self.python.call("offload", json!({})))?;
+        if should_offload(cx.config) {
+            // Publishing wakes the inference servers. The next call that needs the shards moves them back to the GPU.
+            let state_bytes: u64 =
+                cx.group.ensure_all_ok("freeing the GPUs", self.python.call("offload", json!({})))?;
             tracing::info!(version = cx.step, state_bytes, "model and optimiser moved to the host");
         }
-        let c = cx.connection;
-        let teacher = self.sealed.1.as_deref().map(|digest| (Whose::Teacher, digest));
-        let mut versions = teacher.into_iter().chain([(Whose::Policy, digest)]).filter(|_| cx.group.leads());
-        versions.try_for_each(|(whose, digest)| c.wait(announce(&c.session, whose, cx.step, digest)))
+        if !cx.group.leads() {
+            return Ok(());
+        }
+
+        let session = &cx.connection.session;
+        if let Some(teacher_digest) = &self.teacher_digest {
+            cx.connection.wait(announce(session, Whose::Teacher, cx.step, teacher_digest))?;
+        }
+        cx.connection.wait(announce(session, Whose::Policy, cx.step, digest))
     }
 
     fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
         let (draft, dir) = Draft::begin_together(cx.group, cx.run_dir, cx.step)?;
-        let stage = |stem| self.python.call::<()>("stage", json!({"shards": assigned(stem, &cx)}));
+
+        // `stage` copies the weights, and `save` starts to write the copies in the background.
+        let stage = |stem| self.python.call::<()>("stage", json!({"shards": assign_shards(stem, &cx)}));
         stage(POLICY)?;
-        moving(cx.config).map(|teacher| self.as_teacher(teacher, || stage(TEACHER))).transpose()?;
+        if let Some(teacher) = ema_teacher(cx.config) {
+            self.with_teacher(teacher, || stage(TEACHER))?;
+        }
         self.python.call::<()>("save", json!({"directory": dir.to_string_lossy()}))?;
+
         let reply = &cx.connection.session.reply;
-        let done = self.python.checkpoints.clone();
-        let state = checkpoint::state(cx.step, self.adam_steps, &self.sealed.0, &reply.run_id, &reply.config_digest);
-        Ok(Saved::Begun(Box::new(move || {
-            let (ranks, _): (Vec<Result<Files, WriteFailure>>, _) =
-                done.receive().map_err(|e| e.of_group("writing a checkpoint"))?;
-            let files = ranks.into_iter().collect::<Result<Vec<_>, _>>().map_err(|e| e.at(&dir))?;
-            let files: Files = files.into_iter().flatten().collect();
-            Ok(match draft {
-                Some(draft) => draft.name(&State { format: distributed::FORMAT, ..state }, files)?,
-                None => Written {
-                    name: checkpoint::name_of(state.step),
-                    manifest_sha256: String::new(),
-                    bytes: files.values().map(|file| file.bytes).sum(),
-                },
-            })
-        })))
+        let state = State {
+            format: distributed::FORMAT,
+            ..checkpoint::state(cx.step, self.adam_steps, &self.policy_digest, &reply.run_id, &reply.config_digest)
+        };
+        let reports = self.python.checkpoints.clone();
+        Ok(Saved::Pending(Box::new(move || finish_checkpoint(&reports, &dir, draft, &state))))
+    }
+}
+
+/// Waits until Python reports that the files of all ranks are durable in `dir`.
+/// Rank 0, which alone has the `draft`, then completes the checkpoint.
+fn finish_checkpoint(
+    reports: &Channel,
+    dir: &Path,
+    draft: Option<Draft>,
+    state: &State,
+) -> Result<Written, LearnerError> {
+    let (files_by_rank, _): (Vec<Result<Files, WriteFailure>>, _) =
+        reports.receive().map_err(|failure| failure.into_group_error("writing a checkpoint"))?;
+    let mut files = Files::new();
+    for rank_files in files_by_rank {
+        files.extend(rank_files.map_err(|failure| failure.into_error(dir))?);
+    }
+
+    match draft {
+        Some(draft) => Ok(draft.commit(state, files)?),
+        None => Ok(Written {
+            name: checkpoint::name_of(state.step),
+            manifest_sha256: String::new(),
+            bytes: files.values().map(|file| file.bytes).sum(),
+        }),
     }
 }

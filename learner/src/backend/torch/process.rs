@@ -17,42 +17,46 @@ use std::time::Duration;
 
 /// Must equal `PROTOCOL` of the package.
 const PROTOCOL: &str = "2";
-const INSTALL: &str = "in Quorum's source directory, run: python3 -m pip install ./learner/python";
-/// Importing torch from a network file system and opening a GPU take their time.
-const CHECK: Duration = Duration::from_secs(240);
+const INSTALL_HINT: &str = "in Quorum's source directory, run: python3 -m pip install ./learner/python";
+/// Generous, because importing torch from a network file system and opening a GPU are slow.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The Python of the virtual environment that this program is installed in, or else the one on the PATH. The
 /// environment of `uv tool install` is never on the PATH.
 fn find_python() -> PathBuf {
-    let own = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
-    let is_in_environment = own.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
-    if is_in_environment { own.with_file_name("python3") } else { "python3".into() }
+    let executable = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
+    let is_in_environment = executable.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
+    if is_in_environment { executable.with_file_name("python3") } else { "python3".into() }
 }
 
-fn command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
+fn build_command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
     if devices.count() > 1 || devices.first() == Device::CandleCpu {
         return Err(LearnerError::torch(format!("it cannot use {devices}; give each rank one device, cpu or cuda:N")));
     }
     let mut command = Command::new(find_python());
-    // Without the working directory on its path, where a user's file could pass for a package.
+    // Keep the working directory off Python's path, where a user's file could pass for a package.
     command.args(["-m", "quorum_torch", verb, PROTOCOL, &devices.to_string()]).env("PYTHONSAFEPATH", "1");
     Ok(command)
 }
 
-/// Whether Python can compute on this device; the versions of its packages.
+/// Checks that Python can compute on this device, and returns the versions of its packages.
 ///
 /// # Errors
 /// What is missing, and how to get it.
 pub fn check(devices: &Devices) -> Result<String, LearnerError> {
-    ask(&mut command("check", devices)?, CHECK).map_err(|message| {
-        LearnerError::torch(match message.split_once(": No module named quorum_torch") {
-            Some((python, _)) => format!("{python} lacks the package quorum-torch; {INSTALL}"),
-            None if message.contains("(os error 2)") => {
-                format!("python3 is not on PATH; install Python 3.11 or newer and, {INSTALL}")
-            }
-            None => message,
-        })
-    })
+    let mut command = build_command("check", devices)?;
+    ask(&mut command, CHECK_TIMEOUT).map_err(|message| LearnerError::torch(explain_check_failure(message)))
+}
+
+/// Replaces the messages for a missing Python or package with instructions for installing it.
+fn explain_check_failure(message: String) -> String {
+    if let Some((python, _)) = message.split_once(": No module named quorum_torch") {
+        format!("{python} lacks the package quorum-torch; {INSTALL_HINT}")
+    } else if message.contains("(os error 2)") {
+        format!("python3 is not on PATH; install Python 3.11 or newer and, {INSTALL_HINT}")
+    } else {
+        message
+    }
 }
 
 #[derive(Deserialize)]
@@ -70,8 +74,8 @@ pub(crate) struct Python {
     pub(super) checkpoints: Arc<Channel>,
     timeout: Timeout,
     /// How long the coordinator may take to notice that another rank is lost.
-    notice: Duration,
-    /// After an error it is out of step with the other ranks.
+    fencing_delay: Duration,
+    /// Set by a failed call, after which the process is out of step with the other ranks and takes no more calls.
     broken: Cell<bool>,
 }
 
@@ -80,17 +84,17 @@ impl Python {
         devices: &Devices,
         threads: usize,
         timeout: Timeout,
-        notice: Duration,
+        fencing_delay: Duration,
     ) -> Result<Self, LearnerError> {
         check(&Device::Cpu.into())?;
-        let unable = |source| LearnerError::Start { what: "python3", source };
-        let (requests, stdin) = Channel::pair(timeout.clone()).map_err(unable)?;
-        let (checkpoints, stdout) = Channel::pair(timeout.clone()).map_err(unable)?;
-        let mut command = command("serve", devices)?;
+        let start_error = |source| LearnerError::Start { what: "python3", source };
+        let (requests, stdin) = Channel::pair(timeout.clone()).map_err(start_error)?;
+        let (checkpoints, stdout) = Channel::pair(timeout.clone()).map_err(start_error)?;
+        let mut command = build_command("serve", devices)?;
         command.stdin(stdin).stdout(stdout).env("OMP_NUM_THREADS", threads.to_string());
         dies_with_us(&mut command, libc::SIGKILL);
-        let child = Child::spawn(&mut command).map_err(unable)?.into();
-        Ok(Self { child, requests, checkpoints: checkpoints.into(), timeout, notice, broken: false.into() })
+        let child = Child::spawn(&mut command).map_err(start_error)?.into();
+        Ok(Self { child, requests, checkpoints: checkpoints.into(), timeout, fencing_delay, broken: false.into() })
     }
 
     /// Calls a method of the package's `Rank`.
@@ -98,13 +102,14 @@ impl Python {
         self.exchange(method, &arguments, &[]).map(|(value, _)| value)
     }
 
-    /// The same with bytes in both directions.
+    /// Like [`Self::call`], but also sends and receives raw bytes.
     pub(super) fn exchange<T: DeserializeOwned>(
         &self,
         method: &'static str,
         arguments: &impl serde::Serialize,
         data: &[u8],
     ) -> Result<(T, Vec<u8>), LearnerError> {
+        // The process counts as broken until this call succeeds.
         if self.broken.replace(true) {
             return Err(LearnerError::torch("its Python process has failed"));
         }
@@ -114,20 +119,25 @@ impl Python {
                 Ok((value, data))
             }
             Ok((Reply::Setup(reason), _)) => Err(LearnerError::torch(reason)),
-            Ok((Reply::Err(reason), _)) => Err(self.blame(method, reason)),
+            Ok((Reply::Err(reason), _)) => Err(self.diagnose(method, reason)),
             Err(Failure::GivenUp(source)) => Err(LearnerError::Group { what: method, source }),
-            Err(Failure::Io(error)) => Err(match self.child.borrow_mut().wait(Duration::from_secs(5)) {
-                Some(status) if status.signal() == Some(libc::SIGKILL) => LearnerError::PythonKilled,
-                Some(status) => self.blame(method, format!("python3 ended with {status}; the learner's log says why")),
-                None => self.blame(method, format!("python3 gave no usable answer: {error}")),
-            }),
+            Err(Failure::Io(error)) => Err(self.diagnose_io_error(method, &error)),
         }
     }
 
-    /// PyTorch reports the loss of another rank like any other error.
-    /// That was the cause if the coordinator fences this rank soon after.
-    fn blame(&self, what: &'static str, message: String) -> LearnerError {
-        match poll_for(self.notice, || (self.timeout.interrupt)()) {
+    /// Explains a broken channel by how the process exited, if it did.
+    fn diagnose_io_error(&self, method: &'static str, error: &std::io::Error) -> LearnerError {
+        match self.child.borrow_mut().wait(Duration::from_secs(5)) {
+            Some(status) if status.signal() == Some(libc::SIGKILL) => LearnerError::PythonKilled,
+            Some(status) => self.diagnose(method, format!("python3 ended with {status}; the learner's log says why")),
+            None => self.diagnose(method, format!("python3 gave no usable answer: {error}")),
+        }
+    }
+
+    /// Decides whether a failure is this rank's own. PyTorch reports the loss of another rank like any other error, but
+    /// in that case the coordinator fences this rank soon afterwards.
+    fn diagnose(&self, what: &'static str, message: String) -> LearnerError {
+        match poll_for(self.fencing_delay, || (self.timeout.interrupt)()) {
             Some(reason) => {
                 LearnerError::Group { what, source: CollectiveError::Interrupted { operation: message, reason } }
             }

@@ -14,23 +14,23 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Instant;
 
-/// Begins the name of the file in the run directory that a group meets in.
-const MEETING: &str = ".ranks-";
-/// Heartbeats from the loss of a rank until the others have heard of it.
-const NOTICE: f64 = 7.0;
+/// Prefix of the file in the run directory through which the Python processes find each other.
+const RENDEZVOUS_PREFIX: &str = ".ranks-";
+/// How many heartbeats pass between the loss of a rank and the other ranks hearing of it.
+const FENCING_HEARTBEATS: f64 = 7.0;
 
 pub(crate) struct Ranks {
     pub python: Rc<Python>,
     world_rank: WorldRank,
-    meeting: PathBuf,
+    rendezvous_file: PathBuf,
 }
 
 impl Ranks {
     pub const TRANSPORT: &str = "torch";
 
-    /// A name that no earlier group had.
+    /// Returns a name for the rendezvous file that no earlier group has used.
     pub fn new_id() -> Vec<u8> {
-        super::files::unique(MEETING).into()
+        super::files::make_unique_name(RENDEZVOUS_PREFIX).into()
     }
 
     /// Starts this rank's Python process and connects it to the others.
@@ -43,7 +43,7 @@ impl Ranks {
         if options.member.fabric.is_some() {
             return Err(LearnerError::torch("it publishes weights as files, not by broadcast; remove --fabric"));
         }
-        let config = &connection.session.config;
+
         let name = String::from_utf8_lossy(id);
         let run_dir = Path::new(connection.session.reply.learner.as_ref().map_or("", |start| &start.run_dir));
         if !run_dir.is_dir() {
@@ -53,36 +53,40 @@ impl Ranks {
             )));
         }
         if world_rank.rank == 0 {
-            super::files::sweep(run_dir, |left| left.starts_with(MEETING) && left != name);
+            super::files::remove_leftovers(run_dir, |file| file.starts_with(RENDEZVOUS_PREFIX) && file != name);
         }
+
+        let config = &connection.session.config;
         let threads = options.threads(config);
         let step_seconds = config.step_seconds();
-        let meeting = run_dir.join(&*name);
         let timeout = Timeout { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
-        let notice = if world_rank.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
-        let python = Python::start(&options.device, threads, timeout, seconds(notice + 1.0))?;
+        let fencing_seconds =
+            if world_rank.world > 1 { FENCING_HEARTBEATS * config.cluster.heartbeat_seconds } else { 0.0 };
+        let python = Python::start(&options.device, threads, timeout, seconds(fencing_seconds + 1.0))?;
+
+        let rendezvous_file = run_dir.join(&*name);
         let group = json!({
             "rank": world_rank.rank,
             "world": world_rank.world,
-            "file": meeting.to_string_lossy(),
+            "file": rendezvous_file.to_string_lossy(),
             "seconds": options.group_seconds,
             "step_seconds": step_seconds,
             "insecure": options.member.insecure,
             "threads": threads,
         });
         python.call::<()>("connect", group)?;
-        Ok(Self { python: python.into(), world_rank, meeting })
+        Ok(Self { python: python.into(), world_rank, rendezvous_file })
     }
 }
 
 impl Drop for Ranks {
     fn drop(&mut self) {
         self.python.kill();
-        let _ = std::fs::remove_file(&self.meeting);
+        let _ = std::fs::remove_file(&self.rendezvous_file);
     }
 }
 
-fn by_fsdp(operation: &'static str) -> Result<(), CollectiveError> {
+fn refuse_tensor_operation(operation: &'static str) -> Result<(), CollectiveError> {
     Err(CollectiveError::Arguments { operation, reason: "FSDP moves the tensors of the torch backend".into() })
 }
 
@@ -100,24 +104,24 @@ impl Collective for Ranks {
     }
 
     fn reduce_scatter(&mut self, _: &[f32], _: &[Range<usize>], _: &mut [f32]) -> Result<(), CollectiveError> {
-        by_fsdp("reduce_scatter")
+        refuse_tensor_operation("reduce_scatter")
     }
 
     fn all_gather(&mut self, _: &mut [f32], _: &[Range<usize>]) -> Result<(), CollectiveError> {
-        by_fsdp("all_gather")
+        refuse_tensor_operation("all_gather")
     }
 
     fn all_to_all(&mut self, _: &[&[f32]], _: &mut [&mut [f32]]) -> Result<(), CollectiveError> {
-        by_fsdp("all_to_all")
+        refuse_tensor_operation("all_to_all")
     }
 
     fn all_gather_bytes(&mut self, mine: &[u8]) -> Result<Vec<Vec<u8>>, CollectiveError> {
         let start = Instant::now();
-        let (lengths, all): (Vec<usize>, _) = self
+        let (lengths, concatenated): (Vec<usize>, _) = self
             .python
             .exchange("gather", &json!({}), mine)
             .map_err(|e| CollectiveError::failed("gather", start, e))?;
-        let mut bytes = all.into_iter();
+        let mut bytes = concatenated.into_iter();
         Ok(lengths.into_iter().map(|n| bytes.by_ref().take(n).collect()).collect())
     }
 
