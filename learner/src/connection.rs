@@ -1,5 +1,5 @@
-//! The learner's side of the wire: waits that end with an answer, a deadline or a stop, so that the training loop can
-//! stay plain code.
+//! The learner's connection to the coordinator. Its calls block until an answer, a deadline or a stop, so that the
+//! training loop needs no async code.
 
 use crate::collective::Interrupt;
 use crate::encode::Blobs;
@@ -16,11 +16,12 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-/// Longest poll for a batch, and what the answer may take beyond it.
-const POLL: Duration = Duration::from_secs(15);
+/// How long the coordinator may hold a request before it answers "pending".
+const LONG_POLL: Duration = Duration::from_secs(15);
+/// How much longer than that its answer may take.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// A joined learner.
+/// A session with the coordinator, kept alive by heartbeats.
 pub struct Connection {
     pub session: Session,
     /// How long an absent coordinator is waited for.
@@ -46,14 +47,15 @@ impl Connection {
         let session = runtime.block_on(async {
             tokio::select! {
                 joined = Session::join(join) => joined.map_err(LearnerError::from),
-                () = stop.cancelled() => Err(stop_requested()),
+                () = stop.cancelled() => Err(stop_error()),
             }
         })?;
+
         let vitals = Arc::new(Vitals::default());
         let timeout = options.member.reconnect_timeout();
-        let inside = runtime.enter();
+        let runtime_guard = runtime.enter();
         let heartbeat = Arc::new(Heartbeat::start(&session, vitals.clone(), timeout));
-        drop(inside);
+        drop(runtime_guard);
         Ok(Self {
             session,
             patience: timeout,
@@ -69,7 +71,7 @@ impl Connection {
         &self.runtime
     }
 
-    /// Announces the version now held.
+    /// Sets the version of the weights that the next heartbeats report.
     pub fn holds(&self, version: u64) {
         self.vitals.version.store(version, Ordering::Relaxed);
     }
@@ -79,7 +81,7 @@ impl Connection {
         what.clone_into(&mut self.vitals.disk_full.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Does nothing for a while, unless the run ends first.
+    /// Sleeps for `time`, unless the run ends first.
     ///
     /// # Errors
     /// As `wait`.
@@ -103,23 +105,23 @@ impl Connection {
             tokio::select! {
                 biased;
                 result = future => result.map_err(Into::into),
-                pulse = pulse => Err(self.standing(pulse)),
-                () = self.stop.cancelled() => Err(stop_requested()),
+                pulse = pulse => Err(self.explain_pulse(pulse)),
+                () = self.stop.cancelled() => Err(stop_error()),
             }
         })
     }
 
-    /// Looks up from the arithmetic: is anybody still interested?
+    /// Checks, without waiting, that the learner should go on.
     ///
     /// # Errors
-    /// Why not.
+    /// A signal arrived, the run stopped, or the coordinator is lost or has fenced this rank.
     pub fn check(&self) -> Result<(), LearnerError> {
         if self.stop.is_cancelled() {
-            return Err(stop_requested());
+            return Err(stop_error());
         }
         match self.heartbeat.pulse() {
             Pulse::Beating => Ok(()),
-            end => Err(self.standing(end)),
+            end => Err(self.explain_pulse(end)),
         }
     }
 
@@ -132,7 +134,8 @@ impl Connection {
         }
     }
 
-    fn standing(&self, pulse: Pulse) -> LearnerError {
+    /// Turns the state in which the heartbeats ended into an error.
+    fn explain_pulse(&self, pulse: Pulse) -> LearnerError {
         let url = self.session.link.url().to_owned();
         match pulse {
             Pulse::Stopped(reason) => LearnerError::Stopped(reason),
@@ -142,7 +145,7 @@ impl Connection {
         }
     }
 
-    /// What calls between ranks look at while they wait: the reason to give up, once there is one.
+    /// Returns the callback that collectives poll while they wait. It gives a reason once they should give up.
     pub fn interrupt(&self) -> Interrupt {
         let heartbeat = self.heartbeat.clone();
         let stop = self.stop.clone();
@@ -155,24 +158,25 @@ impl Connection {
         })
     }
 
-    /// Meets the other ranks.
+    /// Waits until all ranks have arrived at the coordinator.
     ///
     /// # Errors
-    /// As `wait`; refused, or ranks are missing for as long as an absent coordinator is waited for.
+    /// As for `wait`. Also if this rank is refused, or others are still missing after `patience`.
     pub fn form_group(&self, request: &v1::FormGroupRequest) -> Result<v1::FormGroupReply, LearnerError> {
         const CALL: &str = "FormGroup";
-        let request = v1::FormGroupRequest { wait_seconds: POLL.as_secs_f64(), ..request.clone() };
+        let request = v1::FormGroupRequest { wait_seconds: LONG_POLL.as_secs_f64(), ..request.clone() };
         let start = Instant::now();
         loop {
             let reply = self.wait(self.session.retry(CALL, self.patience, || {
                 let link = self.session.link.clone();
                 let request = request.clone();
-                async move { link.call(CALL, POLL + GRACE, link.learner().form_group(request)).await }
+                async move { link.call(CALL, LONG_POLL + GRACE, link.learner().form_group(request)).await }
             }))?;
+
             let missing = || reply.missing.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
             match reply.state() {
                 v1::GroupState::Ready => return Ok(reply),
-                // The coordinator has the deadline of that.
+                // The coordinator enforces the deadline of this wait.
                 v1::GroupState::Pending if reply.missing.is_empty() => {
                     tracing::info!("waiting for the servers to sleep")
                 }
@@ -188,15 +192,14 @@ impl Connection {
         }
     }
 
-    /// The batch of `step` once it is complete; `None` when the run has no more steps.
+    /// Waits until the batch of `step` is complete. Returns `None` when the run has no more steps.
     ///
     /// # Errors
     /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
+        let session = &self.session;
         loop {
-            let session = &self.session;
-            let timeout = self.patience;
-            let (head, items) = self.wait(session.retry("NextBatch", timeout, || poll_batch(session, step)))?;
+            let (head, items) = self.wait(session.retry("NextBatch", self.patience, || poll_batch(session, step)))?;
             match head.state() {
                 v1::BatchState::Ready => return Ok(Some((head, items))),
                 v1::BatchState::RunComplete => return Ok(None),
@@ -208,10 +211,10 @@ impl Connection {
         }
     }
 
-    /// Images by content hash, each fetched at most once.
+    /// Returns the images with these content hashes, fetching those that are not cached.
     ///
     /// # Errors
-    /// Names the blob that cannot be had.
+    /// Names the image that cannot be fetched.
     pub fn images<'a>(&mut self, hashes: impl Iterator<Item = &'a String>) -> Result<Blobs, LearnerError> {
         let mut blobs = Blobs::new();
         for hash in hashes {
@@ -232,32 +235,35 @@ impl Connection {
     }
 }
 
-fn stop_requested() -> LearnerError {
+fn stop_error() -> LearnerError {
     LearnerError::Stopped("asked to by a signal".into())
 }
 
-/// One poll: the head, and the items if it is ready.
+/// Asks once for the batch of `step`. Returns its head and, if it is ready, its items.
 ///
 /// # Errors
 /// As any call; a stream that breaks off is transient.
 pub async fn poll_batch(session: &Session, step: u64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), ClientError> {
     const CALL: &str = "NextBatch";
     let link = &session.link;
-    let request = v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: POLL.as_secs_f64() };
-    let mut stream = link.call(CALL, POLL + GRACE, link.learner().next_batch(request)).await?;
+    let request =
+        v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: LONG_POLL.as_secs_f64() };
+    let mut stream = link.call(CALL, LONG_POLL + GRACE, link.learner().next_batch(request)).await?;
+
     let mut head: Option<v1::BatchHead> = None;
     let mut items = Vec::new();
-    while let Some(part) = link.next(CALL, POLL + GRACE, &mut stream).await? {
+    while let Some(part) = link.next(CALL, LONG_POLL + GRACE, &mut stream).await? {
         match part.part {
-            Some(v1::batch_part::Part::Head(h)) => head = Some(h),
+            Some(v1::batch_part::Part::Head(received)) => head = Some(received),
             Some(v1::batch_part::Part::Item(item)) => items.push(item),
             None => {}
         }
     }
-    let torn = |reason: String| ClientError::Transient { url: link.url().into(), call: CALL, reason };
-    let head = head.ok_or_else(|| torn("the stream ended before its head".into()))?;
+
+    let transient_error = |reason: String| ClientError::Transient { url: link.url().into(), call: CALL, reason };
+    let head = head.ok_or_else(|| transient_error("the stream ended before its head".into()))?;
     if head.state() == v1::BatchState::Ready && items.len() != head.items as usize {
-        return Err(torn(format!("the stream ended after {} of {} groups", items.len(), head.items)));
+        return Err(transient_error(format!("the stream ended after {} of {} groups", items.len(), head.items)));
     }
     Ok((head, items))
 }

@@ -1,4 +1,5 @@
-//! The ranks of one learner: meeting over the coordinator, agreeing on what happened, and leaving together.
+//! The ranks of one learner. They find each other through the coordinator, share the outcome of whatever can fail on
+//! one of them, and stop together. Not to be confused with a group of responses to a prompt.
 
 use crate::backend::torch::{Python, Ranks};
 use crate::collective::{Collective, OneRank, Timeout};
@@ -6,13 +7,15 @@ use crate::connection::Connection;
 use crate::error::LearnerError;
 use crate::options::Options;
 use crate::share::Share;
+use crate::transport::WorldRank;
+use bytes::Bytes;
 use quorum_core::config::RunConfig;
 use quorum_proto::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::rc::Rc;
 
-/// This rank and its way to the others.
+/// This rank and its connection to the others.
 pub struct Group {
     collective: Box<dyn Collective>,
     share: Share,
@@ -21,7 +24,7 @@ pub struct Group {
 }
 
 /// Status byte that starts each rank's message to the others.
-const WENT_WELL: u8 = 0;
+const SUCCEEDED: u8 = 0;
 const FAILED: u8 = 1;
 
 impl Group {
@@ -50,43 +53,48 @@ impl Group {
         if let Some(reason) = config.uncolocated(true, options.device.is_cuda()) {
             return Err(LearnerError::Start { what: "this learner", source: std::io::Error::other(reason) });
         }
-        let meet = |transport: &str, id: &dyn Fn() -> Result<Vec<u8>, LearnerError>| {
-            let reply = connection.form_group(&v1::FormGroupRequest {
-                caller: Some(connection.session.caller("")),
-                rank: world_rank.rank,
-                world: world_rank.world,
-                collective_id: if world_rank.rank == 0 { id()?.into() } else { bytes::Bytes::new() },
-                transport: transport.to_owned(),
-                wait_seconds: 0.0,
-            })?;
-            tracing::info!(rank = world_rank.rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
-            Ok::<_, LearnerError>(reply.collective_id)
-        };
-        let lanes = config.learner.lanes as usize;
+
         let mut group = if config.learner.uses_torch() {
-            let id = meet(Ranks::TRANSPORT, &|| Ok(Ranks::new_id()))?;
-            let ranks = Ranks::connect(&id, world_rank, connection, options).map_err(|e| connection.cause(e))?;
-            Self { python: Some(ranks.python.clone()), ..Self::new(Box::new(ranks), lanes) }
-        } else if options.uses_torch() {
-            return Err(LearnerError::torch(
-                "the run has learner.backend = \"native\"; remove --backend, or start a run with --set \
-                 learner.backend=torch",
-            ));
-        } else if world_rank.world == 1 {
-            // With colocation, meeting also waits for the servers to sleep.
-            config.cluster.colocate.then(|| meet("one", &|| Ok(Vec::new()))).transpose()?;
-            Self::alone(&config)
+            Self::connect_torch(connection, options, world_rank)?
         } else {
-            let transport = options.way()?;
-            let id = meet(&transport.to_string(), &|| transport.new_id())?;
-            let timeout = Timeout { deadline: options.group_timeout(), interrupt: connection.interrupt() };
-            Self::new(transport.connect(&id, world_rank, options.device_index(), timeout)?, lanes)
+            Self::connect_native(connection, options, world_rank)?
         };
-        if let Err(error) = group.same("where to begin", &beginning(connection)) {
+        if let Err(error) = group.same("where to begin", &describe_start(connection)) {
             group.abort(&error.to_string());
             return Err(error);
         }
         Ok(group)
+    }
+
+    fn connect_torch(connection: &Connection, options: &Options, world_rank: WorldRank) -> Result<Self, LearnerError> {
+        let id = rendezvous(connection, world_rank, Ranks::TRANSPORT, || Ok(Ranks::new_id()))?;
+        let ranks = Ranks::connect(&id, world_rank, connection, options).map_err(|e| connection.cause(e))?;
+        let python = Some(ranks.python.clone());
+        let lanes = connection.session.config.learner.lanes as usize;
+        Ok(Self { python, ..Self::new(Box::new(ranks), lanes) })
+    }
+
+    fn connect_native(connection: &Connection, options: &Options, world_rank: WorldRank) -> Result<Self, LearnerError> {
+        if options.uses_torch() {
+            return Err(LearnerError::torch(
+                "the run has learner.backend = \"native\"; remove --backend, or start a run with --set \
+                 learner.backend=torch",
+            ));
+        }
+        let config = &connection.session.config;
+        if world_rank.world == 1 {
+            if config.cluster.colocate {
+                // There is nobody to meet, but the call also waits until the inference servers have freed the GPUs.
+                rendezvous(connection, world_rank, "one", || Ok(Vec::new()))?;
+            }
+            return Ok(Self::alone(config));
+        }
+
+        let transport = options.way()?;
+        let id = rendezvous(connection, world_rank, &transport.to_string(), || transport.new_id())?;
+        let timeout = Timeout { deadline: options.group_timeout(), interrupt: connection.interrupt() };
+        let collective = transport.connect(&id, world_rank, options.device_index(), timeout)?;
+        Ok(Self::new(collective, config.learner.lanes as usize))
     }
 
     /// This rank's position in the group.
@@ -94,12 +102,12 @@ impl Group {
         self.share
     }
 
-    /// Whether this rank speaks to the coordinator for all.
+    /// Whether this is rank 0, which publishes and commits for all ranks.
     pub fn leads(&self) -> bool {
         self.share.rank == 0
     }
 
-    /// The way to the other ranks.
+    /// The collective operations between the ranks.
     pub fn ranks(&mut self) -> &mut dyn Collective {
         self.collective.as_mut()
     }
@@ -118,20 +126,19 @@ impl Group {
             return mine.map(|bytes| vec![bytes]);
         }
         let message = match &mine {
-            Ok(bytes) => [&[WENT_WELL], bytes.as_slice()].concat(),
+            Ok(bytes) => [&[SUCCEEDED], bytes.as_slice()].concat(),
             Err(error) => [&[FAILED], error.to_string().as_bytes()].concat(),
         };
         let messages = self.collective.all_gather_bytes(&message);
+        // This rank's own error comes first, but only after the others have been told of it.
         mine?;
         let messages = messages.map_err(|source| LearnerError::Group { what, source })?;
-        let open = |(rank, message): (usize, Vec<u8>)| match message.split_first() {
-            Some((&WENT_WELL, bytes)) => Ok(bytes.to_vec()),
-            Some((_, reason)) => {
-                Err(LearnerError::Peer { rank, what, reason: String::from_utf8_lossy(reason).into_owned() })
-            }
-            None => Err(LearnerError::Peer { rank, what, reason: "it said nothing".into() }),
-        };
-        messages.into_iter().enumerate().map(open).collect()
+
+        let mut payloads = Vec::with_capacity(messages.len());
+        for (rank, message) in messages.into_iter().enumerate() {
+            payloads.push(parse_outcome(&message).map_err(|reason| LearnerError::Peer { rank, what, reason })?);
+        }
+        Ok(payloads)
     }
 
     /// As [`Self::agree`], with values instead of bytes.
@@ -147,16 +154,25 @@ impl Group {
         messages.iter().enumerate().map(read).collect()
     }
 
-    /// This rank's result, if `what` went well on all.
-    pub(crate) fn all_did<T>(&mut self, what: &'static str, mine: Result<T, LearnerError>) -> Result<T, LearnerError> {
-        let mut own_value = None;
-        self.agree(what, mine.map(|value| own_value = Some(value)).map(|()| Vec::new()))?;
-        own_value.ok_or(LearnerError::Peer { rank: self.share.rank, what, reason: "it said nothing".into() })
+    /// Returns this rank's value if `what` succeeded on all ranks. The value itself is not sent.
+    pub(crate) fn ensure_all_ok<T>(
+        &mut self,
+        what: &'static str,
+        mine: Result<T, LearnerError>,
+    ) -> Result<T, LearnerError> {
+        let (value, outcome) = match mine {
+            Ok(value) => (Some(value), Ok(Vec::new())),
+            Err(error) => (None, Err(error)),
+        };
+        self.agree(what, outcome)?;
+        // `agree` returns this rank's error, so there is a value here.
+        value.ok_or(LearnerError::Peer { rank: self.share.rank, what, reason: "it said nothing".into() })
     }
 
-    /// Whether it holds on any rank.
+    /// Returns whether `mine` is true on any rank.
     pub(crate) fn any(&mut self, what: &'static str, mine: bool) -> Result<bool, LearnerError> {
-        Ok(self.agree(what, Ok(vec![u8::from(mine)]))?.contains(&vec![1]))
+        let flags = self.agree(what, Ok(vec![u8::from(mine)]))?;
+        Ok(flags.contains(&vec![1]))
     }
 
     /// Checks that all ranks have the same value.
@@ -164,15 +180,14 @@ impl Group {
     /// # Errors
     /// Names the first rank that disagrees, and both values.
     pub fn same(&mut self, what: &'static str, mine: &str) -> Result<(), LearnerError> {
-        let all = self.agree(what, Ok(mine.as_bytes().to_vec()))?;
-        match all.iter().enumerate().find(|(_, other)| other.as_slice() != mine.as_bytes()) {
-            None => Ok(()),
-            Some((rank, other)) => {
-                let mine = mine.to_owned();
-                let other = String::from_utf8_lossy(other).into_owned();
-                Err(LearnerError::Apart { what, own: self.share.rank, mine, rank, other })
+        let values = self.agree(what, Ok(mine.as_bytes().to_vec()))?;
+        for (rank, value) in values.iter().enumerate() {
+            if value != mine.as_bytes() {
+                let other = String::from_utf8_lossy(value).into_owned();
+                return Err(LearnerError::Apart { what, own: self.share.rank, mine: mine.to_owned(), rank, other });
             }
         }
+        Ok(())
     }
 
     /// Whether a new group can be formed in this process.
@@ -186,10 +201,39 @@ impl Group {
     }
 }
 
+/// Waits at the coordinator until all ranks have arrived. Returns the id to connect with, which rank 0 makes.
+fn rendezvous(
+    connection: &Connection,
+    world_rank: WorldRank,
+    transport: &str,
+    new_id: impl FnOnce() -> Result<Vec<u8>, LearnerError>,
+) -> Result<Bytes, LearnerError> {
+    let WorldRank { rank, world } = world_rank;
+    let reply = connection.form_group(&v1::FormGroupRequest {
+        caller: Some(connection.session.caller("")),
+        rank,
+        world,
+        collective_id: if rank == 0 { new_id()?.into() } else { Bytes::new() },
+        transport: transport.to_owned(),
+        wait_seconds: 0.0,
+    })?;
+    tracing::info!(rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
+    Ok(reply.collective_id)
+}
+
+/// Returns the payload of a rank's message, or the reason why that rank failed.
+fn parse_outcome(message: &[u8]) -> Result<Vec<u8>, String> {
+    match message.split_first() {
+        Some((&SUCCEEDED, payload)) => Ok(payload.to_vec()),
+        Some((_, reason)) => Err(String::from_utf8_lossy(reason).into_owned()),
+        None => Err("it said nothing".into()),
+    }
+}
+
 /// The parts of the join reply that must be identical on all ranks.
-fn beginning(connection: &Connection) -> String {
+fn describe_start(connection: &Connection) -> String {
     let start = connection.session.reply.learner.clone().unwrap_or_default();
-    let older: Vec<String> = start.older.into_iter().map(|c| c.name).collect();
+    let older: Vec<String> = start.older.into_iter().map(|checkpoint| checkpoint.name).collect();
     format!(
         "checkpoint `{}` (older: {}), {} steps committed",
         start.checkpoint,

@@ -1,11 +1,13 @@
-//! `learner`: command line, logging, signals, exit status; joins again when fenced. The work is in the library.
+//! The `learner` executable: command line, logging, signals and exit status. It joins the run again after being fenced.
+//! The training itself is in the library.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// The print macros panic on a closed pipe, and the learner must outlive whoever reads its output.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use clap::Parser;
 use quorum_cluster::member::{JoinOptions, RUN_FAILED, Session, set_ready, shutdown_signal};
 use quorum_cluster::{listen, logging};
+use quorum_engine::Device;
 use quorum_learner::connection::Connection;
 use quorum_learner::group::Group;
 use quorum_learner::learner::Learner;
@@ -18,68 +20,71 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-/// Between being fenced and joining again.
-const PAUSE: Duration = Duration::from_millis(300);
+/// The pause between being fenced and joining again.
+const REJOIN_PAUSE: Duration = Duration::from_millis(300);
 
 fn main() -> ExitCode {
     transport::die_with_mpirun();
     let mut options = Options::parse();
-    match (options.ranks_per_node, node::local_rank()) {
-        (Some(_), Some(local)) => options = options.of_local_rank(local),
-        (Some(ranks), None) => {
-            logging::init(&options.log, "learner", "info");
-            return node::run(&options, ranks).unwrap_or_else(|error| {
-                logging::fail(&format!("{error:#}"));
-                ExitCode::FAILURE
-            });
+    if let Some(ranks) = options.ranks_per_node {
+        match node::local_rank() {
+            Some(local_rank) => options = options.with_local_rank(local_rank),
+            None => return run_node(&options, ranks),
         }
-        (None, _) => {}
     }
-    if options.device.first() == quorum_engine::Device::CandleCpu {
+
+    if options.device.first() == Device::CandleCpu {
         // SAFETY: no other thread exists yet.
-        unsafe { quorum_engine::Device::hold_threads(options.threads.max(1)) };
+        unsafe { Device::hold_threads(options.threads.max(1)) };
     }
     quorum_engine::tune_allocator();
-    match start(&options) {
+
+    match run_rank(&options) {
         Ok(()) => {
             logging::flush();
             ExitCode::SUCCESS
         }
         Err(error) => {
             logging::fail(&error.to_string());
-            match error.downcast_ref::<LearnerError>() {
-                Some(error) if error.is_run_failed() => ExitCode::from(RUN_FAILED),
-                // As a shell reports a command that got SIGKILL.
-                Some(LearnerError::PythonKilled) => ExitCode::from(128 + 9),
-                _ => ExitCode::FAILURE,
-            }
+            to_exit_code(&error)
         }
     }
 }
 
-fn start(options: &Options) -> anyhow::Result<()> {
+fn to_exit_code(error: &anyhow::Error) -> ExitCode {
+    match error.downcast_ref::<LearnerError>() {
+        Some(error) if error.is_run_failed() => ExitCode::from(RUN_FAILED),
+        // As a shell reports a command that got SIGKILL.
+        Some(LearnerError::PythonKilled) => ExitCode::from(128 + 9),
+        _ => ExitCode::FAILURE,
+    }
+}
+
+/// Starts this machine's ranks as child processes, and waits for them.
+fn run_node(options: &Options, ranks: u32) -> ExitCode {
+    logging::init(&options.log, "learner", "info");
+    node::run(options, ranks).unwrap_or_else(|error| {
+        logging::fail(&format!("{error:#}"));
+        ExitCode::FAILURE
+    })
+}
+
+/// Runs one rank in this process.
+fn run_rank(options: &Options) -> anyhow::Result<()> {
     logging::init(&options.log, "learner", "info");
     listen::raise_file_limit();
-    let mut found = options.device.describe();
-    if options.uses_torch() {
-        // Opening a GPU takes memory that a server may hold, so that waits for the run.
-        found = check_torch(&if options.check_device {
-            options.device.clone()
-        } else {
-            quorum_engine::Device::Cpu.into()
-        })?;
-    } else {
-        options.device.check()?;
-    }
+
+    let description = check_backend(options)?;
     options.member.check_fabric(options.device_index())?;
     if options.check_device {
-        return Ok(writeln!(std::io::stdout(), "{}", found.trim())?);
+        return Ok(writeln!(std::io::stdout(), "{}", description.trim())?);
     }
     let world_rank = options.world_rank()?;
     if world_rank.world > 1 && !options.uses_torch() {
         // Fail early if this build has no transport to reach the other ranks.
         options.way()?;
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let stop = CancellationToken::new();
     let stop_on_signal = stop.clone();
@@ -88,8 +93,9 @@ fn start(options: &Options) -> anyhow::Result<()> {
         tracing::info!("asked to stop; the open step will be learned again after a restart");
         stop_on_signal.cancel();
     });
+
     let result = serve(options, world_rank, runtime.handle(), &stop);
-    if options.stay && (result.is_ok() || matches!(result, Err(LearnerError::Stopped(_)))) {
+    if options.stay && matches!(result, Ok(()) | Err(LearnerError::Stopped(_))) {
         runtime.block_on(stop.cancelled());
     }
     runtime.shutdown_background();
@@ -102,6 +108,17 @@ fn start(options: &Options) -> anyhow::Result<()> {
     }
 }
 
+/// Checks that the backend can compute on this machine, and returns a description of it.
+fn check_backend(options: &Options) -> anyhow::Result<String> {
+    if !options.uses_torch() {
+        options.device.check()?;
+        return Ok(options.device.describe());
+    }
+    // Opening a GPU takes memory that an inference server may still hold, so only --check-device does it this early.
+    let devices = if options.check_device { options.device.clone() } else { Device::Cpu.into() };
+    Ok(check_torch(&devices)?)
+}
+
 /// Joins, trains, and joins again after being fenced: a new epoch starts from the newest checkpoint.
 fn serve(
     options: &Options,
@@ -109,7 +126,41 @@ fn serve(
     runtime: &Handle,
     stop: &CancellationToken,
 ) -> Result<(), LearnerError> {
-    let mut join = JoinOptions {
+    let metrics_address = runtime.block_on(metrics::start(&options.member.page()))?;
+    let mut join = make_join_options(options, world_rank, metrics_address);
+    loop {
+        let connection = Connection::join(&join, options, runtime, stop)?;
+        let session = connection.session.clone();
+        // Any later join must find the same run with the same configuration.
+        join.run_id.clone_from(&session.reply.run_id);
+        join.config_digest.clone_from(&session.reply.config_digest);
+        join.patience = options.member.reconnect_timeout();
+        set_ready(true);
+
+        let mut can_rejoin = true;
+        let result = Group::form(&connection, options).and_then(|mut group| {
+            can_rejoin = group.can_form_again();
+            train(connection, &mut group, options)
+                .inspect_err(|error| leave_group(&mut group, error, &session, runtime))
+        });
+
+        let reason = match &result {
+            Err(error) if can_rejoin && error.may_pass() => {
+                tracing::info!(%error, "joining again");
+                std::thread::sleep(REJOIN_PAUSE);
+                continue;
+            }
+            Err(LearnerError::Stopped(reason)) => reason.clone(),
+            Err(error) => error.to_string(),
+            Ok(()) => "done".to_owned(),
+        };
+        runtime.block_on(session.leave(&reason));
+        return result;
+    }
+}
+
+fn make_join_options(options: &Options, world_rank: WorldRank, metrics_address: String) -> JoinOptions {
+    JoinOptions {
         link: options.member.link(),
         role: v1::Role::Learner,
         caller_id: options.caller_id(world_rank),
@@ -120,51 +171,27 @@ fn serve(
         } else {
             options.device.describe()
         },
-        metrics_address: runtime.block_on(metrics::start(&options.member.page()))?,
+        metrics_address,
         relay_address: String::new(),
         rank: world_rank.rank,
         world: world_rank.world,
         patience: options.member.join_timeout(),
-    };
-    loop {
-        let connection = Connection::join(&join, options, runtime, stop)?;
-        let session = connection.session.clone();
-        join.run_id.clone_from(&session.reply.run_id);
-        join.config_digest.clone_from(&session.reply.config_digest);
-        join.patience = options.member.reconnect_timeout();
-        let mut again = true;
-        set_ready(true);
-        let result = Group::form(&connection, options).and_then(|mut group| {
-            again = group.can_form_again();
-            let result = Learner::open(connection, &mut group, options).and_then(|mut l| grpo_loop::run(&mut l));
-            if let Err(error) = &result {
-                part(&mut group, error, &session, runtime);
-            }
-            result
-        });
-        match result {
-            Err(error) if again && error.may_pass() => tracing::info!(%error, "joining again"),
-            Err(LearnerError::Stopped(reason)) => {
-                runtime.block_on(session.leave(&reason));
-                return Err(LearnerError::Stopped(reason));
-            }
-            other => {
-                let reason = other.as_ref().map_or_else(ToString::to_string, |()| "done".into());
-                runtime.block_on(session.leave(&reason));
-                return other;
-            }
-        }
-        std::thread::sleep(PAUSE);
     }
 }
 
-/// A rank that cannot go on takes its group with it, so that no other waits for it.
-/// Those that can join again do so, the others' processes end.
-fn part(group: &mut Group, error: &LearnerError, session: &Session, runtime: &Handle) {
+fn train(connection: Connection, group: &mut Group, options: &Options) -> Result<(), LearnerError> {
+    let mut learner = Learner::open(connection, group, options)?;
+    grpo_loop::run(&mut learner)
+}
+
+/// Ends the group after an error, so that no other rank waits for this one.
+fn leave_group(group: &mut Group, error: &LearnerError, session: &Session, runtime: &Handle) {
     if group.share().world == 1 {
         return;
     }
-    if !(group.can_form_again() && error.may_pass()) {
+    let will_rejoin = group.can_form_again() && error.may_pass();
+    if !will_rejoin {
+        // Tell the coordinator first, because aborting an MPI group ends this process.
         runtime.block_on(session.leave(&error.to_string()));
     }
     if !error.ends_all() {

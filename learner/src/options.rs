@@ -70,27 +70,30 @@ pub struct Options {
 impl Options {
     /// The options of rank `local` among the `--ranks-per-node` of this machine.
     #[must_use]
-    pub fn of_local_rank(mut self, local: u32) -> Self {
+    pub fn with_local_rank(mut self, local: u32) -> Self {
         let ranks = self.ranks_per_node.unwrap_or(1);
         self.rank = Some(self.node_rank.saturating_mul(ranks).saturating_add(local));
         self.world.get_or_insert(ranks);
-        let address = self.member.metrics.rsplit_once(':');
-        if let Some((host, Ok(port @ 1..))) = address.map(|(host, port)| (host, port.parse::<u16>())) {
+        // Each rank serves its metrics on the next port. Port 0 already gives each a free one.
+        if let Some((host, port)) = self.member.metrics.rsplit_once(':')
+            && let Ok(port) = port.parse::<u16>()
+            && port != 0
+        {
             self.member.metrics = format!("{host}:{}", u32::from(port) + local);
         }
         self
     }
 
-    /// Which of how many ranks this is.
+    /// This process's rank and the number of ranks.
     ///
     /// # Errors
     /// A rank that is not below the number of ranks.
     pub fn world_rank(&self) -> Result<WorldRank, LearnerError> {
-        WorldRank::of(self.rank, self.world, |name| std::env::var(name).ok())
+        WorldRank::resolve(self.rank, self.world, |name| std::env::var(name).ok())
     }
 
-    /// `--id`, with the rank where there are several (they share their command line); else the rank and the process:
-    /// two learners started by hand must not pass for one.
+    /// The name by which the coordinator knows this rank. Several ranks share one `--id`, so each appends its number.
+    /// The default includes the process id, so that two learners started by hand are not taken for one.
     pub fn caller_id(&self, world_rank: WorldRank) -> String {
         match &self.id {
             Some(id) if world_rank.world > 1 => format!("{id}-{}", world_rank.rank),
@@ -104,7 +107,7 @@ impl Options {
         self.backend == "torch"
     }
 
-    /// The way to the other ranks.
+    /// Chooses the transport between the ranks.
     ///
     /// # Errors
     /// This build has none.
@@ -123,8 +126,14 @@ impl Options {
 
     /// `--threads`, or `learner.threads`, or this rank's share of the cores.
     pub fn threads(&self, config: &RunConfig) -> usize {
-        let share = cores() / self.ranks_per_node.unwrap_or(1) as usize;
-        [self.threads, config.learner.threads as usize, share].into_iter().find(|&n| n > 0).unwrap_or(1)
+        if self.threads > 0 {
+            return self.threads;
+        }
+        if config.learner.threads > 0 {
+            return config.learner.threads as usize;
+        }
+        let local_ranks = self.ranks_per_node.unwrap_or(1) as usize;
+        (cores() / local_ranks).max(1)
     }
 }
 
@@ -134,34 +143,34 @@ mod tests {
 
     #[test]
     fn threads_are_the_flag_then_the_setting_then_the_cores() {
-        let of = |flag, setting| {
+        let resolve = |flag, setting| {
             let mut config = RunConfig::default();
             config.learner.threads = setting;
             Options::try_parse_from(["learner", "--coordinator", "h:9", "--threads", flag]).unwrap().threads(&config)
         };
-        assert_eq!([of("71", 73), of("0", 73), of("0", 0)], [71, 73, cores()]);
+        assert_eq!([resolve("71", 73), resolve("0", 73), resolve("0", 0)], [71, 73, cores()]);
     }
 
     #[test]
     fn the_ranks_of_a_machine_have_their_own_numbers_and_ports() {
-        let of = |flags: &str| {
+        let resolve = |flags: &str| {
             let line = "learner --coordinator h:9 --ranks-per-node 4".split(' ').chain(flags.split_whitespace());
-            let options = Options::try_parse_from(line).unwrap().of_local_rank(3);
+            let options = Options::try_parse_from(line).unwrap().with_local_rank(3);
             assert_eq!(options.threads(&RunConfig::default()), (cores() / 4).max(1));
             options.world_rank().ok().map(|w| format!("{} of {} at {}", w.rank, w.world, options.member.metrics))
         };
-        assert_eq!(of("").unwrap(), "3 of 4 at 127.0.0.1:0");
-        assert_eq!(of("--node-rank 2 --world 12 --metrics [::]:7080").unwrap(), "11 of 12 at [::]:7083");
-        assert_eq!(of("--node-rank 1"), None);
+        assert_eq!(resolve("").unwrap(), "3 of 4 at 127.0.0.1:0");
+        assert_eq!(resolve("--node-rank 2 --world 12 --metrics [::]:7080").unwrap(), "11 of 12 at [::]:7083");
+        assert_eq!(resolve("--node-rank 1"), None);
     }
 
     #[test]
     fn ranks_that_share_a_command_line_have_names_of_their_own() {
-        let of = |more: &[&str], rank, world| {
+        let resolve = |more: &[&str], rank, world| {
             let line = ["learner", "--coordinator", "http://127.0.0.1:9"];
             Options::try_parse_from(line.iter().chain(more)).unwrap().caller_id(WorldRank { rank, world })
         };
-        assert_eq!([of(&["--id", "a"], 0, 1), of(&["--id", "a"], 2, 4)], ["a", "a-2"]);
-        assert_eq!(of(&[], 1, 2), format!("learner-1-{}", std::process::id()));
+        assert_eq!([resolve(&["--id", "a"], 0, 1), resolve(&["--id", "a"], 2, 4)], ["a", "a-2"]);
+        assert_eq!(resolve(&[], 1, 2), format!("learner-1-{}", std::process::id()));
     }
 }

@@ -1,8 +1,8 @@
-//! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8); and its
-//! commit.
+//! Sends policy versions and commits to the coordinator.
+//! A version travels as a stream of chunks, each with its digest, which the coordinator passes on to workers (INV-8).
 
 use crate::error::LearnerError;
-use crate::learner::{COMMIT, RETRY_TIMEOUT};
+use crate::learner::{COMMIT_TIMEOUT, RETRY_TIMEOUT};
 use futures::stream;
 use quorum_cluster::member::Session;
 use quorum_core::digest::{policy_to_le, weight_size};
@@ -10,10 +10,9 @@ use quorum_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Largest chunk, bytes.
-const CHUNK: usize = 1 << 20;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Deadline of one whole upload. Retries are bounded separately, by the caller's timeout.
-const CALL: Duration = Duration::from_secs(600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Whose weights are published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +21,7 @@ pub enum Whose {
     Teacher,
 }
 
-/// Uploads `weights` as `version`, again after a passing failure.
+/// Uploads `weights` as `version`, retrying after transient failures.
 ///
 /// # Errors
 /// The coordinator is gone or refuses the version.
@@ -34,7 +33,8 @@ pub async fn publish(
     digest: &str,
     timeout: Duration,
 ) -> Result<(), LearnerError> {
-    send(session, version, timeout, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
+    let make_chunks = || split_into_chunks(session, whose, weights.clone(), version, digest.to_owned());
+    send(session, version, timeout, make_chunks).await
 }
 
 /// Notifies the coordinator of a version whose files are already in the run directory.
@@ -48,15 +48,21 @@ pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, dige
     send(session, version, RETRY_TIMEOUT, || std::iter::once(message.clone())).await
 }
 
-async fn send<I>(session: &Session, version: u64, timeout: Duration, chunks: impl Fn() -> I) -> Result<(), LearnerError>
+/// Streams a version to the coordinator. Each attempt calls `make_chunks` for a fresh stream.
+async fn send<I>(
+    session: &Session,
+    version: u64,
+    timeout: Duration,
+    make_chunks: impl Fn() -> I,
+) -> Result<(), LearnerError>
 where
     I: Iterator<Item = v1::PublishChunk> + Send + 'static,
 {
     let reply = session
         .retry("Publish", timeout, || {
-            let chunks = chunks();
+            let chunks = make_chunks();
             let link = session.link.clone();
-            async move { link.call("Publish", CALL, link.learner().publish(stream::iter(chunks))).await }
+            async move { link.call("Publish", UPLOAD_TIMEOUT, link.learner().publish(stream::iter(chunks))).await }
         })
         .await?;
     if reply.accepted {
@@ -65,12 +71,12 @@ where
     Err(LearnerError::NotAccepted { what: format!("weights version {version}"), reason: reply.reason })
 }
 
-/// Commits a step, again after a passing failure.
+/// Commits a step, retrying after transient failures.
 pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
     let link = &session.link;
     let reply = session
         .retry("Commit", RETRY_TIMEOUT, || async {
-            link.call("Commit", COMMIT, link.learner().commit(request.clone())).await
+            link.call("Commit", COMMIT_TIMEOUT, link.learner().commit(request.clone())).await
         })
         .await?;
     if reply.accepted {
@@ -80,25 +86,28 @@ pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Re
 }
 
 /// Splits the flat weights into chunks, lazily as they are sent.
-fn chunks(
+fn split_into_chunks(
     session: &Session,
     whose: Whose,
     weights: Arc<Vec<f32>>,
     version: u64,
     digest: String,
 ) -> impl Iterator<Item = v1::PublishChunk> + Send + use<> {
+    // Only the first chunk names the caller.
     let mut caller = Some(session.caller(format!("version-{version}")));
     let precision = session.config.train.precision;
-    let size = weight_size(precision);
-    let values = (CHUNK.min(usize::try_from(session.reply.max_message_bytes / 2).unwrap_or(CHUNK)) / size).max(1);
-    let count = weights.len().div_ceil(values);
+    let bytes_per_weight = weight_size(precision);
+    let half_message = usize::try_from(session.reply.max_message_bytes / 2).unwrap_or(MAX_CHUNK_BYTES);
+    let weights_per_chunk = (MAX_CHUNK_BYTES.min(half_message) / bytes_per_weight).max(1);
+    let count = weights.len().div_ceil(weights_per_chunk);
+
     (0..count).map(move |i| {
-        let part = weights.chunks(values).nth(i).unwrap_or_default();
+        let part = weights.chunks(weights_per_chunk).nth(i).unwrap_or_default();
         let data = policy_to_le(part, precision);
         let chunk = v1::WeightChunk {
             version,
-            offset: (i * values * size) as u64,
-            total: (weights.len() * size) as u64,
+            offset: (i * weights_per_chunk * bytes_per_weight) as u64,
+            total: (weights.len() * bytes_per_weight) as u64,
             chunk_digest: blake3::hash(&data).as_bytes().to_vec().into(),
             data: data.into(),
             weights_digest: digest.clone(),

@@ -1,5 +1,5 @@
-//! Which way leads to the other ranks, and which rank this is: from the command line, else from what mpirun or srun put
-//! into the environment.
+//! Chooses the transport between ranks, and finds this process's rank: from the command line, or else from the
+//! environment that mpirun or srun set.
 
 use crate::collective::{Collective, Timeout};
 pub use crate::deprecated::transport::*;
@@ -7,7 +7,7 @@ use crate::error::LearnerError;
 use clap::ValueEnum;
 use std::fmt;
 
-/// Number of this rank, and of ranks.
+/// A process's rank and the number of ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorldRank {
     pub rank: u32,
@@ -15,22 +15,22 @@ pub struct WorldRank {
 }
 
 /// Environment variables that give the rank and world size: Open MPI, PMI (MPICH and others) and Slurm.
-const RANKS: [&str; 4] = ["OMPI_COMM_WORLD_RANK", "PMIX_RANK", "PMI_RANK", "SLURM_PROCID"];
-const WORLDS: [&str; 3] = ["OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "SLURM_NTASKS"];
+const RANK_VARIABLES: [&str; 4] = ["OMPI_COMM_WORLD_RANK", "PMIX_RANK", "PMI_RANK", "SLURM_PROCID"];
+const WORLD_VARIABLES: [&str; 3] = ["OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "SLURM_NTASKS"];
 
 impl WorldRank {
     /// Uses the given rank and world size, else those in the environment, else a single rank.
     ///
     /// # Errors
     /// The rank is not less than the world size.
-    pub fn of(
+    pub fn resolve(
         rank: Option<u32>,
         world: Option<u32>,
         environment: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, LearnerError> {
-        let found = |names: &[&str]| names.iter().find_map(|name| environment(name)?.trim().parse().ok());
-        let world = world.or_else(|| found(&WORLDS)).unwrap_or(1);
-        let rank = rank.or_else(|| found(&RANKS)).unwrap_or(0);
+        let read_first = |names: &[&str]| names.iter().find_map(|name| environment(name)?.trim().parse().ok());
+        let world = world.or_else(|| read_first(&WORLD_VARIABLES)).unwrap_or(1);
+        let rank = rank.or_else(|| read_first(&RANK_VARIABLES)).unwrap_or(0);
         if rank < world { Ok(Self { rank, world }) } else { Err(LearnerError::WorldRank { rank, world }) }
     }
 }
@@ -45,7 +45,7 @@ pub enum TransportChoice {
     Nccl,
 }
 
-/// A way between ranks.
+/// A library that connects ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     Mpi,
@@ -72,21 +72,21 @@ impl Transport {
     /// # Errors
     /// No suitable transport is built in; the error gives the build command.
     pub fn choose(requested: TransportChoice, on_gpu: bool) -> Result<Self, LearnerError> {
-        let built = |transport: &Self| match transport {
+        let is_built = |transport: &Self| match transport {
             Self::Mpi => cfg!(feature = "mpi"),
             Self::Nccl => cfg!(feature = "nccl"),
         };
-        let order: &[Self] = match requested {
+        let preferences: &[Self] = match requested {
             TransportChoice::Mpi => &[Self::Mpi],
             TransportChoice::Nccl => &[Self::Nccl],
             TransportChoice::Auto if on_gpu => &[Self::Nccl, Self::Mpi],
             TransportChoice::Auto => &[Self::Mpi, Self::Nccl],
         };
-        let found = order.iter().copied().find(built);
-        found.ok_or(LearnerError::NoTransport { feature: order.first().map_or("mpi", |t| t.name()) })
+        let found = preferences.iter().copied().find(is_built);
+        found.ok_or(LearnerError::NoTransport { feature: preferences.first().map_or("mpi", |t| t.name()) })
     }
 
-    /// What the other ranks connect with; from rank 0, where the transport needs it.
+    /// Makes the id with which all ranks connect. Rank 0 calls this. The id is empty if the transport needs none.
     ///
     /// # Errors
     /// The library cannot be used.
@@ -98,7 +98,7 @@ impl Transport {
         }
     }
 
-    /// Connects to the other ranks on device `device`. They have met over the coordinator: all of them are there.
+    /// Connects to the other ranks from GPU `device`. All of them must have arrived at the coordinator.
     ///
     /// # Errors
     /// A rank is lost or late, or the library cannot be used.
@@ -111,7 +111,8 @@ impl Transport {
     ) -> Result<Box<dyn Collective>, LearnerError> {
         let rank = world_rank.rank as usize;
         let world = world_rank.world as usize;
-        tracing::debug!(rank, world, device, id = id.len(), deadline = ?timeout.deadline, "connecting to the other ranks");
+        let deadline = timeout.deadline;
+        tracing::debug!(rank, world, device, id = id.len(), ?deadline, "connecting to the other ranks");
         match self {
             #[cfg(feature = "mpi")]
             Self::Mpi => Ok(Box::new(crate::collective::Mpi::form(rank, world, timeout).map_err(forming)?)),
@@ -163,7 +164,7 @@ mod tests {
         environment: &[(&str, &str)],
     ) -> Result<(u32, u32), String> {
         let get = |name: &str| environment.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned());
-        WorldRank::of(rank, world, get).map(|p| (p.rank, p.world)).map_err(|e| e.to_string())
+        WorldRank::resolve(rank, world, get).map(|p| (p.rank, p.world)).map_err(|e| e.to_string())
     }
 
     #[test]

@@ -8,7 +8,7 @@ use quorum_engine::{EngineError, SquareSum, StepStats, Trainer};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Elements of one lane and owner that travel at a time in fixed order: bounds what a rank holds of the others.
+/// The fixed-order reduction sends a shard in pieces of this many elements, which bounds its receive buffers.
 const PIECE: usize = 1 << 18;
 
 /// Why a step of the group failed.
@@ -20,12 +20,12 @@ pub enum StepError {
     Engine(#[from] EngineError),
 }
 
-/// One rank's part of the step.
+/// One rank's part of the optimiser step.
 #[derive(Debug)]
 pub struct Zero {
     share: Share,
     reduction: Reduction,
-    /// The stretch of each rank.
+    /// The shard of each rank.
     ranges: Vec<Range<usize>>,
     /// Gradient of this rank's shard, summed over all lanes.
     /// Empty with a single rank, which uses the trainer's own buffer.
@@ -38,16 +38,16 @@ impl Zero {
     /// Shards `total` flat parameters across the ranks.
     pub fn new(total: usize, share: Share, reduction: Reduction) -> Self {
         let ranges = shares(total, share.world);
-        let own = ranges.get(share.rank).filter(|_| share.world > 1).map_or(0, Range::len);
-        Self { share, reduction, ranges, gradient: vec![0.0; own], spent: Duration::ZERO }
+        let length = if share.world > 1 { ranges.get(share.rank).map_or(0, Range::len) } else { 0 };
+        Self { share, reduction, ranges, gradient: vec![0.0; length], spent: Duration::ZERO }
     }
 
-    /// The stretch whose moments this rank holds.
+    /// The shard whose moments this rank holds.
     pub fn owned(&self) -> Range<usize> {
         self.ranges.get(self.share.rank).cloned().unwrap_or(0..0)
     }
 
-    /// The summed gradient of the own stretch after [`Zero::reduce`].
+    /// The summed gradient of this rank's shard after [`Zero::reduce`].
     pub fn gradient(&self) -> &[f32] {
         &self.gradient
     }
@@ -57,11 +57,11 @@ impl Zero {
         std::mem::take(&mut self.spent)
     }
 
-    /// One step on the gradient batch of `packs` packs (of all ranks) that the trainers hold.
+    /// Takes one optimiser step with the gradient that the ranks' trainers hold. `packs` counts the packs of all ranks.
     /// The result is the same on every rank.
     ///
     /// # Errors
-    /// A rank is lost or late, or the engine's.
+    /// A rank is lost or late, or the engine fails.
     pub fn step(
         &mut self,
         ranks: &mut dyn Collective,
@@ -73,10 +73,15 @@ impl Zero {
         if self.share.world == 1 {
             return Ok(trainer.step(weights, learning_rate)?);
         }
+
         let start = Instant::now();
         self.reduce(ranks, trainer, packs)?;
-        let norm = self.norm(ranks)?;
+        let norm = match self.reduction {
+            Reduction::Fast => self.compute_norm_fast(ranks)?,
+            Reduction::Fixed => self.compute_norm_in_order(ranks)?,
+        };
         self.spent += start.elapsed();
+
         let stats = trainer.update(weights, &mut self.gradient, norm, learning_rate)?;
         if stats.finite {
             let start = Instant::now();
@@ -86,7 +91,7 @@ impl Zero {
         Ok(stats)
     }
 
-    /// Sums the gradient over ranks, each its own stretch, and empties the trainer's lanes.
+    /// Sums this rank's shard of the gradient over all ranks, and clears the trainer's lanes.
     ///
     /// # Errors
     /// A rank is lost or late.
@@ -104,68 +109,99 @@ impl Zero {
         Ok(())
     }
 
-    /// Every lane's piece of a stretch goes to the owner, who adds the pieces in lane order: the order of one rank.
+    /// Sends each lane's gradient to the owners of its shards, who add the lanes in order, as a single rank would.
+    /// Only the first `busy_lanes` lanes have computed a pack.
     fn gather_lanes(
         &mut self,
         ranks: &mut dyn Collective,
         trainer: &Trainer,
-        busy: usize,
+        busy_lanes: usize,
     ) -> Result<(), CollectiveError> {
-        let Share { rank, world, lanes } = self.share;
-        let longest = self.ranges.iter().map(Range::len).max().unwrap_or(0);
-        let mut pieces = vec![vec![0.0; PIECE.min(self.gradient.len())]; world];
-        for at in (0..longest).step_by(PIECE) {
-            let cut = |r: &Range<usize>| (r.start + at).min(r.end)..(r.start + at + PIECE).min(r.end);
-            let own = at.min(self.gradient.len())..(at + PIECE).min(self.gradient.len());
-            // In each round every rank sends one lane, its rank-th.
-            for round in 0..busy.div_ceil(world) {
-                let lane = |r: usize| round * world + r;
-                let mine = if lane(rank) < busy { trainer.lane(round) } else { &[] };
-                let send: Vec<&[f32]> = self.ranges.iter().map(|r| mine.get(cut(r)).unwrap_or_default()).collect();
+        let Share { rank, world, .. } = self.share;
+        let longest_shard = self.ranges.iter().map(Range::len).max().unwrap_or(0);
+        let mut buffers = vec![vec![0.0; PIECE.min(self.gradient.len())]; world];
+
+        for offset in (0..longest_shard).step_by(PIECE) {
+            let own_piece = piece_at(&(0..self.gradient.len()), offset);
+            let sum = &mut self.gradient[own_piece];
+
+            // In each round, every rank sends the next of its own lanes.
+            for round in 0..busy_lanes.div_ceil(world) {
+                let lane_of = |sender: usize| round * world + sender;
+                let own_lane = if lane_of(rank) < busy_lanes { trainer.lane(round) } else { &[] };
+                let send: Vec<&[f32]> =
+                    self.ranges.iter().map(|shard| own_lane.get(piece_at(shard, offset)).unwrap_or_default()).collect();
+
                 let mut receive: Vec<&mut [f32]> = Vec::with_capacity(world);
-                for (r, piece) in pieces.iter_mut().enumerate() {
-                    let length = if lane(r) < busy { own.len() } else { 0 };
-                    receive.push(piece.get_mut(..length).unwrap_or_default());
+                for (sender, buffer) in buffers.iter_mut().enumerate() {
+                    let length = if lane_of(sender) < busy_lanes { sum.len() } else { 0 };
+                    receive.push(&mut buffer[..length]);
                 }
                 ranks.all_to_all(&send, &mut receive)?;
-                let sum = self.gradient.get_mut(own.clone()).unwrap_or_default();
-                for (r, piece) in receive.iter().enumerate() {
-                    match lane(r) {
-                        0 => sum.copy_from_slice(piece),
-                        _ => sum.iter_mut().zip(piece.iter()).for_each(|(a, b)| *a += b),
-                    }
+
+                for (sender, piece) in receive.iter().enumerate() {
+                    add_lane(sum, lane_of(sender), piece);
                 }
             }
         }
-        if busy > 1 && busy < lanes {
-            // One rank adds its idle lanes too, which are zeros.
-            self.gradient.iter_mut().for_each(|x| *x += 0.0);
-        }
+        self.add_idle_lanes(busy_lanes);
         Ok(())
     }
 
-    /// Norm of the whole gradient. In fixed order the owners go on with each other's sum, one after another, which has
-    /// the bits of one pass.
-    fn norm(&self, ranks: &mut dyn Collective) -> Result<f64, CollectiveError> {
-        let torn =
-            || CollectiveError::Arguments { operation: "gradient norm", reason: "a sum has another size".into() };
-        if self.reduction == Reduction::Fast {
-            let mut own = SquareSum::default();
-            own.add(&self.gradient);
-            let parts = ranks.all_gather_bytes(&own.to_bytes())?;
-            let parts = parts.iter().map(|p| SquareSum::from_bytes(p).map(|s| s.total()));
-            return Ok(parts.collect::<Option<Vec<f64>>>().ok_or_else(torn)?.iter().sum::<f64>().sqrt());
+    /// A single rank also adds its idle lanes. They hold zeros, but adding 0.0 turns −0.0 into 0.0.
+    fn add_idle_lanes(&mut self, busy_lanes: usize) {
+        if busy_lanes > 1 && busy_lanes < self.share.lanes {
+            for value in &mut self.gradient {
+                *value += 0.0;
+            }
         }
+    }
+
+    /// Computes the norm of the whole gradient. All ranks sum the squares of their shards at the same time.
+    fn compute_norm_fast(&self, ranks: &mut dyn Collective) -> Result<f64, CollectiveError> {
+        let mut own = SquareSum::default();
+        own.add(&self.gradient);
+        let mut totals = Vec::new();
+        for message in ranks.all_gather_bytes(&own.to_bytes())? {
+            totals.push(SquareSum::from_bytes(&message).ok_or_else(malformed_sum_error)?.total());
+        }
+        Ok(totals.iter().sum::<f64>().sqrt())
+    }
+
+    /// Computes the norm of the whole gradient with the same bits as a single rank.
+    /// Each rank in turn continues the running sum with its shard.
+    fn compute_norm_in_order(&self, ranks: &mut dyn Collective) -> Result<f64, CollectiveError> {
         let mut sum = SquareSum::default();
         for owner in 0..self.share.world {
-            let mut mine = Vec::new();
+            let mut message = Vec::new();
             if owner == self.share.rank {
                 sum.add(&self.gradient);
-                mine = sum.to_bytes();
+                message = sum.to_bytes();
             }
-            let messages = ranks.all_gather_bytes(&mine)?;
-            sum = messages.get(owner).and_then(|bytes| SquareSum::from_bytes(bytes)).ok_or_else(torn)?;
+            let messages = ranks.all_gather_bytes(&message)?;
+            sum = messages.get(owner).and_then(|bytes| SquareSum::from_bytes(bytes)).ok_or_else(malformed_sum_error)?;
         }
         Ok(sum.total().sqrt())
     }
+}
+
+/// The piece that starts `offset` elements into `shard`. It is shorter or empty at the shard's end.
+fn piece_at(shard: &Range<usize>, offset: usize) -> Range<usize> {
+    let start = shard.start + offset;
+    start.min(shard.end)..(start + PIECE).min(shard.end)
+}
+
+/// Adds one lane's piece to `sum`. Lane 0 starts the sum.
+fn add_lane(sum: &mut [f32], lane: usize, piece: &[f32]) {
+    if lane == 0 {
+        sum.copy_from_slice(piece);
+        return;
+    }
+    for (total, value) in sum.iter_mut().zip(piece) {
+        *total += value;
+    }
+}
+
+fn malformed_sum_error() -> CollectiveError {
+    CollectiveError::Arguments { operation: "gradient norm", reason: "a sum has another size".into() }
 }

@@ -33,7 +33,7 @@ pub fn shares(total: usize, world: usize) -> Vec<Range<usize>> {
 
 /// A group of ranks. Calls block until every rank has done its part.
 pub trait Collective {
-    /// "one", "mpi" or "nccl".
+    /// "one", "mpi", "nccl" or "torch".
     fn transport(&self) -> &'static str;
 
     /// Number of this rank, below `world`.
@@ -42,8 +42,8 @@ pub trait Collective {
     /// Number of ranks.
     fn world(&self) -> usize;
 
-    /// Sums `input` (the same length on every rank) over all ranks; `out` gets the stretch `ranges[rank]` of the sum.
-    /// `ranges` holds one stretch a rank, the same on every rank, in order and without overlap.
+    /// Sums `input` (the same length on every rank) over all ranks; `out` gets the part `ranges[rank]` of the sum.
+    /// `ranges` holds one range per rank, the same on every rank, in order and without overlap.
     /// The order of addition is the library's.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ pub trait Collective {
     /// As for `reduce_scatter`.
     fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError>;
 
-    /// `send[r]` goes to rank r, and `receive[r]` is what rank r sent here. Both hold one slice a rank; lengths are
+    /// `send[r]` goes to rank r, and `receive[r]` is what rank r sent here. Both hold one slice per rank; lengths are
     /// agreed on beforehand (what rank a sends to b is as long as what b receives from a; it may be empty). The own
     /// part is copied.
     ///
@@ -70,7 +70,7 @@ pub trait Collective {
     /// As for `reduce_scatter`.
     fn all_to_all(&mut self, send: &[&[f32]], receive: &mut [&mut [f32]]) -> Result<(), CollectiveError>;
 
-    /// A small message of each rank to all, of any lengths; the result is by rank, the own message included.
+    /// Sends a small message of any length to all ranks. Returns every rank's message, this one's included, by rank.
     ///
     /// # Errors
     /// As for `reduce_scatter`.

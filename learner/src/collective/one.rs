@@ -1,4 +1,4 @@
-//! One rank: every call is a copy or nothing.
+//! The collectives of a single rank. Each either copies its input or does nothing.
 
 use super::{Collective, CollectiveError, check_ranges};
 use std::ops::Range;
