@@ -1,4 +1,4 @@
-//! Why the learner ends.
+//! The learner's errors.
 
 use crate::collective::CollectiveError;
 use quorum_cluster::member::ClientError;

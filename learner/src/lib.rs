@@ -1,9 +1,10 @@
 //! The learner: receives batches, maximises the objective, publishes policy versions, commits steps.
 //! Start reading at `grpo_loop`.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// The print macros panic on a closed pipe, and the learner must outlive whoever reads its output.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod accumulate;
 mod backend;
 pub mod batch;
 #[cfg(feature = "nccl")]

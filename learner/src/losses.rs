@@ -13,7 +13,7 @@ pub struct PackLosses {
     pub entropy: f64,
     /// Largest |worker's log-prob − ours|, nats; none where nothing was compared.
     pub mismatch: Option<f64>,
-    /// The same of all its tokens.
+    /// The distribution of that difference over all tokens.
     pub apart: Spread,
 }
 
@@ -21,7 +21,7 @@ pub struct PackLosses {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct SequencePart {
     pub policy: f64,
-    /// β-weighted.
+    /// The KL term, already multiplied by β.
     pub kl: f64,
     pub stats: Stats,
 }
@@ -30,41 +30,42 @@ pub struct SequencePart {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct BatchLosses {
     pub policy: f64,
-    /// β-weighted.
+    /// The KL term, already multiplied by β.
     pub kl: f64,
     pub stats: Stats,
     pub entropy_sum: f64,
     /// Largest |worker's log-prob − ours|, nats; none where nothing was compared.
     pub mismatch: Option<f64>,
-    /// The same of all tokens.
+    /// The distribution of that difference over all tokens.
     pub apart: Spread,
-    /// Groups in which it is beyond the bound.
+    /// The number of groups whose largest difference exceeds the bound.
     pub mismatched: u64,
 }
 
 impl BatchLosses {
     /// Adds packs up in the order given.
-    pub fn of<'a>(packs: impl IntoIterator<Item = &'a PackLosses>) -> Self {
-        let mut out = Self::default();
+    pub fn sum<'a>(packs: impl IntoIterator<Item = &'a PackLosses>) -> Self {
+        let mut total = Self::default();
         for pack in packs {
             for part in &pack.sequences {
-                out.policy += part.policy;
-                out.kl += part.kl;
-                out.stats.merge(&part.stats);
+                total.policy += part.policy;
+                total.kl += part.kl;
+                total.stats.merge(&part.stats);
             }
-            out.entropy_sum += pack.entropy;
-            out.apart.merge(&pack.apart);
-            out.mismatch = mismatch::larger(out.mismatch, pack.mismatch);
+            total.entropy_sum += pack.entropy;
+            total.apart.merge(&pack.apart);
+            total.mismatch = mismatch::larger(total.mismatch, pack.mismatch);
         }
-        out
+        total
     }
 }
 
-/// Number of `u64` fields that encode one sequence and, below, a pack's header.
-const SEQUENCE: usize = 10;
-const PACK: usize = 5 + BUCKETS;
+/// The number of `u64` fields that encode one sequence.
+const SEQUENCE_FIELDS: usize = 10;
+/// The number of `u64` fields before a pack's sequences.
+const HEADER_FIELDS: usize = 5 + BUCKETS;
 
-/// Packs as bytes, bit for bit.
+/// Encodes losses exactly, as little-endian `u64` fields. A missing `mismatch` is encoded as NaN.
 pub fn to_bytes(packs: &[PackLosses]) -> Vec<u8> {
     let mut fields: Vec<u64> = Vec::new();
     for pack in packs {
@@ -78,43 +79,53 @@ pub fn to_bytes(packs: &[PackLosses]) -> Vec<u8> {
             fields.extend([stats.ratio_sum.to_bits(), stats.ratio_max.to_bits(), stats.kl_sum.to_bits()]);
         }
     }
-    fields.iter().flat_map(|w| w.to_le_bytes()).collect()
+    fields.iter().flat_map(|field| field.to_le_bytes()).collect()
 }
 
-/// What `to_bytes` made; none if it did not.
+/// The inverse of [`to_bytes`]. Returns `None` if the bytes are malformed.
 pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
     let (fields, []) = bytes.as_chunks::<8>() else { return None };
-    let fields: Vec<u64> = fields.iter().map(|w| u64::from_le_bytes(*w)).collect();
+    let fields: Vec<u64> = fields.iter().map(|field| u64::from_le_bytes(*field)).collect();
     let mut rest = fields.as_slice();
     let mut packs = Vec::new();
     while !rest.is_empty() {
-        let (&[count, entropy, mismatch, sum, kl, counts @ ..], tail) = rest.split_first_chunk::<PACK>()?;
-        let (own, tail) = tail.split_at_checked(usize::try_from(count).ok()?.checked_mul(SEQUENCE)?)?;
-        let sequences = own.as_chunks::<SEQUENCE>().0.iter().map(sequence).collect();
-        let mismatch = Some(f64::from_bits(mismatch)).filter(|nats| !nats.is_nan());
-        let entropy = f64::from_bits(entropy);
-        let apart = Spread { sum: f64::from_bits(sum), kl: f64::from_bits(kl), counts };
-        packs.push(PackLosses { sequences, entropy, mismatch, apart });
-        rest = tail;
+        packs.push(take_pack(&mut rest)?);
     }
     Some(packs)
 }
 
-fn sequence(fields: &[u64; SEQUENCE]) -> SequencePart {
+/// Decodes the pack at the front of `fields`, and advances past it.
+fn take_pack(fields: &mut &[u64]) -> Option<PackLosses> {
+    let (header, rest) = fields.split_first_chunk::<HEADER_FIELDS>()?;
+    let [sequence_count, entropy, mismatch, sum, kl, counts @ ..] = *header;
+    let body_length = usize::try_from(sequence_count).ok()?.checked_mul(SEQUENCE_FIELDS)?;
+    let (body, rest) = rest.split_at_checked(body_length)?;
+    *fields = rest;
+
+    let (sequences, _) = body.as_chunks::<SEQUENCE_FIELDS>();
+    let mismatch = f64::from_bits(mismatch);
+    Some(PackLosses {
+        sequences: sequences.iter().map(decode_sequence).collect(),
+        entropy: f64::from_bits(entropy),
+        mismatch: if mismatch.is_nan() { None } else { Some(mismatch) },
+        apart: Spread { sum: f64::from_bits(sum), kl: f64::from_bits(kl), counts },
+    })
+}
+
+fn decode_sequence(fields: &[u64; SEQUENCE_FIELDS]) -> SequencePart {
     let [policy, kl, sequences, tokens, clipped_low, clipped_high, clipped_dual, ratio_sum, ratio_max, kl_sum] =
         *fields;
-    let number = f64::from_bits;
     let stats = Stats {
         sequences,
         tokens,
         clipped_low,
         clipped_high,
         clipped_dual,
-        ratio_sum: number(ratio_sum),
-        ratio_max: number(ratio_max),
-        kl_sum: number(kl_sum),
+        ratio_sum: f64::from_bits(ratio_sum),
+        ratio_max: f64::from_bits(ratio_max),
+        kl_sum: f64::from_bits(kl_sum),
     };
-    SequencePart { policy: number(policy), kl: number(kl), stats }
+    SequencePart { policy: f64::from_bits(policy), kl: f64::from_bits(kl), stats }
 }
 
 #[cfg(test)]
@@ -138,10 +149,10 @@ mod tests {
         assert_eq!(to_bytes(&from_bytes(&bytes).unwrap()), bytes);
         assert_eq!(from_bytes(&[]), Some(Vec::new()));
         for cut in 1..bytes.len() {
-            // A cut between packs leaves whole ones.
-            let whole = from_bytes(&bytes[..cut]).is_none_or(|packs| packs.len() < 3);
-            assert!(whole, "{cut}");
+            // A cut between packs leaves whole ones, and any other cut is refused.
+            let whole_packs = (1..packs.len()).find(|&count| to_bytes(&packs[..count]).len() == cut);
+            assert_eq!(from_bytes(&bytes[..cut]).map(|packs| packs.len()), whole_packs, "{cut}");
         }
-        assert_eq!(from_bytes(&[0xff; 8 * PACK]), None);
+        assert_eq!(from_bytes(&[0xff; 8 * HEADER_FIELDS]), None);
     }
 }

@@ -12,58 +12,59 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// What one step learned. Depends on the batch and the weights alone.
+/// A step's training metrics. They depend only on the batch and the weights.
 #[derive(Debug, Clone, Default)]
 pub struct StepRecord {
-    rate: f32,
+    learning_rate: f32,
     sums: BatchLosses,
-    /// Gradient batches whose losses are in `sums`.
-    added: u64,
-    /// Gradient batches that moved the weights.
+    /// The number of gradient batches that updated the weights. Only these count in the sums.
     updates: u64,
-    grad_norm: f64,
-    clipped: u64,
+    grad_norm_sum: f64,
+    clipped_updates: u64,
     non_finite: u64,
     /// Largest difference between worker and learner; none where nothing was compared.
     mismatch: Option<f64>,
-    /// Groups beyond the bound.
+    /// The number of groups whose difference exceeds the bound.
     mismatched: u64,
-    /// A reference policy takes part.
-    reference: bool,
+    has_reference: bool,
     sequences: u64,
     tokens: u64,
-    used: u64,
-    flat: u64,
-    dropped: u64,
-    /// Of those, by the gate of a run that was rolled back; none in other runs.
+    groups_used: u64,
+    groups_flat: u64,
+    groups_dropped: u64,
+    /// How many of the dropped groups fell below the agreement gate. `None` unless the run has been rolled back.
     gated: Option<u64>,
 }
 
 impl StepRecord {
-    /// Counts the batch; `rate` is the learning rate of the step, `reference` whether there is a policy to keep close
-    /// to, `lag` how many steps older the policy is that sampled.
-    pub fn of(batch: &Batch, rate: f32, reference: bool, lag: u64) -> Self {
-        let mut record =
-            Self { rate, reference, gated: (batch.rollbacks > 0).then_some(batch.gated), ..Self::default() };
+    /// Starts a step's record with the counts of its batch.
+    /// `lag` is how many steps the sampling policy is behind the current weights.
+    pub fn new(batch: &Batch, learning_rate: f32, has_reference: bool, lag: u64) -> Self {
+        let mut record = Self {
+            learning_rate,
+            has_reference,
+            gated: (batch.rollbacks > 0).then_some(batch.gated),
+            ..Self::default()
+        };
         for item in &batch.items {
             match item.usage {
-                Usage::Train => record.used += 1,
-                Usage::Flat => record.flat += 1,
-                Usage::Dropped => record.dropped += 1,
+                Usage::Train => record.groups_used += 1,
+                Usage::Flat => record.groups_flat += 1,
+                Usage::Dropped => record.groups_dropped += 1,
             }
             for sequence in &item.sequences {
                 record.sequences += 1;
                 record.tokens += sequence.tokens.len() as u64;
             }
         }
-        record.show(batch, lag);
+        record.export_batch(batch, lag);
         record
     }
 
-    /// What is known before anything is computed.
-    fn show(&self, batch: &Batch, lag: u64) {
+    /// Exports the metrics that are known before anything is computed.
+    fn export_batch(&self, batch: &Batch, lag: u64) {
         let advantages = batch.items.iter().flat_map(|i| &i.sequences).map(|s| f64::from(s.advantage));
-        // 0 / 0 is NaN: no value.
+        // Without sequences the mean is NaN, which stands for "no value".
         metric::LEARNER_ADVANTAGE_MEAN.with([]).set(advantages.sum::<f64>() / self.sequences as f64);
         metric::LEARNER_STALENESS_STEPS.with([]).record_many(lag as f64, self.sequences as usize);
     }
@@ -72,18 +73,20 @@ impl StepRecord {
     pub fn add(&mut self, losses: &BatchLosses, stats: &StepStats) {
         self.mismatch = mismatch::larger(self.mismatch, losses.mismatch);
         self.mismatched += losses.mismatched;
-        if stats.finite {
-            self.added += 1;
-            self.sums.policy += losses.policy;
-            self.sums.kl += losses.kl;
-            self.sums.stats.merge(&losses.stats);
-            self.sums.entropy_sum += losses.entropy_sum;
-            self.sums.apart.merge(&losses.apart);
-            self.updates += 1;
-            self.grad_norm += stats.grad_norm;
-            self.clipped += u64::from(stats.clipped);
-        } else {
+        if !stats.finite {
             self.skip_non_finite();
+            return;
+        }
+
+        self.sums.policy += losses.policy;
+        self.sums.kl += losses.kl;
+        self.sums.stats.merge(&losses.stats);
+        self.sums.entropy_sum += losses.entropy_sum;
+        self.sums.apart.merge(&losses.apart);
+        self.updates += 1;
+        self.grad_norm_sum += stats.grad_norm;
+        if stats.clipped {
+            self.clipped_updates += 1;
         }
     }
 
@@ -97,56 +100,62 @@ impl StepRecord {
     /// A metric is NaN if it is undefined because no token was trained or no gradient batch counted.
     pub fn metrics(&self) -> HashMap<String, f64> {
         let stats = &self.sums.stats;
-        let per = |sum: f64, n: u64| if n == 0 { f64::NAN } else { sum / n as f64 };
-        let trained = |value: f64| if stats.tokens == 0 { f64::NAN } else { value };
-        let kl = |value: f64| if self.reference { trained(value) } else { f64::NAN };
-        let compared = |sum: f64| self.mismatch.map_or(f64::NAN, |_| trained(stats.per_token(sum)));
+        let or_nan = |is_defined: bool, value: f64| if is_defined { value } else { f64::NAN };
+        let per_update = |sum: f64| or_nan(self.updates > 0, sum / self.updates as f64);
+        let if_trained = |value: f64| or_nan(stats.tokens > 0, value);
+        let if_reference = |value: f64| or_nan(self.has_reference, if_trained(value));
+        let if_compared = |value: f64| or_nan(self.mismatch.is_some(), if_trained(value));
+        let largest_mismatch = self.mismatch.unwrap_or(f64::NAN);
+
         let values = [
-            ("loss", trained(per(self.sums.policy + self.sums.kl, self.added))),
-            ("policy_loss", trained(per(self.sums.policy, self.added))),
-            ("kl_loss", kl(per(self.sums.kl, self.added))),
-            ("kl", kl(stats.mean_kl())),
-            ("entropy", trained(stats.per_token(self.sums.entropy_sum))),
-            ("grad_norm", per(self.grad_norm, self.updates)),
-            ("grad_clipped", per(self.clipped as f64, self.updates)),
-            ("clip_low", trained(stats.clip_fraction_low())),
-            ("clip_high", trained(stats.clip_fraction_high())),
-            ("ratio_max", trained(stats.ratio_max)),
-            ("ratio_mean", trained(stats.mean_ratio())),
-            ("mismatch_nats", self.mismatch.unwrap_or(f64::NAN)),
-            ("mismatch_nats_mean", compared(self.sums.apart.sum)),
-            ("mismatch_nats_p99", self.mismatch.map_or(f64::NAN, |largest| trained(self.sums.apart.p99(largest)))),
-            ("mismatch_kl", compared(self.sums.apart.kl)),
+            ("loss", if_trained(per_update(self.sums.policy + self.sums.kl))),
+            ("policy_loss", if_trained(per_update(self.sums.policy))),
+            ("kl_loss", if_reference(per_update(self.sums.kl))),
+            ("kl", if_reference(stats.mean_kl())),
+            ("entropy", if_trained(stats.per_token(self.sums.entropy_sum))),
+            ("grad_norm", per_update(self.grad_norm_sum)),
+            ("grad_clipped", per_update(self.clipped_updates as f64)),
+            ("clip_low", if_trained(stats.clip_fraction_low())),
+            ("clip_high", if_trained(stats.clip_fraction_high())),
+            ("ratio_max", if_trained(stats.ratio_max)),
+            ("ratio_mean", if_trained(stats.mean_ratio())),
+            ("mismatch_nats", largest_mismatch),
+            ("mismatch_nats_mean", if_compared(stats.per_token(self.sums.apart.sum))),
+            ("mismatch_nats_p99", if_compared(self.sums.apart.p99(largest_mismatch))),
+            ("mismatch_kl", if_compared(stats.per_token(self.sums.apart.kl))),
             ("groups_mismatched", self.mismatched as f64),
             ("tokens", self.tokens as f64),
-            ("learning_rate", f64::from(self.rate)),
-            ("groups_used", self.used as f64),
-            ("groups_zero_variance", self.flat as f64),
-            ("groups_dropped", self.dropped as f64),
+            ("learning_rate", f64::from(self.learning_rate)),
+            ("groups_used", self.groups_used as f64),
+            ("groups_zero_variance", self.groups_flat as f64),
+            ("groups_dropped", self.groups_dropped as f64),
             ("nonfinite", self.non_finite as f64),
         ];
-        let gated = self.gated.map(|groups| ("groups_gated", groups as f64));
-        values.into_iter().chain(gated).map(|(name, value)| (name.to_owned(), value)).collect()
+        let mut metrics = HashMap::from(values.map(|(name, value)| (name.to_owned(), value)));
+        if let Some(groups) = self.gated {
+            metrics.insert("groups_gated".to_owned(), groups as f64);
+        }
+        metrics
     }
 }
 
 /// Durations of one step by phase, seconds.
 #[derive(Debug)]
 pub struct Timer {
-    began: Instant,
+    start: Instant,
     phases: BTreeMap<&'static str, f64>,
 }
 
 impl Default for Timer {
     fn default() -> Self {
-        Self { began: Instant::now(), phases: BTreeMap::new() }
+        Self { start: Instant::now(), phases: BTreeMap::new() }
     }
 }
 
 impl Timer {
     /// Adds the time since `start` to a phase.
     pub fn add(&mut self, phase: &'static str, start: Instant) {
-        *self.phases.entry(phase).or_default() += start.elapsed().as_secs_f64();
+        self.add_time(phase, start.elapsed());
     }
 
     /// Adds a time that was measured elsewhere.
@@ -161,12 +170,12 @@ impl Timer {
 
     /// `<phase>_seconds` of every phase, and `learner_seconds` of the whole step.
     pub fn metrics(&self) -> HashMap<String, f64> {
-        let total = ("learner_seconds".to_owned(), self.began.elapsed().as_secs_f64());
+        let total = ("learner_seconds".to_owned(), self.start.elapsed().as_secs_f64());
         self.phases.iter().map(|(name, seconds)| (format!("{name}_seconds"), *seconds)).chain([total]).collect()
     }
 }
 
-/// Shows a finished step on the Prometheus page.
+/// Exports a finished step to the Prometheus page.
 pub fn export(step: u64, values: &HashMap<String, f64>, timer: &Timer) {
     // A gauge without a value is set to NaN, on which no alert rule fires.
     let get = |name: &str| values.get(name).copied().unwrap_or(f64::NAN);
@@ -191,7 +200,7 @@ pub fn export(step: u64, values: &HashMap<String, f64>, timer: &Timer) {
     durations(timer);
 }
 
-/// Shows the durations of a finished step.
+/// Exports the durations of a finished step.
 pub fn durations(timer: &Timer) {
     for (name, seconds) in &timer.phases {
         metric::LEARNER_STEP_DURATION_SECONDS.with([name]).record(*seconds);
@@ -205,15 +214,19 @@ pub fn durations(timer: &Timer) {
 pub async fn start(page: &PageOptions) -> Result<String, LearnerError> {
     let page =
         start_metrics(page).await.map_err(|source| LearnerError::Start { what: "the metrics endpoint", source })?;
-    show_zeros();
+    register_counters();
     Ok(page)
 }
 
-/// Shows every count from zero: a counter that appears with its first event hides that event from rates.
-fn show_zeros() {
-    let built = [("candle", cfg!(feature = "candle")), ("cuda", cfg!(feature = "cuda"))];
-    let between = [("mpi", cfg!(feature = "mpi")), ("nccl", cfg!(feature = "nccl"))];
-    metric::announce(&[built, between].concat());
+/// Exports the build's features, and every counter at zero.
+/// A counter that only appears with its first event hides that event from `rate()`.
+fn register_counters() {
+    metric::announce(&[
+        ("candle", cfg!(feature = "candle")),
+        ("cuda", cfg!(feature = "cuda")),
+        ("mpi", cfg!(feature = "mpi")),
+        ("nccl", cfg!(feature = "nccl")),
+    ]);
     metric::LEARNER_NONFINITE.with(["gradient"]).increment(0);
     for reason in ["peer_lost", "timeout", "resize"] {
         metric::LEARNER_COLLECTIVE_RESTARTS.with([reason]).increment(0);
@@ -223,7 +236,7 @@ fn show_zeros() {
     }
 }
 
-/// Shows what is in use on this rank's GPU, by whatever process, and the most that was seen.
+/// Exports the memory that all processes use on this rank's GPU, and its peak so far.
 pub fn gpu_memory(rank: usize, bytes: u64) {
     static PEAK: AtomicU64 = AtomicU64::new(0);
     let rank = rank.to_string();
@@ -233,7 +246,7 @@ pub fn gpu_memory(rank: usize, bytes: u64) {
     }
 }
 
-/// Counts a group that ended before its time.
+/// Counts a group of ranks that ended with an error.
 pub fn group_ended(error: &LearnerError) {
     let reason = match error {
         LearnerError::Group { source: CollectiveError::Late { .. }, .. } => "timeout",
@@ -252,7 +265,7 @@ pub fn checkpoint_failed(error: &LearnerError) {
     metric::CHECKPOINT_FAILURES.with([reason]).increment(1);
 }
 
-/// Shows a finished checkpoint; whether it counts is decided by the commit.
+/// Exports a finished checkpoint; whether it counts is decided by the commit.
 pub fn checkpointed(took: Duration, bytes: u64) {
     metric::CHECKPOINT_DURATION_SECONDS.with(["write"]).record(took.as_secs_f64());
     metric::CHECKPOINT_SIZE_BYTES.with([]).set(bytes as f64);
@@ -265,7 +278,8 @@ mod tests {
     #[test]
     fn times_of_a_phase_add_up() {
         let mut timer = Timer::default();
-        [2, 3].into_iter().for_each(|seconds| timer.add_time("reduce", Duration::from_secs(seconds)));
+        timer.add_time("reduce", Duration::from_secs(2));
+        timer.add_time("reduce", Duration::from_secs(3));
         assert_eq!((timer.phase("reduce"), timer.metrics()["reduce_seconds"], timer.phase("other")), (5.0, 5.0, 0.0));
     }
 }

@@ -1,23 +1,24 @@
 //! Compares workers' log-probs with the learner's. They must be bit-identical if both use Quorum's own kernels with the
-//! same instruction set. Otherwise they differ by rounding, which is checked against a bound. Pure.
+//! same instruction set. Otherwise they differ by rounding, which is checked against a bound.
 
-use crate::batch::{Batch, SampledBy, TrainPack};
+use crate::batch::{Batch, Item, SampledBy, TrainPack};
+pub use crate::deprecated::mismatch::*;
 use std::collections::BTreeMap;
 
 /// Returns the worker of each group, by prompt index. `own` is the learner's instruction set if it computes on `cpu`,
 /// else empty. A replayed step is checked against its committed digest instead, so its log-probs need not match
 /// exactly.
 pub fn sampled_by(batch: &Batch, own: &str) -> Vec<SampledBy> {
-    let of = |item: &crate::batch::Item| SampledBy {
+    let describe_worker = |item: &Item| SampledBy {
         worker: item.worker.clone(),
         instruction_set: item.instruction_set.clone(),
         // A worker with several engines names each.
         exact: !own.is_empty() && !batch.is_replay() && item.instruction_set.split(", ").all(|set| set == own),
     };
-    batch.items.iter().map(of).collect()
+    batch.items.iter().map(describe_worker).collect()
 }
 
-/// A group that differs.
+/// A group whose log-probs differ between its worker and the learner.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Differing {
     pub slot: usize,
@@ -67,38 +68,42 @@ pub fn larger(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     a.into_iter().chain(b).reduce(f64::max)
 }
 
-/// Our log-prob − the worker's, of each token of a pack, nats.
+/// Our log-prob minus the worker's, in nats, for each token of a pack.
 fn differences<'a>(pack: &'a TrainPack, ours: &'a [Vec<f32>]) -> impl Iterator<Item = f64> + 'a {
-    let pairs = pack.sequences.iter().zip(ours).flat_map(|(s, ours)| s.sampler.iter().zip(ours));
-    pairs.map(|(theirs, ours)| f64::from(*ours) - f64::from(*theirs))
+    pack.sequences.iter().zip(ours).flat_map(|(sequence, ours)| {
+        ours.iter().zip(&sequence.sampler).map(|(ours, theirs)| f64::from(*ours) - f64::from(*theirs))
+    })
 }
 
-/// Bounds of the buckets of a [`Spread`] are powers of two, from 2^LEAST nats on; the last bucket has none.
-const LEAST: i32 = -24;
+/// Bucket `i` of a [`Spread`] counts differences of up to 2^(MIN_EXPONENT + i) nats. The last bucket has no bound.
+const MIN_EXPONENT: i32 = -24;
 pub const BUCKETS: usize = 32;
 
-/// How the differences of many tokens are distributed. Adds up over packs and ranks.
+/// The distribution of the log-prob differences d of many tokens. It can be merged across packs and ranks.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Spread {
     /// Σ |d|, nats.
     pub sum: f64,
     /// Σ (e^d − 1 − d): the estimator k3 of KL(sampler ‖ learner), nats.
     pub kl: f64,
-    /// Tokens by |d|.
+    /// A histogram of |d|.
     pub counts: [u64; BUCKETS],
 }
 
 impl Spread {
-    pub fn of_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> Self {
-        Self::of(differences(pack, ours))
+    /// Compares our log-probs of a pack with the worker's.
+    pub fn from_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> Self {
+        Self::from_differences(differences(pack, ours))
     }
 
-    fn of(differences: impl Iterator<Item = f64>) -> Self {
+    fn from_differences(differences: impl Iterator<Item = f64>) -> Self {
         let mut spread = Self::default();
         for d in differences {
             spread.sum += d.abs();
             spread.kl += d.exp_m1() - d;
-            spread.counts[((d.abs().log2().ceil() - f64::from(LEAST)) as usize).min(BUCKETS - 1)] += 1;
+            // The cast saturates, which puts the smallest differences into bucket 0.
+            let bucket = (d.abs().log2().ceil() - f64::from(MIN_EXPONENT)) as usize;
+            spread.counts[bucket.min(BUCKETS - 1)] += 1;
         }
         spread
     }
@@ -106,23 +111,28 @@ impl Spread {
     pub fn merge(&mut self, other: &Self) {
         self.sum += other.sum;
         self.kl += other.kl;
-        self.counts.iter_mut().zip(other.counts).for_each(|(own, more)| *own += more);
+        for (count, other_count) in self.counts.iter_mut().zip(other.counts) {
+            *count += other_count;
+        }
     }
 
-    /// What 99 % of the tokens differ by at most, rounded up to a power of two, or to the `largest` difference.
+    /// The 99th percentile of |d|, rounded up to a power of two but not beyond the `largest` difference.
     pub fn p99(&self, largest: f64) -> f64 {
-        let all = self.counts.iter().sum::<u64>();
-        let mut below = 0;
-        let bucket = self.counts[..BUCKETS - 1].iter().position(|count| {
-            below += count;
-            100 * below >= 99 * all
-        });
-        bucket.map_or(largest, |bucket| largest.min(2f64.powi(LEAST + bucket as i32)))
+        let total: u64 = self.counts.iter().sum();
+        let mut cumulative = 0;
+        for (bucket, count) in self.counts[..BUCKETS - 1].iter().enumerate() {
+            cumulative += count;
+            if 100 * cumulative >= 99 * total {
+                let upper_bound = 2f64.powi(MIN_EXPONENT + bucket as i32);
+                return largest.min(upper_bound);
+            }
+        }
+        largest
     }
 }
 
-/// The largest difference of a token; infinite where one is not a number, none where there are no tokens.
-pub fn of_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> Option<f64> {
+/// The largest log-prob difference among a pack's tokens. NaN counts as infinite. `None` if there are no tokens.
+pub fn largest_difference(pack: &TrainPack, ours: &[Vec<f32>]) -> Option<f64> {
     differences(pack, ours).map(|nats| if nats.is_nan() { f64::INFINITY } else { nats.abs() }).reduce(f64::max)
 }
 
@@ -148,13 +158,13 @@ mod tests {
 
     #[test]
     fn one_token_in_a_hundred_does_not_move_the_percentile() {
-        let mut spread = Spread::of([0.1; 99].into_iter().chain([-3.0]));
+        let mut spread = Spread::from_differences([0.1; 99].into_iter().chain([-3.0]));
         assert_eq!((spread.p99(3.0), spread.p99(0.11)), (0.125, 0.11));
         // 99 × 0.00517092 + 2.04978707.
         assert!((spread.sum - 12.9).abs() < 1e-9 && (spread.kl - 2.561708).abs() < 1e-6, "{spread:?}");
-        spread.merge(&Spread::of([-184.0].into_iter()));
+        spread.merge(&Spread::from_differences([-184.0].into_iter()));
         assert_eq!(spread.p99(184.0), 4.0);
-        assert_eq!([0.0, 184.0].map(|d| Spread::of([d].into_iter()).p99(d)), [0.0, 184.0]);
+        assert_eq!([0.0, 184.0].map(|d| Spread::from_differences([d].into_iter()).p99(d)), [0.0, 184.0]);
     }
 
     #[test]

@@ -1,23 +1,32 @@
-//! Log-probs under other weights than those that learn: the reference policy (the start weights, or a teacher's), and
-//! π_old at the start of a step.
+//! Computes log-probs that need no gradient: those of the reference policy (the start weights or a teacher's), and
+//! those of π_old at the start of a step.
 
 use crate::batch::{Packs, TrainPack};
+pub use crate::deprecated::reference::*;
 use crate::objective::LogProbs;
-use quorum_engine::{Engine, EngineError, Pack, PackScores, PolicyDist};
+use quorum_engine::{Engine, EngineError, Pack, PolicyDist};
 
-/// Whose prompts are scored.
+/// Which model scores a pack. The two may see different prompts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
-    /// What the responses were drawn from.
+    /// The policy, which sees the prompt that the responses were sampled from.
     Policy,
+    /// The reference policy, which sees [`TrainPack::reference`].
     Reference,
 }
 
 /// Converts packs to the engine's borrowed form.
 pub fn packs<'a>(packs: &'a [TrainPack], reader: Reader) -> Vec<Pack<'a>> {
-    let prompt = |p: &'a TrainPack| if reader == Reader::Policy { &*p.prompt } else { &*p.reference };
-    let tokens_of = |p: &'a TrainPack| p.sequences.iter().map(|s| s.tokens.as_slice()).collect();
-    packs.iter().map(|p| Pack { prompt: prompt(p), completions: tokens_of(p) }).collect()
+    let mut borrowed = Vec::with_capacity(packs.len());
+    for pack in packs {
+        let prompt = match reader {
+            Reader::Policy => &pack.prompt,
+            Reader::Reference => &pack.reference,
+        };
+        let completions = pack.sequences.iter().map(|sequence| sequence.tokens.as_slice()).collect();
+        borrowed.push(Pack { prompt, completions });
+    }
+    borrowed
 }
 
 /// Moves a teacher's weights towards the policy's.
@@ -30,7 +39,7 @@ pub fn follow(teacher: &mut [f32], policy: &[f32], rate: f32) {
 /// Scores all packs under `weights`.
 ///
 /// # Errors
-/// As the engine's.
+/// The engine fails.
 pub fn logprobs(
     engine: &Engine,
     weights: &[f32],
@@ -39,15 +48,15 @@ pub fn logprobs(
     policy: &PolicyDist,
 ) -> Result<LogProbs, EngineError> {
     let scores = engine.score(weights, &packs(train, reader), policy)?;
-    Ok(scores.into_iter().map(|s: PackScores| s.logprobs).collect())
+    Ok(scores.into_iter().map(|pack| pack.logprobs).collect())
 }
 
-/// Scores all packs of a step. Those of a gradient batch whose numbers are not finite stay empty: it is left out, and
-/// the step goes on.
+/// Scores all packs of a step. If the values of a gradient batch are not finite, its packs stay empty, so that the step
+/// can skip it and go on.
 ///
 /// # Errors
-/// As the engine's.
-pub fn of_step(
+/// The engine fails.
+pub fn score_step(
     engine: &Engine,
     weights: &[f32],
     step: &Packs,
@@ -58,10 +67,16 @@ pub fn of_step(
         Err(EngineError::NotFinite(_)) => {}
         scores => return scores,
     }
+
+    // Score each gradient batch by itself, to find those that are affected.
     let mut all = vec![Vec::new(); step.packs.len()];
-    for own in step.parts.iter().map(|part| part.own.clone()) {
-        match logprobs(engine, weights, step.packs.get(own.clone()).unwrap_or_default(), reader, policy) {
-            Ok(scores) => all.iter_mut().skip(own.start).zip(scores).for_each(|(entry, score)| *entry = score),
+    for part in &step.parts {
+        match logprobs(engine, weights, step.in_part(part), reader, policy) {
+            Ok(scores) => {
+                for (index, pack_logprobs) in part.own.clone().zip(scores) {
+                    all[index] = pack_logprobs;
+                }
+            }
             Err(EngineError::NotFinite(_)) => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! The rates of learning and of a teacher as pure functions of the step.
+//! The learning rate and the teacher's update rate, as pure functions of the step.
 
 use quorum_core::config::{OptimSection, Schedule, TeacherSection};
 
@@ -6,15 +6,15 @@ use quorum_core::config::{OptimSection, Schedule, TeacherSection};
 pub fn learning_rate(optim: &OptimSection, steps: u64, step: u64) -> f32 {
     let warmup = optim.warmup_steps;
     let factor = if step < warmup {
-        // The first step already moves, the last of the warm-up has the full rate.
+        // The first step has a rate above 0, and the warm-up's last step has the full rate.
         (step + 1) as f64 / warmup as f64
     } else {
         let length = steps.saturating_sub(warmup).max(1) as f64;
-        let done = ((step - warmup) as f64 / length).min(1.0);
+        let progress = ((step - warmup) as f64 / length).min(1.0);
         match optim.schedule {
             Schedule::Constant => 1.0,
-            Schedule::Linear => 1.0 - done,
-            Schedule::Cosine => half_cosine(done),
+            Schedule::Linear => 1.0 - progress,
+            Schedule::Cosine => half_cosine(progress),
         }
     };
     (f64::from(optim.learning_rate) * factor) as f32
@@ -23,13 +23,15 @@ pub fn learning_rate(optim: &OptimSection, steps: u64, step: u64) -> f32 {
 /// Share of the way that a teacher moves towards the policy after `step` (counted from 0) of `steps` (Co-rewarding II,
 /// 2508.00410).
 pub fn teacher_rate(teacher: &TeacherSection, steps: u64, step: u64) -> f32 {
-    let last = if teacher.final_rate == 0.0 { teacher.rate } else { teacher.final_rate };
-    (f64::from(last) + f64::from(teacher.rate - last) * half_cosine(step as f64 / steps.max(1) as f64)) as f32
+    let final_rate = if teacher.final_rate == 0.0 { teacher.rate } else { teacher.final_rate };
+    let progress = step as f64 / steps.max(1) as f64;
+    let excess = f64::from(teacher.rate - final_rate) * half_cosine(progress);
+    (f64::from(final_rate) + excess) as f32
 }
 
-/// From 1 to 0 as `done` goes from 0 to 1.
-fn half_cosine(done: f64) -> f64 {
-    0.5 * (1.0 + (std::f64::consts::PI * done).cos())
+/// From 1 to 0 as `progress` goes from 0 to 1.
+fn half_cosine(progress: f64) -> f64 {
+    0.5 * (1.0 + (std::f64::consts::PI * progress).cos())
 }
 
 #[cfg(test)]
