@@ -3,48 +3,67 @@
 use super::failure::Action::{Refuse, Skip, Stop};
 use super::*;
 
-/// A provider's status and body, then the retries, the action and words of the remedy.
-type Behaviour = (&'static str, u16, &'static str, u32, Action, &'static str);
+/// What a provider sends, and how the client must react.
+struct Behaviour {
+    provider: &'static str,
+    status: u16,
+    body: &'static str,
+    retries: u32,
+    action: Action,
+    /// Words that the remedy must contain.
+    remedy: &'static str,
+}
+
+const fn case(
+    provider: &'static str,
+    status: u16,
+    body: &'static str,
+    retries: u32,
+    action: Action,
+    remedy: &'static str,
+) -> Behaviour {
+    Behaviour { provider, status, body, retries, action, remedy }
+}
 
 #[rustfmt::skip]
 const FAILURES: &[Behaviour] = &[
-    ("OpenAI", 401, r#"{"error":{"message":"Incorrect API key provided","code":"invalid_api_key"}}"#, 0, Stop, "in KEY"),
-    ("OpenAI", 429, r#"{"error":{"message":"You exceeded your current quota","type":"insufficient_quota"}}"#, 0, Stop, "add credit"),
-    ("OpenAI", 429, r#"{"error":{"message":"Rate limit reached; see billing","code":"rate_limit_exceeded"}}"#, 6, Stop, "slower"),
-    ("OpenAI", 404, r#"{"error":{"message":"The model does not exist","code":"model_not_found"}}"#, 0, Stop, "model's name"),
-    ("OpenAI", 400, r#"{"error":{"message":"image_url is only supported by certain models."}}"#, 0, Stop, "takes images"),
-    ("OpenAI", 400, r#"{"error":{"message":"You uploaded an unsupported image.","code":"image_parse_error"}}"#, 0, Skip, ""),
-    ("OpenAI", 400, r#"{"error":{"message":"Not allowed.","code":"content_policy_violation"}}"#, 0, Refuse, ""),
-    ("OpenAI", 200, r#"{"choices":[{"finish_reason":"length","message":{"content":""}}]}"#, 0, Skip, "max_tokens"),
-    ("OpenAI", 503, r#"{"error":{"message":"The engine is currently overloaded"}}"#, 6, Skip, "works again"),
-    ("Azure", 400, r#"{"error":{"code":"content_filter","innererror":{"code":"ResponsibleAIPolicyViolation"}}}"#, 0, Refuse, ""),
-    ("Azure", 404, r#"{"error":{"code":"DeploymentNotFound","message":"No such deployment."}}"#, 0, Stop, "model's name"),
-    ("Gemini", 400, r#"[{"error":{"code":400,"message":"API key not valid.","status":"INVALID_ARGUMENT"}}]"#, 0, Stop, "in KEY"),
-    ("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerMinute"]}}]"#, 6, Stop, "slower"),
-    ("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerDay"]}}]"#, 0, Stop, "quota"),
-    ("Gemini", 200, r#"{"choices":[{"finish_reason":"stop","message":{"role":"assistant"}}]}"#, 2, Skip, ""),
-    ("Anthropic", 400, r#"{"error":{"type":"invalid_request_error","message":"Your credit balance is too low"}}"#, 0, Stop, "add credit"),
-    ("Anthropic", 413, r#"{"error":{"type":"request_too_large","message":"Request too large"}}"#, 0, Skip, ""),
-    ("Anthropic", 529, r#"{"error":{"type":"overloaded_error","message":"Overloaded"}}"#, 6, Skip, "works again"),
-    ("OpenRouter", 402, r#"{"error":{"code":402,"message":"This request requires more credits, or fewer max_tokens."}}"#, 0, Stop, "add credit"),
-    ("OpenRouter", 403, r#"{"error":{"code":403,"message":"No.","metadata":{"reasons":["violence"],"flagged_input":"x"}}}"#, 0, Refuse, ""),
-    ("OpenRouter", 403, r#"{"error":{"code":403,"message":"Key limit exceeded"}}"#, 0, Stop, "quota"),
-    ("OpenRouter", 404, r#"{"error":{"code":404,"message":"No endpoints found that support image input"}}"#, 0, Stop, "takes images"),
-    ("OpenRouter", 200, r#"{"error":{"code":429,"message":"Provider returned error"}}"#, 6, Stop, "slower"),
-    ("OpenRouter", 200, r#"{"choices":[{"error":{"code":502,"message":"Gone"},"message":{"content":"app"}}]}"#, 6, Skip, ""),
-    ("OpenRouter", 200, r#"{"choices":[{"finish_reason":"error","message":{"content":"app"}}]}"#, 2, Skip, ""),
-    ("OpenRouter", 200, "\n \n", 2, Skip, ""),
-    ("Mistral", 400, r#"{"object":"error","message":"Invalid model: x","type":"invalid_model"}"#, 0, Stop, "model's name"),
-    ("Mistral", 422, r#"{"detail":[{"msg":"Too long","input":"What is the credit balance?"}]}"#, 0, Skip, ""),
-    ("Ollama", 500, r#"{"error":{"message":"model runner has unexpectedly stopped"}}"#, 3, Skip, ""),
-    ("Ollama", 404, "404 page not found", 0, Stop, "add /v1"),
-    ("Ollama", 200, r#"{"choices":[{"finish_reason":"stop","message":{"content":"<think>Hm.</think>"}}]}"#, 2, Skip, ""),
-    ("vLLM", 400, r#"{"object":"error","message":"x is not a multimodal model"}"#, 0, Stop, "takes images"),
-    ("llama-server", 500, r#"{"error":{"code":500,"message":"image input is not supported - hint: provide the mmproj"}}"#, 0, Stop, "--mmproj"),
-    ("llama-server", 503, r#"{"error":{"code":503,"message":"Loading model"}}"#, 6, Skip, ""),
-    ("LM Studio", 200, r#"{"error":"Unexpected endpoint or method."}"#, 0, Stop, "add /v1"),
-    ("a web page", 200, "<!doctype html>", 1, Skip, "add /v1"),
-    ("a redirect", 307, "", 0, Stop, "URL"),
+    case("OpenAI", 401, r#"{"error":{"message":"Incorrect API key provided","code":"invalid_api_key"}}"#, 0, Stop, "in KEY"),
+    case("OpenAI", 429, r#"{"error":{"message":"You exceeded your current quota","type":"insufficient_quota"}}"#, 0, Stop, "add credit"),
+    case("OpenAI", 429, r#"{"error":{"message":"Rate limit reached; see billing","code":"rate_limit_exceeded"}}"#, 6, Stop, "slower"),
+    case("OpenAI", 404, r#"{"error":{"message":"The model does not exist","code":"model_not_found"}}"#, 0, Stop, "model's name"),
+    case("OpenAI", 400, r#"{"error":{"message":"image_url is only supported by certain models."}}"#, 0, Stop, "takes images"),
+    case("OpenAI", 400, r#"{"error":{"message":"You uploaded an unsupported image.","code":"image_parse_error"}}"#, 0, Skip, ""),
+    case("OpenAI", 400, r#"{"error":{"message":"Not allowed.","code":"content_policy_violation"}}"#, 0, Refuse, ""),
+    case("OpenAI", 200, r#"{"choices":[{"finish_reason":"length","message":{"content":""}}]}"#, 0, Skip, "max_tokens"),
+    case("OpenAI", 503, r#"{"error":{"message":"The engine is currently overloaded"}}"#, 6, Skip, "works again"),
+    case("Azure", 400, r#"{"error":{"code":"content_filter","innererror":{"code":"ResponsibleAIPolicyViolation"}}}"#, 0, Refuse, ""),
+    case("Azure", 404, r#"{"error":{"code":"DeploymentNotFound","message":"No such deployment."}}"#, 0, Stop, "model's name"),
+    case("Gemini", 400, r#"[{"error":{"code":400,"message":"API key not valid.","status":"INVALID_ARGUMENT"}}]"#, 0, Stop, "in KEY"),
+    case("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerMinute"]}}]"#, 6, Stop, "slower"),
+    case("Gemini", 429, r#"[{"error":{"code":429,"message":"You exceeded your current quota","details":["RequestsPerDay"]}}]"#, 0, Stop, "quota"),
+    case("Gemini", 200, r#"{"choices":[{"finish_reason":"stop","message":{"role":"assistant"}}]}"#, 2, Skip, ""),
+    case("Anthropic", 400, r#"{"error":{"type":"invalid_request_error","message":"Your credit balance is too low"}}"#, 0, Stop, "add credit"),
+    case("Anthropic", 413, r#"{"error":{"type":"request_too_large","message":"Request too large"}}"#, 0, Skip, ""),
+    case("Anthropic", 529, r#"{"error":{"type":"overloaded_error","message":"Overloaded"}}"#, 6, Skip, "works again"),
+    case("OpenRouter", 402, r#"{"error":{"code":402,"message":"This request requires more credits, or fewer max_tokens."}}"#, 0, Stop, "add credit"),
+    case("OpenRouter", 403, r#"{"error":{"code":403,"message":"No.","metadata":{"reasons":["violence"],"flagged_input":"x"}}}"#, 0, Refuse, ""),
+    case("OpenRouter", 403, r#"{"error":{"code":403,"message":"Key limit exceeded"}}"#, 0, Stop, "quota"),
+    case("OpenRouter", 404, r#"{"error":{"code":404,"message":"No endpoints found that support image input"}}"#, 0, Stop, "takes images"),
+    case("OpenRouter", 200, r#"{"error":{"code":429,"message":"Provider returned error"}}"#, 6, Stop, "slower"),
+    case("OpenRouter", 200, r#"{"choices":[{"error":{"code":502,"message":"Gone"},"message":{"content":"app"}}]}"#, 6, Skip, ""),
+    case("OpenRouter", 200, r#"{"choices":[{"finish_reason":"error","message":{"content":"app"}}]}"#, 2, Skip, ""),
+    case("OpenRouter", 200, "\n \n", 2, Skip, ""),
+    case("Mistral", 400, r#"{"object":"error","message":"Invalid model: x","type":"invalid_model"}"#, 0, Stop, "model's name"),
+    case("Mistral", 422, r#"{"detail":[{"msg":"Too long","input":"What is the credit balance?"}]}"#, 0, Skip, ""),
+    case("Ollama", 500, r#"{"error":{"message":"model runner has unexpectedly stopped"}}"#, 3, Skip, ""),
+    case("Ollama", 404, "404 page not found", 0, Stop, "add /v1"),
+    case("Ollama", 200, r#"{"choices":[{"finish_reason":"stop","message":{"content":"<think>Hm.</think>"}}]}"#, 2, Skip, ""),
+    case("vLLM", 400, r#"{"object":"error","message":"x is not a multimodal model"}"#, 0, Stop, "takes images"),
+    case("llama-server", 500, r#"{"error":{"code":500,"message":"image input is not supported - hint: provide the mmproj"}}"#, 0, Stop, "--mmproj"),
+    case("llama-server", 503, r#"{"error":{"code":503,"message":"Loading model"}}"#, 6, Skip, ""),
+    case("LM Studio", 200, r#"{"error":"Unexpected endpoint or method."}"#, 0, Stop, "add /v1"),
+    case("a web page", 200, "<!doctype html>", 1, Skip, "add /v1"),
+    case("a redirect", 307, "", 0, Stop, "URL"),
 ];
 
 fn read(status: u16, body: &str) -> Result<Completion, Failure> {
@@ -69,7 +88,7 @@ fn chat(url: &str) -> Chat {
 #[test]
 fn each_failure_is_retried_skipped_or_stops_with_its_remedy() {
     let chat = chat("https://example.com");
-    for &(provider, status, body, retries, action, remedy) in FAILURES {
+    for &Behaviour { provider, status, body, retries, action, remedy } in FAILURES {
         let failure = read(status, body).unwrap_err();
         assert_eq!((failure.retries(), failure.action()), (retries, action), "{provider}: {body}");
         assert!(chat.remedy(&failure).contains(remedy), "{provider}: {body}: {}", chat.remedy(&failure));

@@ -42,7 +42,7 @@ pub(super) struct Token {
 
 impl Hub {
     /// `variable` looks up an environment variable.
-    pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let environment = Environment(&variable);
         let home = environment.hf_home();
         let endpoint = environment.first(&["HF_ENDPOINT"]).unwrap_or_else(|| "https://huggingface.co".into());

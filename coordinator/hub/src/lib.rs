@@ -122,7 +122,7 @@ pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
 
 #[cfg(feature = "hub")]
 fn directory(name: &Name, part: Part) -> Result<PathBuf, String> {
-    environment::Hub::of_environment(|name| std::env::var(name).ok()).snapshot(name, part)
+    environment::Hub::from_environment(|name| std::env::var(name).ok()).snapshot(name, part)
 }
 
 #[cfg(not(feature = "hub"))]

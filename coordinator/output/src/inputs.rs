@@ -32,7 +32,7 @@ pub struct Inputs {
 
 impl Inputs {
     /// The model, data and labels of a configuration.
-    pub fn of(config: &RunConfig) -> Self {
+    pub fn from_config(config: &RunConfig) -> Self {
         Self::default().config(config)
     }
 

@@ -19,7 +19,7 @@ fn no_name_of_an_input_is_an_output() {
     let mut config = quorum_core::RunConfig::default();
     [config.model.path, config.data.test, config.data.train_labels] =
         ["model", "set#test", "labels"].map(|name| at(name).display().to_string());
-    let inputs = Inputs::of(&config).run(&at("run"));
+    let inputs = Inputs::from_config(&config).run(&at("run"));
     let indirect = ["soft", "hard", "photo", "none/../labels", "set/test-2.jsonl", "run/eval-7.jsonl", "run", "none/a"];
     for name in read.iter().chain(&indirect) {
         assert!(Output::new(&at(name), &inputs).is_err(), "{name}");

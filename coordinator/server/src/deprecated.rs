@@ -33,3 +33,22 @@ impl crate::weights::WeightStore {
         fn lacks_room(self: &Self, what: String) = Self::report_disk_full;
     }
 }
+
+impl crate::launcher::Devices {
+    quorum_core::renamed! {
+        fn of_worker(self: &Self, n: usize, i: usize) -> Vec<String> = Self::for_worker;
+        fn of_learner(self: &Self, ranks: u32) -> &[String] = Self::for_learner;
+    }
+}
+
+impl crate::trace::TraceOptions {
+    quorum_core::renamed! {
+        fn of(file: bool, otlp: Option<&str>) -> anyhow::Result<Self> = Self::new;
+    }
+}
+
+impl crate::weights::fanout::Item {
+    quorum_core::renamed! {
+        fn of(frozen: bool, version: u64) -> Self = Self::new;
+    }
+}

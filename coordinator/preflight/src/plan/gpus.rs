@@ -54,10 +54,10 @@ pub struct Placement {
 impl Placement {
     /// Assigns `devices` to workers and ranks as the launcher does.
     pub fn new(devices: &Devices, workers: u64, ranks: u32, capacity: Option<u64>) -> Self {
-        let of = |i| devices.of_worker(workers as usize, i);
+        let of = |i| devices.for_worker(workers as usize, i);
         Self {
             workers: (0..workers as usize).map(of).collect(),
-            learner: devices.of_learner(ranks).to_vec(),
+            learner: devices.for_learner(ranks).to_vec(),
             room: capacity,
         }
     }
@@ -111,13 +111,13 @@ pub struct GpuPlan {
 
 impl GpuPlan {
     /// Plans GPU memory for a placement. `None` if no process uses a GPU.
-    pub fn of(s: &Shapes, d: &Demand, placement: &Placement) -> Option<Self> {
+    pub fn estimate(s: &Shapes, d: &Demand, placement: &Placement) -> Option<Self> {
         let joined = |devices: &[String]| devices.first().map_or(1, |d| d.split('+').count() as u64);
         let worker = placement.workers.first().map_or(&[][..], |w| w);
         let learner = &placement.learner[..];
         let mut plan = Self {
-            worker: if on_gpu(worker) { of_worker(s, d, joined(worker)) } else { OnGpu::default() },
-            learner: if on_gpu(learner) { of_learner(s, d, joined(learner)) } else { OnGpu::default() },
+            worker: if on_gpu(worker) { estimate_worker(s, d, joined(worker)) } else { OnGpu::default() },
+            learner: if on_gpu(learner) { estimate_learner(s, d, joined(learner)) } else { OnGpu::default() },
             gpus: Vec::new(),
             room: placement.room,
             remedy: None,
@@ -227,7 +227,7 @@ pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool)
     tower(&s.text, n, trained, d) + vision + logits + n * s.text.width * F32
 }
 
-fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
+fn estimate_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     if d.torch {
         return torch::on_device(s, d);
     }
@@ -243,7 +243,7 @@ fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     }
 }
 
-fn of_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
+fn estimate_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     let b = &s.text;
     let token = 2 * b.count * b.kv_heads.div_ceil(joined.max(1)) * b.head_dim * d.panel_bytes;
     let capacity = |tokens: u64| KV_BLOCK_TOKENS * tokens.div_ceil(KV_BLOCK_TOKENS).next_power_of_two();

@@ -124,7 +124,7 @@ pub struct Processes {
 
 impl Processes {
     /// Estimates the footprints with the memory model.
-    pub fn of(shapes: &Shapes, demand: &Demand) -> Self {
+    pub fn estimate(shapes: &Shapes, demand: &Demand) -> Self {
         Self {
             coordinator: coordinator(shapes, demand),
             worker: worker(shapes, demand),

@@ -1,8 +1,8 @@
 //! Finds every error that would stop a run from starting. Checks are independent, so one error does not hide another.
 
-use super::{Found, Model, Plan, Setting};
+use super::{LoadedInputs, Model, Plan, Setting};
 use crate::prepare::fit::{fit_positions, lacking, unevaluated};
-use crate::prepare::unusual::of_data;
+use crate::prepare::unusual::describe_data;
 use crate::prepare::{self, RunRequest};
 use quorum_cluster::certificate::Revoked;
 use quorum_cluster::token::Token;
@@ -18,7 +18,7 @@ use std::path::Path;
 const SAMPLED: u64 = 4 << 30;
 
 /// Checks configuration, files and addresses, and fills `plan.mistakes` and `plan.notes`.
-pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> Found {
+pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> LoadedInputs {
     let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
     plan.notes.extend(recipe.map(config::preset_message));
@@ -35,7 +35,7 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     let misplaced = recipe.and_then(|preset| prepare::unusual::misplaced(preset, &config));
     let bundled = recipe.is_some() && misplaced.is_none();
     plan.notes.extend(misplaced);
-    let mut found = Found { config, model: None, processor: None, train: None, test: None, bundled };
+    let mut found = LoadedInputs { config, model: None, processor: None, train: None, test: None, bundled };
     match absent {
         Some(line) => plan.mistakes.push(line),
         None => plan.notes.extend(unevaluated(&found.config)),
@@ -70,7 +70,7 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
 }
 
 /// `of_hub` is true if a run would download the weights.
-fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
+fn model(found: &mut LoadedInputs, of_hub: bool, plan: &mut Plan) {
     let dir = Path::new(&found.config.model.path);
     let checkpoint = match Checkpoint::open(dir).and_then(|checkpoint| checkpoint.configured(&found.config)) {
         Ok(checkpoint) => checkpoint,
@@ -136,7 +136,7 @@ fn declares_bf16(config: &[u8]) -> bool {
     ["torch_dtype", "dtype"].iter().any(|key| json.get(key).and_then(serde_json::Value::as_str) == Some("bfloat16"))
 }
 
-fn data(found: &mut Found, plan: &mut Plan) {
+fn data(found: &mut LoadedInputs, plan: &mut Plan) {
     match prepare::training_data(&found.config) {
         Ok(train) => found.train = Some(train.into_input_rows()),
         Err(e) => plan.mistakes.push(e.to_string()),
@@ -147,8 +147,8 @@ fn data(found: &mut Found, plan: &mut Plan) {
             Err(e) => plan.mistakes.push(e.to_string()),
         }
     }
-    plan.notes.extend(of_data(found.train.as_ref(), found.test.as_ref()));
-    plan.notes.extend(prepare::unusual::of_choices(&found.config.data));
+    plan.notes.extend(describe_data(found.train.as_ref(), found.test.as_ref()));
+    plan.notes.extend(prepare::unusual::describe_choices(&found.config.data));
 }
 
 /// Checks addresses, secrets, executables and the run directory.

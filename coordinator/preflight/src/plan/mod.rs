@@ -63,7 +63,7 @@ pub struct Setting<'a> {
 }
 
 /// The parts of a run's model and data that could be loaded.
-pub(crate) struct Found {
+pub(crate) struct LoadedInputs {
     pub config: RunConfig,
     pub model: Option<Model>,
     pub processor: Option<Processor>,
@@ -77,7 +77,7 @@ pub(crate) struct Found {
 pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     let mut plan = Plan::default();
     let mut found = mistakes::find(request, setting, &mut plan);
-    let Found { config, processor, train, .. } = &found;
+    let LoadedInputs { config, processor, train, .. } = &found;
     if let (Some(processor), Some(train)) = (processor, train) {
         plan.prompts = Some(prompts::measure(config, processor, train, setting.sample));
     }
@@ -90,7 +90,7 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
         plan.notes.extend(fit_tiles(&mut config, processor, train));
     }
     found.config = config;
-    let Found { config, model, test, processor, train, bundled } = &found;
+    let LoadedInputs { config, model, test, processor, train, bundled } = &found;
     if let (false, Some(model), Some(processor), Some(train)) = (bundled, model, processor, train) {
         let known = Known { parameters: model.shapes.elements, processor, train, test: test.as_ref() };
         plan.notes.extend(unusual(config, &known));
@@ -120,7 +120,7 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     plan
 }
 
-fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
+fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Setting) {
     let shapes = &model.shapes;
     let train = &found.config.train;
     let training = match training(train, &model.config, &model.layout, model.stored_bf16) {
@@ -155,7 +155,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         ..training.apply(&demand(plan, found, machine.cores, setting.workers))
     };
     let placement = if served { Placement { workers: Vec::new(), ..placement } } else { placement };
-    plan.gpus = GpuPlan::of(shapes, &demand, &placement);
+    plan.gpus = GpuPlan::estimate(shapes, &demand, &placement);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
         gpus.remedy = remedies::on_gpus(model, train, &demand, &placement);
     }
@@ -193,7 +193,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
 }
 
 fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u64, machine: Machine) -> MemoryPlan {
-    let processes = Processes::of(&model.shapes, demand);
+    let processes = Processes::estimate(&model.shapes, demand);
     let total = processes.total(demand.ranks, workers);
     let fits = total <= machine.available;
     MemoryPlan {
@@ -210,7 +210,7 @@ fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u6
 }
 
 /// Collects the settings and data sizes. [`training::Training::apply`] fills in the trainable sizes.
-fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
+fn demand(plan: &Plan, found: &LoadedInputs, cores: u64, workers: u64) -> Demand {
     let c = &found.config;
     let r = &c.rollout;
     let t = &c.teacher;

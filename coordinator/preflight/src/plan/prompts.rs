@@ -21,7 +21,7 @@ pub struct Spread {
 
 impl Spread {
     /// Computes nearest-rank quantiles. All are 0 if `values` is empty.
-    pub fn of(mut values: Vec<u64>) -> Self {
+    pub fn from_values(mut values: Vec<u64>) -> Self {
         values.sort_unstable();
         let at = |q: f64| {
             let rank = ((values.len() as f64 * q).ceil() as usize).max(1);
@@ -68,7 +68,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
     let n = data.len();
     let take = if sample == 0 { n } else { sample.min(n) };
     let indices: Vec<usize> = (0..take).map(|i| i * n / take.max(1)).collect();
-    let lengths = ruler.lengths(data, &indices, Followed::of_training(config));
+    let lengths = ruler.lengths(data, &indices, Followed::for_training(config));
     let mut first: Vec<String> = data.skipped_rows().iter().take(LISTED).map(ToString::to_string).collect();
     let mut skipped = data.skipped_count();
     let mut good: Vec<Length> = Vec::with_capacity(lengths.len());
@@ -87,7 +87,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
         }
     }
     first.truncate(LISTED);
-    let spread = |of: fn(&Length) -> usize| Spread::of(good.iter().map(|l| of(l) as u64).collect());
+    let spread = |of: fn(&Length) -> usize| Spread::from_values(good.iter().map(|l| of(l) as u64).collect());
     Prompts {
         records: n as u64,
         measured: indices.len() as u64,
@@ -107,9 +107,9 @@ mod tests {
 
     #[test]
     fn spreads_are_nearest_ranks() {
-        let s = Spread::of((1..=100).rev().collect());
+        let s = Spread::from_values((1..=100).rev().collect());
         assert_eq!(s, Spread { min: 1, median: 50, p95: 95, max: 100 });
-        assert_eq!(Spread::of(vec![7]), Spread { min: 7, median: 7, p95: 7, max: 7 });
-        assert_eq!(Spread::of(Vec::new()), Spread::default());
+        assert_eq!(Spread::from_values(vec![7]), Spread { min: 7, median: 7, p95: 7, max: 7 });
+        assert_eq!(Spread::from_values(Vec::new()), Spread::default());
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn remedies(
 ) -> Vec<Remedy> {
     let estimate = |change: String, train: &TrainSection, demand: &Demand, workers: u64| {
         let demand = trained(model, train, demand)?;
-        let total = Processes::of(&model.shapes, &demand).total(demand.ranks, workers);
+        let total = Processes::estimate(&model.shapes, &demand).total(demand.ranks, workers);
         Some(Remedy { change, total, fits: total <= available })
     };
     let mut out = Vec::new();
@@ -65,7 +65,7 @@ struct Setup {
 
 /// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
 pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Placement) -> Option<Remedy> {
-    let plan = |s: &Setup| GpuPlan::of(&model.shapes, &trained(model, &s.train, &s.demand)?, &s.placement);
+    let plan = |s: &Setup| GpuPlan::estimate(&model.shapes, &trained(model, &s.train, &s.demand)?, &s.placement);
     let mut setup = Setup::new(train, demand, placement);
     let mut found = plan(&setup)?;
     // After each improvement, start again from the cheapest change.

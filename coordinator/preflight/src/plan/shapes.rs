@@ -34,7 +34,7 @@ pub struct Blocks {
 
 impl Blocks {
     /// The attention layers of a tower are all alike.
-    fn of(layers: &[Layer]) -> Self {
+    fn from_layers(layers: &[Layer]) -> Self {
         let mixers = || layers.iter().map(|layer| &layer.attention);
         let memory = |a: &Attention| match &a.mixer {
             Mixer::Delta(d) => Some((a.out.n_in() * d.key_dim + d.conv.shape.iter().product::<usize>()) as u64),
@@ -125,11 +125,11 @@ pub struct Shapes {
 
 impl Shapes {
     /// Reads configuration and tensor table.
-    pub fn of(config: &ModelConfig, layout: &Layout) -> Self {
+    pub fn new(config: &ModelConfig, layout: &Layout) -> Self {
         let t = &config.text;
         let spec = config.spec();
         let vision = config.vision.as_ref().zip(spec.vision.as_ref()).map(|(v, tower)| Vision {
-            blocks: Blocks::of(&tower.encoder.layers),
+            blocks: Blocks::from_layers(&tower.encoder.layers),
             patch: v.patch_dim() as u64,
             patch_bytes: (v.patch_dim() / v.temporal_patch_size) as u64,
             merge: (v.spatial_merge_size * v.spatial_merge_size) as u64,
@@ -154,7 +154,7 @@ impl Shapes {
             elements: layout.total() as u64,
             parts,
             largest: layout.entries().iter().map(|e| e.range.len() as u64).max().unwrap_or(0),
-            text: Blocks::of(&spec.layers),
+            text: Blocks::from_layers(&spec.layers),
             vision,
             vocab: t.vocab_size as u64,
             max_positions: t.max_positions as u64,
@@ -185,7 +185,7 @@ pub struct Model {
 impl Model {
     pub fn new(config: ModelConfig, stored_bf16: bool) -> Self {
         let layout = Arc::new(Layout::of(&config));
-        let shapes = Shapes::of(&config, &layout);
+        let shapes = Shapes::new(&config, &layout);
         Self { config, layout, shapes, stored_bf16 }
     }
 }

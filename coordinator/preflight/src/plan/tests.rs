@@ -122,7 +122,7 @@ fn a_model_that_does_not_fit_comes_with_remedies_that_do() {
     let machine = Machine { ram: 64 << 30, available: 60 << 30, cores: 2 };
     let MemoryPlan { fits, remedies, total, .. } = memory_plan(&m, &train, &d, 2, machine);
     assert!(!fits && total > machine.ram, "7 B parameters train in full in {total} bytes?");
-    assert_eq!(total, Processes::of(&m.shapes, &d).total(1, 2));
+    assert_eq!(total, Processes::estimate(&m.shapes, &d).total(1, 2));
     for word in ["--workers 1", "lanes=1", "lora.rank", "freeze", "bf16", "checkpointing"] {
         let r = remedies.iter().find(|r| r.change.contains(word)).unwrap_or_else(|| panic!("{word}: {remedies:?}"));
         assert!(r.total < total, "{r:?}");
@@ -162,7 +162,7 @@ fn a_gpu_holds_what_computes_on_it() {
     let (train, d) = paper(&m);
     let s = &m.shapes;
     let elements = m.shapes.elements;
-    let plan = GpuPlan::of(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
+    let plan = GpuPlan::estimate(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
     // Weights in bf16, plus the largest tensor while loading.
     // Gradients in f32, plus the largest twice while accumulating.
     assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);
@@ -174,7 +174,7 @@ fn a_gpu_holds_what_computes_on_it() {
     assert!(plan.fits(), "{plan:#?}");
 
     let shared = placement_on("cuda:0,cuda:1", "cuda:0,cuda:1", 2);
-    let mut plan = GpuPlan::of(s, &d, &shared).unwrap();
+    let mut plan = GpuPlan::estimate(s, &d, &shared).unwrap();
     assert_eq!(plan.gpus[0].used, plan.learner.total() + plan.worker.total());
     assert_eq!(plan.gpus.iter().map(|g| g.fits).collect::<Vec<_>>(), [Some(false), Some(true)]);
     plan.remedy = remedies::on_gpus(&m, &train, &d, &shared);
@@ -186,9 +186,9 @@ fn a_gpu_holds_what_computes_on_it() {
     assert!(text.contains("cuda:0") && text.contains("does not fit (learner, worker 0)"), "{text}");
 
     // The model is split over two GPUs.
-    let joined = GpuPlan::of(s, &d, &placement_on("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
+    let joined = GpuPlan::estimate(s, &d, &placement_on("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
     assert!(joined.gpus.len() == 2 && joined.learner.gradients < 3 * elements + 8 * s.largest);
-    assert_eq!(GpuPlan::of(s, &d, &placement_on("cpu", "cpu", 2)), None);
+    assert_eq!(GpuPlan::estimate(s, &d, &placement_on("cpu", "cpu", 2)), None);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn the_papers_run_fits_eight_colocated_ranks_but_not_one() {
         let d = Demand { torch: true, colocate: true, ranks: ranks.into(), ..paper(&m).1 };
         let devices = Devices { workers: Vec::new(), learner: (0..ranks).map(|i| format!("cuda:{i}")).collect() };
         let placement = Placement::new(&devices, 1, ranks, Some(80 << 30));
-        (GpuPlan::of(&m.shapes, &d, &placement).unwrap(), learner(&m.shapes, &d).total())
+        (GpuPlan::estimate(&m.shapes, &d, &placement).unwrap(), learner(&m.shapes, &d).total())
     };
     let (plan, host) = planned(8);
     assert!(plan.fits() && plan.gpus.len() == 8 && !planned(1).0.fits());

@@ -55,7 +55,7 @@ impl Job<'_> {
     pub(super) fn time(&self, config: &RunConfig, prompts: &Prompts) -> Option<TimePlan> {
         let Self { model, train, test_questions, .. } = *self;
         let tower_learns = training(&config.train, &model.config, &model.layout, false).ok()?.vision_trained;
-        let asked = Asked::of(&model.shapes, prompts, config.model.int8 && !tower_learns);
+        let asked = Asked::new(&model.shapes, prompts, config.model.int8 && !tower_learns);
         let rows = [train.len() as u64, test_questions];
         let [short, long] = lengths(config).map(|length| asked.phases(config, rows, tower_learns, length));
         let mut phases =
@@ -101,7 +101,7 @@ impl Job<'_> {
             false => {
                 let prompts = prompts::measure(config, &processor.with_bounds(&config.data).ok()?, self.train, SAMPLE);
                 lengths(config)
-                    .map(|length| Asked::of(&model.shapes, &prompts, int8).labelling(config, [rows; 2], length))
+                    .map(|length| Asked::new(&model.shapes, &prompts, int8).labelling(config, [rows; 2], length))
             }
         };
         Some((model.shapes.elements, loads))

@@ -39,7 +39,7 @@ fn product(blocks: &Blocks, rows: u64) -> [u64; 3] {
 }
 
 impl<'a> Asked<'a> {
-    pub fn of(shapes: &'a Shapes, prompts: &Prompts, int8: bool) -> Self {
+    pub fn new(shapes: &'a Shapes, prompts: &Prompts, int8: bool) -> Self {
         Self { shapes, tokens: prompts.tokens.median, patches: prompts.patches.median, int8 }
     }
 

@@ -36,7 +36,7 @@ pub fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError>
     let (config, _) = fit_positions(config.clone(), processor.max_positions());
     let mut train = training_data(&config)?;
     let ruler = Ruler::new(&config, &processor);
-    train.edit_input_rows(|prompts| usable("data.train", &ruler, prompts, Followed::of_training(&config)))?;
+    train.edit_input_rows(|prompts| usable("data.train", &ruler, prompts, Followed::for_training(&config)))?;
     Ok(train)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn usable_datasets(
         Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(voter_questions(config)?), QUESTIONS),
         Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
             let (mut train, test) = datasets(config)?;
-            train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, Followed::of_training(config)))?;
+            train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, Followed::for_training(config)))?;
             (train, test, "data.test")
         }
     };

@@ -18,7 +18,7 @@ pub enum Followed {
 
 impl Followed {
     /// The response kind that the training objective uses.
-    pub fn of_training(config: &RunConfig) -> Self {
+    pub fn for_training(config: &RunConfig) -> Self {
         if config.objective.kind.samples() { Self::Sampled } else { Self::Given }
     }
 }

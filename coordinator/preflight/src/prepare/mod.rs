@@ -31,7 +31,7 @@ use crate::prepare::fit::{fit, fit_positions, unevaluated};
 use crate::prepare::lengths::Ruler;
 use crate::prepare::model::weights;
 use crate::prepare::stored_run::{RowKey, json_write};
-use crate::prepare::unusual::{Known, of_data, unusual};
+use crate::prepare::unusual::{Known, describe_data, unusual};
 use quorum_core::config::{self, DataSection, ReplaySection, RunConfig};
 use quorum_core::fusion::voter::endpoint;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
@@ -337,13 +337,13 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
     }
     let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
     fitted.extend(match sample_only {
-        None | Some(SampleOnly::Evaluation) => of_data(Some(&train), test.as_ref()),
-        Some(SampleOnly::Greedy | SampleOnly::Vote) => of_data(test.as_ref(), None),
+        None | Some(SampleOnly::Evaluation) => describe_data(Some(&train), test.as_ref()),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => describe_data(test.as_ref(), None),
         // These read a file that their command wrote, and it has printed the notes on the user's data.
         Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
     });
     if sample_only.is_none_or(|kind| config.eval.scores && !kind.votes()) {
-        fitted.extend(unusual::of_choices(&config.data));
+        fitted.extend(unusual::describe_choices(&config.data));
     }
     let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
     let parameters = checkpoint.layout.total() as u64;

@@ -27,7 +27,7 @@ impl Stored {
     }
 
     /// Refuses to mix the responses of a sample-only run with others.
-    fn of_other(&self, what: &str) -> PrepareError {
+    fn refuse_mixing(&self, what: &str) -> PrepareError {
         let dir = quorum_core::shell::path(&self.path);
         PrepareError::Unfit(format!(
             "{dir} holds unfinished work with {what}; repeat the original command to finish it, or remove that \
@@ -126,7 +126,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     }
     let keys = differing(&then, &now)?;
     if stored.is_sample_only() {
-        return Err(stored.of_other(&format!("other settings: {}", keys.join(", "))));
+        return Err(stored.refuse_mixing(&format!("other settings: {}", keys.join(", "))));
     }
     let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
     let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
@@ -195,7 +195,7 @@ pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), Prepa
         };
         if stored.meta.get(*key).is_some_and(|then| then != hash) {
             if stored.is_sample_only() {
-                return Err(stored.of_other(if name == "model.path" { "another model" } else { "other data" }));
+                return Err(stored.refuse_mixing(if name == "model.path" { "another model" } else { "other data" }));
             }
             return Err(PrepareError::Unfit(format!(
                 "the content of {name} changed since run {} began; put the old files back, or start a new run",

@@ -24,7 +24,7 @@ pub(super) enum Transport {
 
 impl Transport {
     /// Chooses the transport for `ranks` ranks on `devices`.
-    pub(super) fn of(ranks: u32, devices: &[String]) -> Self {
+    pub(super) fn choose(ranks: u32, devices: &[String]) -> Self {
         match ranks {
             0 | 1 => Self::One,
             _ if !devices.is_empty() && devices.iter().all(|d| d.starts_with("cuda")) => Self::Nccl,
@@ -136,12 +136,12 @@ mod tests {
 
     #[test]
     fn the_transport_follows_from_ranks_and_devices() {
-        assert_eq!(Transport::of(1, &devices("cuda:0")), Transport::One);
-        assert_eq!(Transport::of(2, &[]), Transport::Mpi);
-        assert_eq!(Transport::of(2, &devices("cpu")), Transport::Mpi);
-        assert_eq!(Transport::of(2, &devices("cuda:0,cuda:1")), Transport::Nccl);
+        assert_eq!(Transport::choose(1, &devices("cuda:0")), Transport::One);
+        assert_eq!(Transport::choose(2, &[]), Transport::Mpi);
+        assert_eq!(Transport::choose(2, &devices("cpu")), Transport::Mpi);
+        assert_eq!(Transport::choose(2, &devices("cuda:0,cuda:1")), Transport::Nccl);
         // Each rank on two devices.
-        assert_eq!(Transport::of(2, &devices("cuda:0+cuda:1,cuda:2+cuda:3")), Transport::Nccl);
+        assert_eq!(Transport::choose(2, &devices("cuda:0+cuda:1,cuda:2+cuda:3")), Transport::Nccl);
     }
 
     #[test]

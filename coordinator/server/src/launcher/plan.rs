@@ -51,13 +51,13 @@ impl Devices {
     }
 
     /// The devices of worker `i` of `n`: every n-th one, or a shared one if there are too few.
-    pub fn of_worker(&self, n: usize, i: usize) -> Vec<String> {
+    pub fn for_worker(&self, n: usize, i: usize) -> Vec<String> {
         dealt(&self.workers, n, i)
     }
 
     /// The devices of the learner's ranks.
-    pub fn of_learner(&self, ranks: u32) -> &[String] {
-        Transport::of(ranks, &self.learner).devices(ranks, &self.learner)
+    pub fn for_learner(&self, ranks: u32) -> &[String] {
+        Transport::choose(ranks, &self.learner).devices(ranks, &self.learner)
     }
 }
 
@@ -73,7 +73,7 @@ pub fn plan(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
         0 => (spec.cores / ranks as usize).max(1),
         n => n as usize,
     };
-    let transport = if spec.torch { Transport::Torch } else { Transport::of(ranks, devices) };
+    let transport = if spec.torch { Transport::Torch } else { Transport::choose(ranks, devices) };
     let mut flags = common_flags(spec);
     flags.extend(["--group-seconds".to_owned(), spec.group_seconds.to_string()]);
     let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
@@ -109,7 +109,7 @@ pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
             let mut args = common.clone();
             args.extend(["--id".to_owned(), name.clone(), "--threads".into()]);
             args.push(share(all, spec.workers as usize, i).to_string());
-            let devices = spec.devices.of_worker(spec.workers as usize, i);
+            let devices = spec.devices.for_worker(spec.workers as usize, i);
             if !devices.is_empty() {
                 args.extend(["--device".to_owned(), devices.join(",")]);
             }
@@ -134,9 +134,9 @@ pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
 /// Names what is missing.
 pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
     let learner = executable("learner")?;
-    Transport::of(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
+    Transport::choose(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
     check_workers(workers, devices)?;
-    devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
+    devices.for_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
 }
 
 /// As [`check`], for the run's learner backend.
@@ -152,7 +152,7 @@ pub fn check_run(workers: u32, config: &RunConfig, devices: &Devices) -> Result<
 pub fn check_workers(workers: u32, devices: &Devices) -> Result<(), LaunchError> {
     let worker = executable("rollout-worker")?;
     let shares: BTreeSet<String> =
-        (0..workers as usize).map(|i| devices.of_worker(workers as usize, i).join(",")).collect();
+        (0..workers as usize).map(|i| devices.for_worker(workers as usize, i).join(",")).collect();
     shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))
 }
 

@@ -8,19 +8,24 @@ fn shell(name: &str, script: &str) -> Launch {
 }
 
 fn start(launches: Vec<Launch>, logs: &std::path::Path) -> (Launcher, mpsc::Receiver<ChildEvent>) {
-    let (launcher, events, ..) = start_watched(launches, logs);
+    let Watched { launcher, events, .. } = start_watched(launches, logs);
     (launcher, events)
 }
 
-fn start_watched(
-    launches: Vec<Launch>,
-    logs: &std::path::Path,
-) -> (Launcher, mpsc::Receiver<ChildEvent>, Hung, Roster) {
+/// A launcher, and the means to tell it about its children.
+struct Watched {
+    launcher: Launcher,
+    events: mpsc::Receiver<ChildEvent>,
+    reporter: Hung,
+    roster: Roster,
+}
+
+fn start_watched(launches: Vec<Launch>, logs: &std::path::Path) -> Watched {
     let (send, events) = mpsc::channel();
     let (reporter, inbox) = hung();
     let roster = Roster::default();
     let launcher = Launcher::start(launches, logs.into(), roster.clone(), inbox, move |e| drop(send.send(e))).unwrap();
-    (launcher, events, reporter, roster)
+    Watched { launcher, events, reporter, roster }
 }
 
 const WAIT: Duration = Duration::from_secs(20);
@@ -97,7 +102,8 @@ fn who_leaves_because_the_run_is_over_is_done_and_the_rest_is_stopped() {
 #[test]
 fn a_stopped_child_is_killed_and_started_again() {
     let tmp = tempfile::tempdir().unwrap();
-    let (_launcher, events, reporter, roster) = start_watched(vec![shell("w", "exec sleep 600")], tmp.path());
+    let Watched { launcher: _launcher, events, reporter, roster } =
+        start_watched(vec![shell("w", "exec sleep 600")], tmp.path());
     let running = |than: u32| {
         let began = Instant::now();
         loop {
@@ -127,7 +133,7 @@ fn a_stopped_child_is_killed_and_started_again() {
 fn a_silent_child_that_computes_is_left_alone_and_one_that_does_not_is_ended() {
     let tmp = tempfile::tempdir().unwrap();
     let children = vec![shell("busy", "while :; do :; done"), shell("idle", "exec sleep 600")];
-    let (_launcher, events, reporter, roster) = start_watched(children, tmp.path());
+    let Watched { launcher: _launcher, events, reporter, roster } = start_watched(children, tmp.path());
     let began = Instant::now();
     while roster.list().len() < 2 {
         assert!(began.elapsed() < WAIT, "they do not run");
@@ -168,7 +174,7 @@ fn a_stopped_rank_ends_its_whole_group() {
     let file = tmp.path().join("rank");
     let script = format!("trap '' HUP; sleep 600 & echo $! > {f}.tmp; mv {f}.tmp {f}; wait", f = file.display());
     let starter = Launch { group: true, ..shell("learner", &script) };
-    let (_launcher, events, reporter, _) = start_watched(vec![starter], tmp.path());
+    let Watched { launcher: _launcher, events, reporter, .. } = start_watched(vec![starter], tmp.path());
     let began = Instant::now();
     let rank = loop {
         match std::fs::read_to_string(&file) {

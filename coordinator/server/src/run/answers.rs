@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Notify;
 
 /// Callers waiting for one task's answer to become durable: (outcome to send, reply channel).
-pub(super) type Waiting = Vec<(SubmitOutcome, Reply<SubmitReply>)>;
+pub(super) type PendingReplies = Vec<(SubmitOutcome, Reply<SubmitReply>)>;
 
 /// The result of writing one answer to the ledger.
 pub(super) struct Recorded {
@@ -36,7 +36,7 @@ impl Arrivals {
 /// Answers that are not durable yet, or whose write result has not been handled.
 #[derive(Default)]
 pub(super) struct Answers {
-    waiting: HashMap<Task, Waiting>,
+    waiting: HashMap<Task, PendingReplies>,
     /// Writes sent to the ledger whose results have not been taken.
     under_way: usize,
     arrivals: Arrivals,
@@ -67,7 +67,7 @@ impl Answers {
     }
 
     /// Takes all write results, each with its waiting callers.
-    pub(super) fn take(&mut self) -> Vec<(Recorded, Waiting)> {
+    pub(super) fn take(&mut self) -> Vec<(Recorded, PendingReplies)> {
         let all = std::mem::take(&mut *self.arrivals.recorded.lock().unwrap_or_else(PoisonError::into_inner));
         self.under_way -= all.len();
         let with_waiting = |one: Recorded| {

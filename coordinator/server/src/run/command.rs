@@ -181,7 +181,7 @@ impl Handle {
 
     /// The task of a lease, which may have ended since.
     pub async fn task_of(&self, caller: &v1::Caller, lease: u64) -> Result<Option<Task>, Status> {
-        if let Some(task) = self.leased.of(lease) {
+        if let Some(task) = self.leased.find_task(lease) {
             return Ok(Some(task));
         }
         let caller = caller.clone();

@@ -111,7 +111,7 @@ impl Actor {
                 self.eval_write(task, self.inputs.grade_failure(task, samples))?
             }
         };
-        let skipped_row = skipped::of_row(&self.inputs, task.purpose, task.step, row, reasons);
+        let skipped_row = skipped::describe_row(&self.inputs, task.purpose, task.step, row, reasons);
         self.observed.note(format!("skipped: {skipped_row}"));
         // The file is regenerated at every start, so a line lost to a full disk need not end the run.
         let listed = self.dir.append(skipped::FILE, skipped::lines(&[skipped_row]).trim_end());

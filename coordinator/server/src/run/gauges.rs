@@ -24,6 +24,14 @@ pub(super) fn role_name(role: Role) -> &'static str {
     }
 }
 
+/// A current member of the run.
+struct MemberHealth<'a> {
+    id: &'a str,
+    role: Role,
+    /// Whether its heartbeat is overdue.
+    overdue: bool,
+}
+
 /// State carried between gauge updates.
 #[derive(Debug, Default)]
 pub(super) struct Gauges {
@@ -38,14 +46,14 @@ impl Gauges {
         self.seen.remove(id);
     }
 
-    /// Counts processes by role and state. `members`: id, role, and whether a heartbeat is overdue.
+    /// Counts processes by role and state.
     fn count<'a>(
         &mut self,
         now: Seconds,
-        members: impl Iterator<Item = (&'a str, Role, bool)>,
+        members: impl Iterator<Item = MemberHealth<'a>>,
     ) -> BTreeMap<(&'static str, &'static str), u32> {
         let mut counts = BTreeMap::new();
-        for (id, role, overdue) in members {
+        for MemberHealth { id, role, overdue } in members {
             let state = if overdue { "suspect" } else { "ready" };
             *counts.entry((role_name(role), state)).or_insert(0) += 1;
             match self.seen.get_mut(id) {
@@ -87,7 +95,11 @@ impl Gauges {
 
     fn workers_by_state(&mut self, now: Seconds, state: &RunState) {
         let overdue = now - SUSPECT * state.terms().heartbeat_seconds;
-        let members = state.members().map(|(id, m)| (id.as_str(), m.role, m.last_seen < overdue));
+        let members = state.members().map(|(id, m)| MemberHealth {
+            id: id.as_str(),
+            role: m.role,
+            overdue: m.last_seen < overdue,
+        });
         let counts = self.count(now, members);
         for role in [Role::RolloutWorker, Role::Learner].map(role_name) {
             for state in ["ready", "suspect", "lost"] {
@@ -104,20 +116,21 @@ mod tests {
 
     #[test]
     fn who_goes_silent_is_lost_for_a_while_and_who_leaves_is_not() {
-        const W: Role = Role::RolloutWorker;
+        let ready = |id| MemberHealth { id, role: Role::RolloutWorker, overdue: false };
+        let overdue = |id| MemberHealth { overdue: true, ..ready(id) };
         let mut gauges = Gauges::default();
-        let counts = gauges.count(0.0, [("a", W, false), ("b", W, true), ("c", W, false)].into_iter());
+        let counts = gauges.count(0.0, [ready("a"), overdue("b"), ready("c")].into_iter());
         assert_eq!((counts[&("rollout_worker", "ready")], counts[&("rollout_worker", "suspect")]), (2, 1));
         gauges.forget("c");
-        let counts = gauges.count(10.0, [("a", W, false)].into_iter());
+        let counts = gauges.count(10.0, [ready("a")].into_iter());
         assert_eq!(
             (counts[&("rollout_worker", "ready")], counts[&("rollout_worker", "lost")]),
             (1, 1),
             "b alone is lost"
         );
-        let counts = gauges.count(11.0, [("a", W, false), ("b", W, false)].into_iter());
+        let counts = gauges.count(11.0, [ready("a"), ready("b")].into_iter());
         assert_eq!(counts.get(&("rollout_worker", "lost")), None, "b is back");
-        let counts = gauges.count(11.0 + REMEMBERED, [("a", W, false)].into_iter());
+        let counts = gauges.count(11.0 + REMEMBERED, [ready("a")].into_iter());
         assert_eq!(counts.get(&("rollout_worker", "lost")), None, "that was long ago");
     }
 }

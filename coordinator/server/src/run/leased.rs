@@ -42,7 +42,7 @@ impl Leased {
     }
 
     /// The task of a recently granted lease.
-    pub(super) fn of(&self, lease: u64) -> Option<Task> {
+    pub(super) fn find_task(&self, lease: u64) -> Option<Task> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&lease).copied()
     }
 }

@@ -87,7 +87,8 @@ impl Actor {
             return;
         }
         let good = self.good_checkpoint();
-        let why = sentence(self.dir.path(), config, (committed, held, self.rollbacks_before(committed)), reason, good);
+        let halt = HaltPoint { committed, held, rollbacks: self.rollbacks_before(committed) };
+        let why = explain_halt(self.dir.path(), config, halt, reason, good);
         let mut writes = vec![Write::Meta { key: "halted", value: halted_after(committed, &why) }];
         writes.extend(good.map(|steps| Write::Meta { key: "good_checkpoint", value: steps.to_string() }));
         // If these writes fail, the next coordinator reaches the same conclusion.
@@ -146,16 +147,26 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
     )
 }
 
+/// How far a run had come when the sentinel halted it.
+#[derive(Clone, Copy)]
+struct HaltPoint {
+    /// Committed steps.
+    committed: u64,
+    /// Steps for which the condition has held.
+    held: u32,
+    rollbacks: u32,
+}
+
 /// The halt message: the reason, and how to continue.
-/// `at`: committed steps, steps for which the condition has held, and rollbacks.
-fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason, good: Option<u64>) -> String {
+fn explain_halt(dir: &Path, config: &RunConfig, halt: HaltPoint, reason: &Reason, good: Option<u64>) -> String {
     let run = shell::path(dir);
-    let tried = if at.2 == 0 { String::new() } else { format!(" and {}", count(at.2.into(), "rollback")) };
+    let tried =
+        if halt.rollbacks == 0 { String::new() } else { format!(" and {}", count(halt.rollbacks.into(), "rollback")) };
     let why = format!(
         "the sentinel ended the run after step {}{tried}: {} for {}: {}",
-        at.0,
+        halt.committed,
         reason.level.word(),
-        count(at.1.into(), "step"),
+        count(halt.held.into(), "step"),
         reason.text
     );
     let way = match good {
@@ -165,7 +176,7 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
             let slower = match reason.level {
                 Level::Collapsing => format!(
                     " --set optim.learning_rate={:e}",
-                    config.optim.learning_rate * rollback::rate_factor(at.2 + 1)
+                    config.optim.learning_rate * rollback::rate_factor(halt.rollbacks + 1)
                 ),
                 _ => String::new(),
             };
@@ -191,9 +202,11 @@ mod tests {
     #[test]
     fn the_end_says_why_and_how_to_go_on() {
         let reason = |level| Reason { rule: "kl", level, text: "it is lost".into(), keys: &["objective.beta"] };
+        let halt = |rollbacks| HaltPoint { committed: 70, held: 5, rollbacks };
         let mut config = RunConfig::default();
-        let message =
-            |config: &RunConfig, level, good| sentence(Path::new("runs/x y"), config, (70, 5, 0), &reason(level), good);
+        let message = |config: &RunConfig, level, good| {
+            explain_halt(Path::new("runs/x y"), config, halt(0), &reason(level), good)
+        };
         let text = message(&config, Level::Collapsing, Some(50));
         for part in [
             "after step 70: collapsing for 5 steps: it is lost;",
@@ -203,7 +216,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
-        let text = sentence(Path::new("x"), &config, (70, 5, 3), &reason(Level::Collapsing), Some(50));
+        let text = explain_halt(Path::new("x"), &config, halt(3), &reason(Level::Collapsing), Some(50));
         assert!(text.contains("step 70 and 3 rollbacks:") && text.contains("learning_rate=6.25e-8;"), "{text}");
         config.run.mirror = "s3://b/p".into();
         let text = message(&config, Level::Failing, Some(50));

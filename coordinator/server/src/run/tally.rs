@@ -77,7 +77,8 @@ impl Tally {
             values.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
         }
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
-        let metrics = step_metrics::line(step, version, digest, groups, Responses::of(&inputs.config), blank, &values);
+        let metrics =
+            step_metrics::line(step, version, digest, groups, Responses::from_config(&inputs.config), blank, &values);
         StepRecord {
             parsed_metrics: serde_json::from_str(&metrics).unwrap_or_default(),
             metrics,

@@ -29,13 +29,13 @@ struct Allowance {
 
 /// Rejects calls that lack the token, have a revoked certificate or one of the wrong role, or exceed the rate limit.
 #[derive(Clone)]
-pub(super) struct Guard {
+pub(super) struct Authenticator {
     pub token: Option<Token>,
     revoked: Option<Revoked>,
     rate: Option<Arc<DefaultKeyedRateLimiter<Allowance>>>,
 }
 
-impl Guard {
+impl Authenticator {
     pub fn new(cluster: &ClusterSection) -> Result<Self, ServeError> {
         let [token, revoked] =
             [&cluster.token_file, &cluster.tls_revoked].map(|f| (!f.is_empty()).then(|| Path::new(f)));
@@ -59,7 +59,7 @@ impl Guard {
     }
 }
 
-impl Interceptor for Guard {
+impl Interceptor for Authenticator {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let given = request.metadata().get("authorization").map(|v| v.as_bytes());
         if self.token.as_ref().is_some_and(|token| !token.matches(given)) {

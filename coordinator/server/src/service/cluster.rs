@@ -3,7 +3,7 @@
 use super::auth::{counted, not_its_role};
 use super::look::Look;
 use super::names::Names;
-use super::{Parts, Shared, entry};
+use super::{ChunkStream, Shared, entry};
 use crate::run::{RunEnd, status_of};
 use bytes::Bytes;
 use quorum_cluster::certificate::Holder;
@@ -146,7 +146,7 @@ impl Cluster for ClusterService {
         Ok(Response::new(v1::LeaveReply {}))
     }
 
-    type FetchBlobStream = Parts<v1::BlobChunk>;
+    type FetchBlobStream = ChunkStream<v1::BlobChunk>;
 
     async fn fetch_blob(
         &self,
@@ -164,7 +164,7 @@ impl Cluster for ClusterService {
         Ok(Response::new(Box::pin(tokio_stream::iter(parts))))
     }
 
-    type FetchWeightsStream = Parts<v1::WeightChunk>;
+    type FetchWeightsStream = ChunkStream<v1::WeightChunk>;
 
     async fn fetch_weights(
         &self,
@@ -173,7 +173,7 @@ impl Cluster for ClusterService {
         super::weights::version(&self.shared, request.into_inner()).await.map(Response::new)
     }
 
-    type FetchFrozenStream = Parts<v1::WeightChunk>;
+    type FetchFrozenStream = ChunkStream<v1::WeightChunk>;
 
     async fn fetch_frozen(
         &self,

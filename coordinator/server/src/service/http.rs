@@ -12,7 +12,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
 
 #[derive(Clone)]
-struct Page {
+struct HttpState {
     shared: Shared,
     look: Look,
     metrics: PrometheusHandle,
@@ -29,16 +29,16 @@ pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> R
         .share(shared_routes)
         .route("/healthz", get(health))
         .route("/readyz", get(ready))
-        .with_state(Page { shared, look, metrics })
+        .with_state(HttpState { shared, look, metrics })
         .merge(crate::web::router(source, Vec::new()))
 }
 
-async fn metrics_page(State(page): State<Page>) -> Response {
+async fn metrics_page(State(page): State<HttpState>) -> Response {
     page.metrics.run_upkeep();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page.metrics.render()).into_response()
 }
 
-async fn health(State(page): State<Page>) -> Response {
+async fn health(State(page): State<HttpState>) -> Response {
     match page.shared.run.status().await {
         Some(_) => "ok\n".into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, "the run has ended\n").into_response(),
@@ -46,14 +46,14 @@ async fn health(State(page): State<Page>) -> Response {
 }
 
 /// Ready from the end of recovery, when the server starts answering, until the run ends.
-async fn ready(State(page): State<Page>) -> Response {
+async fn ready(State(page): State<HttpState>) -> Response {
     match page.shared.run.standing() {
         "running" => "ready\n".into_response(),
         standing => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: the run is {standing}\n")).into_response(),
     }
 }
 
-async fn status(State(page): State<Page>) -> Response {
+async fn status(State(page): State<HttpState>) -> Response {
     match page.look.status().await {
         Some(status) => Json(status).into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"error": "the run has ended"}))).into_response(),
@@ -61,7 +61,7 @@ async fn status(State(page): State<Page>) -> Response {
 }
 
 /// Prometheus' HTTP service discovery: the metric pages of workers and learner.
-async fn discovery(State(page): State<Page>) -> Json<Value> {
+async fn discovery(State(page): State<HttpState>) -> Json<Value> {
     let status = page.shared.run.status().await.unwrap_or_default();
     let members = status.get("members").and_then(Value::as_array).cloned().unwrap_or_default();
     let text = |m: &Value, key: &str| m.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();

@@ -46,4 +46,4 @@ pub struct Shared {
 }
 
 /// A streamed response.
-type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ChunkStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

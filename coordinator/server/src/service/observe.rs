@@ -14,15 +14,15 @@ use tonic::{Code, Status};
 
 /// A gRPC service whose calls are counted.
 #[derive(Clone)]
-pub(super) struct Observed<S>(pub(super) S);
+pub(super) struct MeteredService<S>(pub(super) S);
 
-impl<S: NamedService> NamedService for Observed<S> {
+impl<S: NamedService> NamedService for MeteredService<S> {
     const NAME: &'static str = S::NAME;
 }
 
 type Answering<R> = Pin<Box<dyn Future<Output = Result<Response<R>, Infallible>> + Send>>;
 
-impl<S, B, R> Service<Request<B>> for Observed<S>
+impl<S, B, R> Service<Request<B>> for MeteredService<S>
 where
     S: Service<Request<B>, Response = Response<R>, Error = Infallible>,
     S::Future: Send + 'static,

@@ -1,7 +1,7 @@
 //! Runs the gRPC and HTTP servers until they are stopped.
 
 use super::Shared;
-use super::auth::Guard;
+use super::auth::Authenticator;
 use super::cluster::ClusterService;
 use super::error::ServeError;
 use super::http;
@@ -9,7 +9,7 @@ use super::learner::LearnerService;
 use super::listen::Sockets;
 use super::look::Look;
 use super::names::Names;
-use super::observe::Observed;
+use super::observe::MeteredService;
 use super::page;
 use super::rollout::RolloutService;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -67,7 +67,7 @@ pub fn serve(
 ) -> Result<Server, ServeError> {
     let (stop, stopped) = watch::channel(false);
     let look = Look::new(shared);
-    let guard = Guard::new(cluster)?;
+    let guard = Authenticator::new(cluster)?;
     let limit = cluster.max_message_bytes;
     let mut builder = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
@@ -78,7 +78,7 @@ pub fn serve(
     }
     macro_rules! guarded {
         ($server:ident, $service:expr, $largest:expr) => {
-            Observed(InterceptedService::new(
+            MeteredService(InterceptedService::new(
                 $server::new($service).max_decoding_message_size($largest).max_encoding_message_size(limit),
                 guard.clone(),
             ))

@@ -1,7 +1,7 @@
 //! Weight distribution: locating sources, streaming from the coordinator, and tracking which worker holds which
 //! version.
 
-use super::{Parts, Shared, entry, poll};
+use super::{ChunkStream, Shared, entry, poll};
 use crate::run::status_of;
 use crate::weights::Published;
 use crate::weights::broadcast::Announced;
@@ -29,7 +29,7 @@ pub(super) async fn locate(
     }
     let fanout = &shared.weights.fanout;
     fanout.failed(&id, &entry::failures(request.failed));
-    let item = Item::of(request.frozen, request.version);
+    let item = Item::new(request.frozen, request.version);
     let cluster = &shared.material.config.cluster;
     let mut delta = None;
     let whole = if request.frozen {
@@ -80,7 +80,7 @@ pub(super) fn report(shared: &Shared, mut request: v1::ReportWeightsRequest) -> 
     let fanout = &shared.weights.fanout;
     fanout.failed(&id, &entry::failures(std::mem::take(&mut request.failed)));
     request.source = entry::name(&request.source);
-    fanout.holds(&id, Item::of(request.frozen, request.version), &request);
+    fanout.holds(&id, Item::new(request.frozen, request.version), &request);
     Ok(v1::ReportWeightsReply {})
 }
 
@@ -116,7 +116,7 @@ pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) ->
 pub(super) async fn version(
     shared: &Shared,
     request: v1::FetchWeightsRequest,
-) -> Result<Parts<v1::WeightChunk>, Status> {
+) -> Result<ChunkStream<v1::WeightChunk>, Status> {
     let (body, transport): (Published, _) = match request.base_version {
         _ if request.teacher => (teacher(shared, request.version)?, "grpc"),
         None => (held(shared, request.version)?, "grpc"),
@@ -140,7 +140,10 @@ pub(super) async fn version(
 }
 
 /// The frozen weights from `offset` on.
-pub(super) fn frozen(shared: &Shared, request: &v1::FetchFrozenRequest) -> Result<Parts<v1::WeightChunk>, Status> {
+pub(super) fn frozen(
+    shared: &Shared,
+    request: &v1::FetchFrozenRequest,
+) -> Result<ChunkStream<v1::WeightChunk>, Status> {
     let frozen = shared.material.frozen().ok_or_else(nothing_frozen)?;
     let source = frozen.source.clone();
     let digest = frozen.digest.clone();

@@ -30,7 +30,7 @@ impl TraceOptions {
     ///
     /// # Errors
     /// This build cannot send to a collector.
-    pub fn of(file: bool, otlp: Option<&str>) -> anyhow::Result<Self> {
+    pub fn new(file: bool, otlp: Option<&str>) -> anyhow::Result<Self> {
         Ok(Self { file, otlp: collector(otlp)? })
     }
 }

@@ -233,7 +233,7 @@ fn field_vote(vote: &VoteRecord, name: &str) -> Value {
 /// # Errors
 /// The ledger cannot be read.
 pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
-    let visits = source.visits()?.of(prompt);
+    let visits = source.visits()?.find_groups(prompt);
     let mut groups = Vec::with_capacity(visits.len());
     let mut last = None;
     for (step, prompt_index) in visits {

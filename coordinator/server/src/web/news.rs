@@ -18,7 +18,7 @@ pub struct News {
 }
 
 impl News {
-    pub fn of(overview: &Value) -> Self {
+    pub fn from_overview(overview: &Value) -> Self {
         Self { at: Instant::now(), text: overview.to_string(), lasting: lasting(overview.clone()).to_string() }
     }
 
@@ -53,7 +53,7 @@ mod tests {
     fn clocks_alone_are_no_news() {
         let of = |seconds: f64, seen: f64, leases: u64| {
             let member = json!({"id": "worker-0", "leases": leases, "joined_seconds_ago": seconds, "last_seen_seconds_ago": seen});
-            News::of(&json!({"committed": 3, "status": {"seconds": seconds, "members": [member]}}))
+            News::from_overview(&json!({"committed": 3, "status": {"seconds": seconds, "members": [member]}}))
         };
         let first = of(10.0, 0.5, 2);
         assert_eq!(first.lasting, of(11.0, 1.5, 2).lasting);

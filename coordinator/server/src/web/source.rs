@@ -210,7 +210,7 @@ impl Source {
         self.read(move |source| {
             let dir = Path::new(&source.run_dir);
             let digest = source.columns()?.digest().to_owned();
-            Ok(Comparisons::shown(dir).of_run(dir, &digest, own))
+            Ok(Comparisons::shown(dir).combine_outcomes(dir, &digest, own))
         })
         .await
     }
@@ -221,7 +221,7 @@ impl Source {
         if let Some(news) = latest.as_ref().filter(|n| n.is_fresh()) {
             return Ok(news.clone());
         }
-        let news = Arc::new(News::of(&self.overview().await?));
+        let news = Arc::new(News::from_overview(&self.overview().await?));
         *latest = Some(news.clone());
         Ok(news)
     }

@@ -45,7 +45,7 @@ impl Visits {
     }
 
     /// Groups of a question, oldest first.
-    pub fn of(&self, prompt: u64) -> Vec<(u64, u32)> {
+    pub fn find_groups(&self, prompt: u64) -> Vec<(u64, u32)> {
         self.by_prompt.get(&prompt).map(|v| v.iter().copied().collect()).unwrap_or_default()
     }
 
@@ -69,7 +69,7 @@ mod tests {
         for (step, prompt_index, prompt) in [(1, 0, 7), (1, 1, 9), (2, 0, 7)] {
             v.push(step, prompt_index, prompt);
         }
-        assert_eq!(v.of(7), [(0, 0), (1, 0), (2, 0)]);
-        assert_eq!((v.of(9), v.before(7, 2), v.before(7, 0)), (vec![(1, 1)], Some((1, 0)), None));
+        assert_eq!(v.find_groups(7), [(0, 0), (1, 0), (2, 0)]);
+        assert_eq!((v.find_groups(9), v.before(7, 2), v.before(7, 0)), (vec![(1, 1)], Some((1, 0)), None));
     }
 }

@@ -19,7 +19,7 @@ const GRACE: Seconds = 5.0;
 
 /// A worker that waits for a round.
 #[derive(Debug)]
-struct Waiting {
+struct WaitingWorker {
     fabric: String,
     /// The newest version that the worker holds.
     holds: Option<u64>,
@@ -46,8 +46,8 @@ impl Round {
 }
 
 #[derive(Debug, Default)]
-struct Inside {
-    waiting: BTreeMap<String, Waiting>,
+struct BroadcastState {
+    waiting: BTreeMap<String, WaitingWorker>,
     /// By fabric.
     rounds: BTreeMap<String, Round>,
     rests_until: BTreeMap<String, Seconds>,
@@ -57,13 +57,13 @@ struct Inside {
 /// The rounds of a run; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Broadcasts {
-    inside: Arc<Mutex<Inside>>,
+    state: Arc<Mutex<BroadcastState>>,
     began: Instant,
 }
 
 impl Default for Broadcasts {
     fn default() -> Self {
-        Self { inside: Arc::default(), began: Instant::now() }
+        Self { state: Arc::default(), began: Instant::now() }
     }
 }
 
@@ -92,8 +92,8 @@ pub struct RoundOutcome {
 }
 
 impl Broadcasts {
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, BroadcastState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now(&self) -> Seconds {
@@ -102,7 +102,7 @@ impl Broadcasts {
 
     /// Number of workers waiting for a round over `fabric`.
     pub fn waiting(&self, fabric: &str) -> usize {
-        self.inside().waiting.values().filter(|w| w.fabric == fabric).count()
+        self.lock_state().waiting.values().filter(|w| w.fabric == fabric).count()
     }
 
     /// Waits at most `timeout` for a round over `fabric` of a version newer than `holds`.
@@ -115,11 +115,11 @@ impl Broadcasts {
     ) -> Option<v1::BroadcastReply> {
         let (answer, answered) = oneshot::channel();
         let registration = {
-            let mut inside = self.inside();
-            inside.tickets += 1;
-            let ticket = inside.tickets;
-            inside.waiting.insert(id.to_owned(), Waiting { fabric: fabric.to_owned(), holds, ticket, answer });
-            Ticket { inside: self.inside.clone(), id: id.to_owned(), ticket }
+            let mut state = self.lock_state();
+            state.tickets += 1;
+            let ticket = state.tickets;
+            state.waiting.insert(id.to_owned(), WaitingWorker { fabric: fabric.to_owned(), holds, ticket, answer });
+            Ticket { state: self.state.clone(), id: id.to_owned(), ticket }
         };
         let round = tokio::time::timeout(timeout, answered).await.ok()?.ok();
         drop(registration);
@@ -133,28 +133,28 @@ impl Broadcasts {
         let seconds = what.seconds + what.bytes as f64 / SLOWEST;
         let ticket;
         let reply = {
-            let mut inside = self.inside();
-            match inside.rounds.remove(&what.fabric) {
+            let mut state = self.lock_state();
+            match state.rounds.remove(&what.fabric) {
                 Some(before) if before.is_overtaken(what.version) => {
                     tracing::debug!(version = before.version, fabric = what.fabric, "a newer version came first");
                 }
-                Some(before) => drop(inside.conclude(&what.fabric, before, now)),
+                Some(before) => drop(state.conclude(&what.fabric, before, now)),
                 None => {}
             }
-            inside.rests_until.retain(|_, until| *until > now);
-            let members = inside.plan(&what);
+            state.rests_until.retain(|_, until| *until > now);
+            let members = state.plan(&what);
             if members.len() < 2 {
                 return v1::BroadcastReply::default();
             }
-            inside.tickets += 1;
-            ticket = inside.tickets;
+            state.tickets += 1;
+            ticket = state.tickets;
             let round = Round {
                 version: what.version,
                 ticket,
                 began: now,
                 members: members.iter().map(|id| (id.clone(), None)).collect(),
             };
-            inside.rounds.insert(what.fabric.clone(), round);
+            state.rounds.insert(what.fabric.clone(), round);
             let reply = v1::BroadcastReply {
                 version: what.version,
                 collective_id: what.id,
@@ -165,7 +165,7 @@ impl Broadcasts {
             };
             for id in reply.members.iter().skip(1) {
                 // A worker that has left meanwhile is reported as late at the deadline.
-                let _ = inside.waiting.remove(id).map(|w| w.answer.send(reply.clone()));
+                let _ = state.waiting.remove(id).map(|w| w.answer.send(reply.clone()));
             }
             reply
         };
@@ -181,34 +181,34 @@ impl Broadcasts {
     /// Records `id`'s outcome of the round for `version`. Returns the round's outcome once all members have reported.
     pub fn report(&self, id: &str, fabric: &str, version: u64, failure: String) -> Option<RoundOutcome> {
         let now = self.now();
-        let mut inside = self.inside();
-        let round = inside.rounds.get_mut(fabric).filter(|r| r.version == version)?;
+        let mut state = self.lock_state();
+        let round = state.rounds.get_mut(fabric).filter(|r| r.version == version)?;
         *round.members.get_mut(id)? = Some(failure);
         if round.members.values().any(Option::is_none) {
             return None;
         }
-        let round = inside.rounds.remove(fabric)?;
-        Some(inside.conclude(fabric, round, now))
+        let round = state.rounds.remove(fabric)?;
+        Some(state.conclude(fabric, round, now))
     }
 
     /// Ends a round at its deadline; members that have not reported are late.
     fn end(&self, fabric: &str, ticket: u64) -> Option<RoundOutcome> {
         let now = self.now();
-        let mut inside = self.inside();
-        inside.rounds.get(fabric).filter(|r| r.ticket == ticket)?;
-        let round = inside.rounds.remove(fabric)?;
-        Some(inside.conclude(fabric, round, now))
+        let mut state = self.lock_state();
+        state.rounds.get(fabric).filter(|r| r.ticket == ticket)?;
+        let round = state.rounds.remove(fabric)?;
+        Some(state.conclude(fabric, round, now))
     }
 }
 
-impl Inside {
+impl BroadcastState {
     /// Members by rank: the learner, then the workers that are still waiting on this fabric and do not hold the
     /// version.
     fn plan(&self, what: &Announced) -> Vec<String> {
         if self.rests_until.contains_key(&what.fabric) {
             return Vec::new();
         }
-        let fits = |w: &Waiting| {
+        let fits = |w: &WaitingWorker| {
             w.fabric == what.fabric && w.holds.is_none_or(|held| held < what.version) && !w.answer.is_closed()
         };
         let workers = self.waiting.iter().filter(|(id, w)| fits(w) && **id != what.learner);
@@ -252,16 +252,16 @@ impl Inside {
 
 /// Removes a worker from the waiting list when its wait ends, for whatever reason.
 struct Ticket {
-    inside: Arc<Mutex<Inside>>,
+    state: Arc<Mutex<BroadcastState>>,
     id: String,
     ticket: u64,
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut inside = self.inside.lock().unwrap_or_else(PoisonError::into_inner);
-        if inside.waiting.get(&self.id).is_some_and(|w| w.ticket == self.ticket) {
-            inside.waiting.remove(&self.id);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.waiting.get(&self.id).is_some_and(|w| w.ticket == self.ticket) {
+            state.waiting.remove(&self.id);
         }
     }
 }
@@ -277,23 +277,24 @@ mod tests {
         Announced { learner, fabric, version, digest, bytes: 200_000_000, id: vec![7; 128].into(), seconds: 10.0 }
     }
 
-    /// Registers waiting workers, which stay eligible while the returned receivers live.
-    fn waiting(all: &Broadcasts, workers: &[(&str, &str, Option<u64>)]) -> Vec<oneshot::Receiver<v1::BroadcastReply>> {
-        let register = |&(id, fabric, holds): &(&str, &str, Option<u64>)| {
-            let (answer, answered) = oneshot::channel();
-            let waiting = Waiting { fabric: fabric.to_owned(), holds, ticket: 0, answer };
-            all.inside().waiting.insert(id.to_owned(), waiting);
-            answered
-        };
-        workers.iter().map(register).collect()
+    /// Registers a waiting worker, which stays eligible while the returned receiver lives.
+    fn register(all: &Broadcasts, id: &str, fabric: &str, holds: Option<u64>) -> oneshot::Receiver<v1::BroadcastReply> {
+        let (answer, answered) = oneshot::channel();
+        let waiting = WaitingWorker { fabric: fabric.to_owned(), holds, ticket: 0, answer };
+        all.lock_state().waiting.insert(id.to_owned(), waiting);
+        answered
     }
 
     #[tokio::test]
     async fn a_round_is_of_those_of_the_fabric_who_wait_for_it() {
         let all = Broadcasts::default();
-        let workers =
-            [("c", "ib", None), ("a", "ib", Some(3)), ("b", "roce", None), ("d", "ib", Some(4)), ("e", "ib", None)];
-        let mut receivers = waiting(&all, &workers);
+        let mut receivers = vec![
+            register(&all, "c", "ib", None),
+            register(&all, "a", "ib", Some(3)),
+            register(&all, "b", "roce", None),
+            register(&all, "d", "ib", Some(4)),
+            register(&all, "e", "ib", None),
+        ];
         drop(receivers.pop());
         let reply = all.begin(announced(4, "ib"));
         assert_eq!(reply.members, ["learner", "a", "c"], "not: another fabric, one that holds it, one that has gone");
@@ -309,44 +310,44 @@ mod tests {
     #[tokio::test]
     async fn who_says_nothing_is_late_and_the_others_go_on() {
         let all = Broadcasts::default();
-        let _receivers = waiting(&all, &[("a", "ib", None), ("b", "ib", None)]);
+        let _receivers = [register(&all, "a", "ib", None), register(&all, "b", "ib", None)];
         all.begin(announced(1, "ib"));
         assert_eq!(all.report("a", "ib", 1, "waited 12 s".into()), None);
         assert_eq!(all.report("a", "ib", 7, String::new()), None, "another version");
         assert_eq!(all.report("learner", "ib", 1, "waited 12 s".into()), None);
-        let ticket = all.inside().rounds["ib"].ticket;
+        let ticket = all.lock_state().rounds["ib"].ticket;
         assert_eq!(all.end("ib", ticket - 1), None, "the clock of a round before");
         let result = all.end("ib", ticket).unwrap();
         assert_eq!((result.late, result.failed.len()), (vec!["b".to_owned()], 2));
         assert_eq!(all.end("ib", ticket), None);
-        let _receivers = waiting(&all, &[("a", "ib", None)]);
+        let _receiver = register(&all, "a", "ib", None);
         assert_eq!(all.begin(announced(2, "ib")).members, ["learner", "a"], "without b it may work");
     }
 
     #[tokio::test]
     async fn a_round_that_a_newer_version_overtakes_has_nobody_late() {
         let all = Broadcasts::default();
-        let _receivers = waiting(&all, &[("a", "ib", None)]);
+        let _receiver = register(&all, "a", "ib", None);
         all.begin(announced(1, "ib"));
         all.report("learner", "ib", 1, String::new());
-        let overtaken = |by| all.inside().rounds["ib"].is_overtaken(by);
+        let overtaken = |by| all.lock_state().rounds["ib"].is_overtaken(by);
         assert!(overtaken(2) && !overtaken(1), "a second announcement of the same version is no newer one");
-        all.inside().rounds.get_mut("ib").unwrap().members.insert("learner".into(), Some("reset".into()));
+        all.lock_state().rounds.get_mut("ib").unwrap().members.insert("learner".into(), Some("reset".into()));
         assert!(!overtaken(2), "a failure is told all the same");
     }
 
     #[tokio::test]
     async fn a_fabric_that_fails_with_everybody_there_rests() {
         let all = Broadcasts::default();
-        let _receivers = waiting(&all, &[("a", "ib", None)]);
+        let _receiver = register(&all, "a", "ib", None);
         all.begin(announced(1, "ib"));
         assert_eq!(all.report("learner", "ib", 1, String::new()), None);
         let result = all.report("a", "ib", 1, "another SHA-256".into()).unwrap();
         assert_eq!(result.failed, [("a".to_owned(), "another SHA-256".to_owned())]);
-        let _receivers = waiting(&all, &[("a", "ib", None), ("b", "roce", None)]);
+        let _receivers = [register(&all, "a", "ib", None), register(&all, "b", "roce", None)];
         assert!(all.begin(announced(2, "ib")).members.is_empty());
         assert_eq!(all.begin(announced(2, "roce")).members, ["learner", "b"]);
-        all.inside().rests_until.insert("ib".into(), 0.0);
+        all.lock_state().rests_until.insert("ib".into(), 0.0);
         assert_eq!(all.begin(announced(3, "ib")).members, ["learner", "a"]);
     }
 
@@ -354,11 +355,11 @@ mod tests {
     async fn a_wait_that_ends_gives_its_place_up() {
         let all = Broadcasts::default();
         assert_eq!(all.wait("a", "ib", None, Duration::from_millis(20)).await, None);
-        assert!(all.inside().waiting.is_empty());
+        assert!(all.lock_state().waiting.is_empty());
         let one = all.clone();
         let two = all.clone();
         let first = tokio::spawn(async move { one.wait("a", "ib", None, Duration::from_secs(60)).await });
-        while all.inside().waiting.is_empty() {
+        while all.lock_state().waiting.is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let second = tokio::spawn(async move { two.wait("a", "ib", None, Duration::from_secs(60)).await });

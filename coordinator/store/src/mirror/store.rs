@@ -64,10 +64,10 @@ impl Store {
         if let Some(endpoint) = endpoint {
             builder = builder.with_allow_http(endpoint.starts_with("http://")).with_endpoint(endpoint);
         }
-        Ok(Self::of(Arc::new(builder.build().map_err(|e| failed(location, "opening", &e))?), location))
+        Ok(Self::new(Arc::new(builder.build().map_err(|e| failed(location, "opening", &e))?), location))
     }
 
-    pub(super) fn of(inner: Arc<dyn ObjectStore>, location: &Bucket) -> Self {
+    pub(super) fn new(inner: Arc<dyn ObjectStore>, location: &Bucket) -> Self {
         Self { inner, location: location.clone(), unfinished: Arc::default() }
     }
 

@@ -30,7 +30,7 @@ async fn run() -> Run {
     std::fs::write(dir.path().join("config.resolved.toml"), "[run]").unwrap();
     std::fs::write(dir.path().join("eval-before.jsonl"), "{}").unwrap();
     let memory = Arc::new(InMemory::new());
-    let store = Store::of(memory.clone(), &location());
+    let store = Store::new(memory.clone(), &location());
     Run { dir, ledger, memory, store }
 }
 

@@ -1,6 +1,8 @@
 //! Skipped rows: invalid or too long at start-up, or quarantined during the run. RUN_DIR/set-aside.jsonl lists their
 //! file, row and reason, and is rebuilt from the data and ledger at every start.
 
+pub use crate::deprecated::skipped::*;
+
 use crate::ledger::QuarantineRow;
 use quorum_core::task::TaskKind;
 use quorum_labels::inputs::RunInputs;
@@ -53,11 +55,11 @@ impl SkippedReport {
 pub fn quarantined(inputs: &RunInputs, row: &QuarantineRow) -> Skipped {
     let reasons: Vec<String> = serde_json::from_str(&row.reasons).unwrap_or_else(|_| vec![row.reasons.clone()]);
     let kind = TaskKind::named(&row.purpose).unwrap_or(TaskKind::Train);
-    of_row(inputs, kind, row.step, row.row, &reasons)
+    describe_row(inputs, kind, row.step, row.row, &reasons)
 }
 
 /// Like `quarantined`, but from individual fields.
-pub fn of_row(inputs: &RunInputs, kind: TaskKind, step: u64, row: u64, reasons: &[String]) -> Skipped {
+pub fn describe_row(inputs: &RunInputs, kind: TaskKind, step: u64, row: u64, reasons: &[String]) -> Skipped {
     let mut distinct: Vec<&str> = reasons.iter().map(String::as_str).collect();
     distinct.dedup();
     let set = if kind.grades() { "test" } else { "train" };

@@ -3,6 +3,8 @@
 //! Response metrics cover all responses, including dropped groups. The learner's metrics cover only trained tokens.
 //! A metric without data in a step is NaN here and null in the file, never 0.
 
+pub use crate::deprecated::step_metrics::*;
+
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::types::Finish;
@@ -99,7 +101,7 @@ pub enum Responses {
 }
 
 impl Responses {
-    pub fn of(config: &RunConfig) -> Self {
+    pub fn from_config(config: &RunConfig) -> Self {
         let kind = config.objective.kind;
         match (kind.samples(), kind.needs_responses()) {
             (true, _) => Self::Rollouts,
@@ -115,7 +117,7 @@ fn mean(sum: f64, n: f64) -> f64 {
 }
 
 /// A step's deterministic metrics for metrics.jsonl. Empty groups count only towards `groups_quarantined`.
-pub fn of_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64> {
+pub fn measure_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64> {
     let full: Vec<&Group> = groups.iter().filter(|g| !g.completions.is_empty()).collect();
     let sum = |f: &dyn Fn(&Group) -> f64| full.iter().map(|g| f(g)).sum::<f64>();
     let responses = sum(&|g| g.completions.len() as f64);
@@ -186,7 +188,7 @@ pub fn line(
     learner: &HashMap<String, f64>,
 ) -> String {
     let mut metrics: BTreeMap<String, f64> = learner.iter().map(|(k, v)| (k.clone(), *v)).collect();
-    metrics.extend(of_groups(groups, from));
+    metrics.extend(measure_groups(groups, from));
     metrics.insert("blank_questions_ratio".into(), mean(blank as f64, groups.len() as f64));
     let mut object = serde_json::Map::new();
     object.insert("step".into(), (step + 1).into());
@@ -231,27 +233,31 @@ mod tests {
     use quorum_core::vote::{VoteRule, vote};
     use serde_json::Value;
 
-    /// A group of responses: text, tokens, log-prob of each token, cut off.
-    fn group(index: u32, responses: &[(&str, usize, f32, bool)]) -> Group {
-        let rule = VoteRule::default();
-        let answers: Vec<_> = responses.iter().map(|r| quorum_core::answer::extract(r.0, &rule.extract)).collect();
-        let completion = |(i, &(text, n, logprob, cut)): (usize, &(&str, usize, f32, bool))| Completion {
-            sample: i as u32,
+    /// A response of `tokens` tokens, each with this log-prob.
+    fn response(text: &str, tokens: usize, logprob: f32, finish: Finish) -> Completion {
+        Completion {
+            sample: 0,
             view: 0,
-            tokens: vec![1; n],
-            logprobs: vec![logprob; n],
-            finish: if cut { Finish::Length } else { Finish::Stop },
+            tokens: vec![1; tokens],
+            logprobs: vec![logprob; tokens],
+            finish,
             text: text.into(),
             judged: None,
             spans: Vec::new(),
             masked: Vec::new(),
-        };
+        }
+    }
+
+    fn group(index: u32, responses: &[Completion]) -> Group {
+        let rule = VoteRule::default();
+        let answers: Vec<_> = responses.iter().map(|r| quorum_core::answer::extract(&r.text, &rule.extract)).collect();
+        let numbered = (0..).zip(responses).map(|(sample, response)| Completion { sample, ..response.clone() });
         Group {
             step: 0,
             slot: index,
             prompt: u64::from(index),
             version: 0,
-            completions: responses.iter().enumerate().map(completion).collect(),
+            completions: numbered.collect(),
             vote: vote(&answers, &rule),
             rewards: vec![0.0; responses.len()],
         }
@@ -267,9 +273,20 @@ mod tests {
         // The first group is trained on; the second has no answer, every response of it cut off.
         let used = group(
             0,
-            &[(r"\boxed{1}", 2, -0.5, false), (r"\boxed{1}", 2, -0.5, false), (r"\boxed{2}", 4, -0.25, false)],
+            &[
+                response(r"\boxed{1}", 2, -0.5, Finish::Stop),
+                response(r"\boxed{1}", 2, -0.5, Finish::Stop),
+                response(r"\boxed{2}", 4, -0.25, Finish::Stop),
+            ],
         );
-        let dropped = group(1, &[("no", 8, -1.0, true), ("nor", 8, -1.0, true), ("neither", 8, -1.0, true)]);
+        let dropped = group(
+            1,
+            &[
+                response("no", 8, -1.0, Finish::Length),
+                response("nor", 8, -1.0, Finish::Length),
+                response("neither", 8, -1.0, Finish::Length),
+            ],
+        );
         let line = read(&[used, dropped], &[("entropy", 0.4), ("response_length_mean", 2.0), ("truncated_ratio", 0.0)]);
         let of = |key: &str| line[key].as_f64().unwrap();
         assert_eq!((of("response_length_mean"), of("truncated_ratio")), (32.0 / 6.0, 0.5));
@@ -284,7 +301,7 @@ mod tests {
 
     #[test]
     fn what_a_step_has_nothing_of_is_null() {
-        let silent = group(0, &[("no", 3, -1.0, false), ("nor", 3, -1.0, false)]);
+        let silent = group(0, &[response("no", 3, -1.0, Finish::Stop), response("nor", 3, -1.0, Finish::Stop)]);
         let line =
             read(&[silent], &[("entropy", f64::NAN), ("kl", f64::NAN), ("loss", f64::INFINITY), ("tokens", 0.0)]);
         for key in ["entropy", "kl", "loss", "vote_entropy_mean", "common_answer_ratio"] {
@@ -318,7 +335,7 @@ mod tests {
 
     #[test]
     fn what_coordinator_and_page_name_is_listed() {
-        let own = of_groups(&[], Responses::Rollouts);
+        let own = measure_groups(&[], Responses::Rollouts);
         let script = include_str!("../../../web/charts.js");
         let page = script.split_once("Q.keys = [").and_then(|(_, rest)| rest.split_once("];")).unwrap().0;
         let page: Vec<&str> = page.split(',').map(|name| name.trim().trim_matches('\'')).collect();

@@ -20,7 +20,7 @@ const FILE: &str = "events.out.tfevents.0.quorum";
 const MASK: u32 = 0xa282_ead8;
 
 #[derive(Clone, PartialEq, Message)]
-struct Event {
+struct TensorBoardEvent {
     #[prost(double, tag = "1")]
     wall_time: f64,
     #[prost(int64, tag = "2")]
@@ -53,16 +53,17 @@ pub fn begin(run_dir: &Path, steps: &[StepRow], evaluations: &BTreeMap<u64, Valu
     let dir = run_dir.join(DIR);
     fs::create_dir_all(&dir)?;
     let now = unix();
-    let version = Event { wall_time: now, step: 0, file_version: Some("brain.Event:2".into()), summary: None };
+    let version =
+        TensorBoardEvent { wall_time: now, step: 0, file_version: Some("brain.Event:2".into()), summary: None };
     let mut bytes = record(&version);
     let run_seconds = |row: &StepRow| number(&row.timings, "run_seconds");
     let end = steps.last().and_then(run_seconds).unwrap_or(0.0);
     for row in steps {
         let at = now - (end - run_seconds(row).unwrap_or(end));
-        bytes.extend(record(&of_step(at, row.version, &row.metrics, &row.timings)));
+        bytes.extend(record(&make_step_event(at, row.version, &row.metrics, &row.timings)));
     }
     for (version, metrics) in evaluations {
-        bytes.extend(record(&of_evaluation(now, *version, metrics)));
+        bytes.extend(record(&make_evaluation_event(now, *version, metrics)));
     }
     quorum_core::durable::write_via(&dir.join(format!("{FILE}.tmp")), &dir.join(FILE), |file| file.write_all(&bytes))
 }
@@ -72,7 +73,7 @@ pub fn begin(run_dir: &Path, steps: &[StepRow], evaluations: &BTreeMap<u64, Valu
 /// # Errors
 /// The file cannot be written.
 pub fn add_step(run_dir: &Path, version: u64, metrics: &str, timings: &str) -> io::Result<()> {
-    append(run_dir, &of_step(unix(), version, metrics, timings))
+    append(run_dir, &make_step_event(unix(), version, metrics, timings))
 }
 
 /// Appends an evaluation's metrics.
@@ -80,27 +81,27 @@ pub fn add_step(run_dir: &Path, version: u64, metrics: &str, timings: &str) -> i
 /// # Errors
 /// The file cannot be written.
 pub fn add_evaluation(run_dir: &Path, version: u64, metrics: &Value) -> io::Result<()> {
-    append(run_dir, &of_evaluation(unix(), version, metrics))
+    append(run_dir, &make_evaluation_event(unix(), version, metrics))
 }
 
-fn append(run_dir: &Path, event: &Event) -> io::Result<()> {
+fn append(run_dir: &Path, event: &TensorBoardEvent) -> io::Result<()> {
     let path: PathBuf = run_dir.join(DIR).join(FILE);
     OpenOptions::new().append(true).open(path)?.write_all(&record(event))
 }
 
-fn of_step(wall_time: f64, version: u64, metrics: &str, timings: &str) -> Event {
+fn make_step_event(wall_time: f64, version: u64, metrics: &str, timings: &str) -> TensorBoardEvent {
     let mut value = scalars("train", &serde_json::from_str(metrics).unwrap_or_default());
     value.extend(scalars("time", &serde_json::from_str(timings).unwrap_or_default()));
     event(wall_time, version, value)
 }
 
-fn of_evaluation(wall_time: f64, version: u64, metrics: &Value) -> Event {
+fn make_evaluation_event(wall_time: f64, version: u64, metrics: &Value) -> TensorBoardEvent {
     event(wall_time, version, scalars("eval", metrics))
 }
 
-fn event(wall_time: f64, version: u64, value: Vec<Scalar>) -> Event {
+fn event(wall_time: f64, version: u64, value: Vec<Scalar>) -> TensorBoardEvent {
     let step = i64::try_from(version).unwrap_or(i64::MAX);
-    Event { wall_time, step, file_version: None, summary: Some(Summary { value }) }
+    TensorBoardEvent { wall_time, step, file_version: None, summary: Some(Summary { value }) }
 }
 
 /// Every number of an object as `SECTION/NAME`.
@@ -112,7 +113,7 @@ fn scalars(section: &str, object: &Value) -> Vec<Scalar> {
     object.as_object().into_iter().flatten().filter_map(of).collect()
 }
 
-fn record(event: &Event) -> Vec<u8> {
+fn record(event: &TensorBoardEvent) -> Vec<u8> {
     let data = event.encode_to_vec();
     let length = (data.len() as u64).to_le_bytes();
     let mut out = Vec::with_capacity(data.len() + 16);
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     /// Reads records back and checks both sums of each.
-    fn read(path: &Path) -> Vec<Event> {
+    fn read(path: &Path) -> Vec<TensorBoardEvent> {
         let bytes = fs::read(path).unwrap();
         let mut at = 0;
         let mut events = Vec::new();
@@ -150,7 +151,7 @@ mod tests {
             assert_eq!(word(at + 8), masked(&bytes[at..at + 8]));
             let data = &bytes[at + 12..at + 12 + length];
             assert_eq!(word(at + 12 + length), masked(data));
-            events.push(Event::decode(data).unwrap());
+            events.push(TensorBoardEvent::decode(data).unwrap());
             at += length + 16;
         }
         events
@@ -173,7 +174,7 @@ mod tests {
         add_step(dir.path(), 2, &row(1).metrics, &row(1).timings).unwrap();
         add_evaluation(dir.path(), 2, &metrics).unwrap();
         let file = dir.path().join(DIR).join(FILE);
-        let sorted_scalars = |events: &[Event]| {
+        let sorted_scalars = |events: &[TensorBoardEvent]| {
             let mut all: Vec<(i64, String, f32)> = events
                 .iter()
                 .flat_map(|e| e.summary.iter().flat_map(move |s| s.value.iter().map(move |v| (e.step, v))))

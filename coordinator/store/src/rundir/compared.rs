@@ -76,13 +76,13 @@ impl Comparisons {
     }
 
     /// The outcomes of one version.
-    pub fn of_weights(&self, weights_sha256: &str) -> Vec<Outcome> {
+    pub fn find_outcomes(&self, weights_sha256: &str) -> Vec<Outcome> {
         self.outcomes(|weights| weights.weights_sha256 == weights_sha256)
     }
 
     /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint,
     /// and with that version's check for forgetting.
-    pub fn of_run(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
+    pub fn combine_outcomes(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
         let outcome = self.combine(run_dir, weights_sha256, own).in_run(run_dir);
         outcome.with_forgetting(find_forgetting(run_dir, weights_sha256).as_ref())
     }
@@ -132,13 +132,13 @@ mod tests {
             fs::write(dir.join(MANIFEST), [step]).unwrap();
         };
         let all = Comparisons(vec![compared(Some(2), Level::Worse), compared(None, Level::Improved)]);
-        let of = |weights| all.of_run(run.path(), weights, Outcome::default());
+        let of = |weights| all.combine_outcomes(run.path(), weights, Outcome::default());
         assert_eq!(of("w2").level, Level::Worse);
         checkpoint(2);
         assert_eq!(of("w3").level, Level::Worse, "a run that stopped between checkpoints");
         checkpoint(4);
         assert_eq!(of("w4").level, Level::NotMeasured);
         assert!(of("w4").line.ends_with("step 2 was compared: worse"), "{}", of("w4"));
-        assert_eq!([all.of_weights("w2").len(), all.of_weights("w4").len()], [1, 0]);
+        assert_eq!([all.find_outcomes("w2").len(), all.find_outcomes("w4").len()], [1, 0]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::lineage::Descent;
 use super::rewritten::may_become;
-use super::{LabelsFile, Line};
+use super::{LabelsFile, TracedLine};
 use crate::prepare::error::PrepareError;
 use crate::prepare::known::last_decisions;
 use crate::prepare::stored_run::{RowIndex, saved_at};
@@ -120,7 +120,12 @@ impl LabelsFile {
     }
 
     /// What a person wrote in place of the line's label or its id.
-    fn changed_text(&self, line: &Line, inputs: &RunInputs, vocabulary: &Vocabulary) -> Result<Option<String>, String> {
+    fn changed_text(
+        &self,
+        line: &TracedLine,
+        inputs: &RunInputs,
+        vocabulary: &Vocabulary,
+    ) -> Result<Option<String>, String> {
         if self.table.is_nested(line.index, "label") {
             return Err("a row has one label; write it as text".into());
         }
@@ -169,7 +174,7 @@ impl LabelsFile {
 
 /// The label that `text` gives the line's row, whose images need not be at hand. `None` for a blank.
 fn read_label(
-    line: &Line,
+    line: &TracedLine,
     text: &str,
     inputs: &RunInputs,
     rows: &RowIndex,

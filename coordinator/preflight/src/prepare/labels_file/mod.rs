@@ -64,7 +64,7 @@ pub struct LabelsFile {
 }
 
 /// A line of the file, with what was written into it.
-struct Line<'a> {
+struct TracedLine<'a> {
     index: usize,
     descent: Descent,
     key: &'a RowKey,
@@ -101,11 +101,11 @@ impl LabelsFile {
     }
 
     /// The lines that are about a row of the run.
-    fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+    fn lines(&self) -> impl Iterator<Item = TracedLine<'_>> {
         self.descents.iter().enumerate().filter_map(|(index, descent)| {
             let descent = (*descent)?;
             let written = &self.revisions.all[descent.revision].cells[&descent.row];
-            Some(Line { index, descent, key: &self.revisions.rows[descent.row], written })
+            Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], written })
         })
     }
 }

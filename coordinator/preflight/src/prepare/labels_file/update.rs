@@ -1,6 +1,6 @@
 //! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
 
-use super::{Cells, Edits, LabelsFile, Line, NO_ANSWER_FITS};
+use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine};
 use crate::prepare::error::PrepareError;
 use crate::prepare::known::last_decisions;
 use crate::prepare::stored_run::{RowIndex, RowKey};
@@ -66,7 +66,7 @@ impl LabelsFile {
     }
 
     /// The models' last label for a row that the data no longer has.
-    fn last_by_models(&self, line: &Line) -> Cells {
+    fn last_by_models(&self, line: &TracedLine) -> Cells {
         let mut written = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
         written.rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
     }

@@ -14,7 +14,7 @@ const SAME_PATH: &str = "write its path as the data does";
 type Miss = Option<String>;
 
 /// The rows that each key of a line points to.
-struct Line<'a> {
+struct LineLookup<'a> {
     keys: &'a RowKeys,
     path: Option<&'a str>,
     fit: Option<PathFit<'a>>,
@@ -47,7 +47,7 @@ struct Resolver<'a> {
 
 pub(super) fn resolve<'a>(keys: &[RowKeys], index: &Index<'a>, file: Option<&Path>) -> Matches<'a> {
     let shares_ids = !index.is_folder && keys.iter().any(|keys| !index.by_id.get(keys.id.as_deref()).is_empty());
-    let lines = Vec::from_iter(keys.iter().map(|keys| Line::look_up(keys, index, shares_ids)));
+    let lines = Vec::from_iter(keys.iter().map(|keys| LineLookup::look_up(keys, index, shares_ids)));
     let resolver = Resolver::new(&lines, index, file);
     let claims = Vec::from_iter(lines.iter().map(|line| resolver.claim(line)));
     let exact = claims.iter().flatten().filter(|claim| claim.is_exact);
@@ -76,7 +76,7 @@ pub(super) fn resolve<'a>(keys: &[RowKeys], index: &Index<'a>, file: Option<&Pat
     matches
 }
 
-impl<'a> Line<'a> {
+impl<'a> LineLookup<'a> {
     fn look_up(keys: &'a RowKeys, index: &'a Index, shares_ids: bool) -> Self {
         let has_own_ids = !index.is_folder && index.rows.first().is_some_and(|row| row.id.is_some());
         // An id may be a file's name, but without its ending only where it can mean nothing else.
@@ -115,7 +115,7 @@ fn intersect(a: &[usize], b: &[usize]) -> Vec<usize> {
 }
 
 impl<'a> Resolver<'a> {
-    fn new(lines: &[Line<'a>], index: &'a Index<'a>, file: Option<&'a Path>) -> Self {
+    fn new(lines: &[LineLookup<'a>], index: &'a Index<'a>, file: Option<&'a Path>) -> Self {
         let fits = lines.iter().filter_map(|line| line.fit.as_ref());
         let outer_folders = fits.map(|fit| fit.outer_folders.max(fit.is_whole.into())).max().unwrap_or(0);
         let mut first_folders = HashMap::new();
@@ -135,11 +135,11 @@ impl<'a> Resolver<'a> {
             outer_folders,
             rival_folders,
             shares_questions: lines.iter().any(|line| !line.by_question.is_empty()),
-            numbers_hold: lines.iter().all(Line::number_holds),
+            numbers_hold: lines.iter().all(LineLookup::number_holds),
         }
     }
 
-    fn claim(&self, line: &Line<'a>) -> Result<Claim, Miss> {
+    fn claim(&self, line: &LineLookup<'a>) -> Result<Claim, Miss> {
         let (key, rows) = self.find_candidates(line)?;
         // A number cannot choose among namesakes in a folder, where every new file shifts it.
         let by_number = if self.numbers_hold && !self.index.is_folder { line.by_number } else { &[] };
@@ -164,7 +164,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// The rows of the line's strongest key, of which there is at least one.
-    fn find_candidates(&self, line: &Line<'a>) -> Result<(Key, &'a [usize]), Miss> {
+    fn find_candidates(&self, line: &LineLookup<'a>) -> Result<(Key, &'a [usize]), Miss> {
         let RowKeys { item, image_hash, .. } = line.keys;
         if item.is_some() || image_hash.is_some() {
             let found = [self.index.by_item.get(item.as_deref()), self.index.by_image_hash.get(image_hash.as_deref())];
@@ -196,7 +196,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    fn find_without_path(&self, line: &Line<'a>) -> Result<(Key, &'a [usize]), Miss> {
+    fn find_without_path(&self, line: &LineLookup<'a>) -> Result<(Key, &'a [usize]), Miss> {
         let is_named = |row: usize| self.index.paths.name(row).is_some();
         let (key, rows) = match (line.by_id, line.by_question, line.by_number) {
             (rows @ [_, ..], _, _) => (Key::Id, rows),
@@ -217,7 +217,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// The file that a line's path leads to, if its content tells more than the path does.
-    fn find_on_disk(&self, line: &Line) -> Option<PathBuf> {
+    fn find_on_disk(&self, line: &LineLookup) -> Option<PathBuf> {
         let path = line.path.filter(|path| has_image_ending(path))?.replace('\\', "/");
         let root = self.index.root.as_path();
         if let Some(fit) = line.fit.as_ref().filter(|fit| fit.is_whole) {
@@ -233,7 +233,7 @@ impl<'a> Resolver<'a> {
         (line.fit.is_some() || !self.index.find_copies(&file).is_empty()).then_some(file)
     }
 
-    fn asks_another_question(&self, line: &Line, row: usize) -> bool {
+    fn asks_another_question(&self, line: &LineLookup, row: usize) -> bool {
         let is_pinned = !self.index.is_folder && has(line.by_id, row)
             || has(self.index.by_item.get(line.keys.item.as_deref()), row);
         let Some(theirs) = &line.keys.question else { return false };
@@ -257,7 +257,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    fn doubt(&self, line: &Line, claim: &Claim) -> Option<String> {
+    fn doubt(&self, line: &LineLookup, claim: &Claim) -> Option<String> {
         if claim.key == Key::Row && self.index.is_folder {
             return Some("row numbers shift when files are added, removed or renamed; add a column `image`".into());
         }

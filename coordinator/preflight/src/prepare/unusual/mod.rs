@@ -5,6 +5,8 @@ mod pictures;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::unusual::*;
+
 use super::sample::some;
 use quorum_core::config::{self, AnswerForm, DataSection, ObjectiveKind, RunConfig};
 use quorum_core::objective::Correction;
@@ -132,7 +134,7 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
 }
 
 /// The account and notes of the training and test data, each prefixed with its key. A note shared by both appears once.
-pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
+pub fn describe_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
     let notes = |data: Option<&Dataset>| data.map(|d| [&d.account(), d.notes()].concat()).unwrap_or_default();
     let train = notes(train);
     let test = notes(test);
@@ -141,7 +143,7 @@ pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
 }
 
 /// The list of answers as it was read, and a warning if it is long.
-pub fn of_choices(data: &DataSection) -> Vec<String> {
+pub fn describe_choices(data: &DataSection) -> Vec<String> {
     let shown = |(at, (names, taught)): (usize, (&Vec<String>, String))| {
         let id = data.choice_ids.get(at).map(|id| format!("id {id:.40}"));
         let asked = (taught != names[0]).then(|| format!("asked as \"{taught:.60}\""));

@@ -28,7 +28,7 @@ pub enum Item {
 
 impl Item {
     /// Builds an item from a request's fields.
-    pub fn of(frozen: bool, version: u64) -> Self {
+    pub fn new(frozen: bool, version: u64) -> Self {
         if frozen { Self::Frozen } else { Self::Version(version) }
     }
 }
@@ -65,7 +65,7 @@ struct Spread {
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct FanoutState {
     peers: BTreeMap<String, Peer>,
     items: BTreeMap<Item, Spread>,
     complaints: Complaints,
@@ -74,23 +74,23 @@ struct Inside {
 /// The trees of a run; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Fanout {
-    inside: Arc<Mutex<Inside>>,
+    state: Arc<Mutex<FanoutState>>,
     began: Instant,
 }
 
 impl Default for Fanout {
     fn default() -> Self {
-        Self { inside: Arc::default(), began: Instant::now() }
+        Self { state: Arc::default(), began: Instant::now() }
     }
 }
 
 /// The workers as the trees see them.
-struct World<'a> {
+struct PeerView<'a> {
     peers: &'a BTreeMap<String, Peer>,
     now: Seconds,
 }
 
-impl Neighbours for World<'_> {
+impl Neighbours for PeerView<'_> {
     fn relays(&self, id: &str) -> bool {
         self.peers.get(id).is_some_and(|p| !p.relay.is_empty() && p.rests_until <= self.now)
     }
@@ -120,8 +120,8 @@ fn distance(a: IpAddr, b: IpAddr) -> Distance {
 }
 
 impl Fanout {
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, FanoutState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now(&self) -> Seconds {
@@ -130,49 +130,49 @@ impl Fanout {
 
     /// Registers a worker that joins or rejoins, holding no weights.
     pub fn join(&self, id: &str, relay: String, address: Option<IpAddr>) {
-        let mut inside = self.inside();
-        inside.items.values_mut().for_each(|s| s.tree.remove(id));
-        inside.peers.insert(id.to_owned(), Peer { relay, address, rests_until: 0.0, newest: None });
+        let mut state = self.lock_state();
+        state.items.values_mut().for_each(|s| s.tree.remove(id));
+        state.peers.insert(id.to_owned(), Peer { relay, address, rests_until: 0.0, newest: None });
     }
 
     /// Removes a worker.
     pub fn lose(&self, id: &str) {
-        let mut inside = self.inside();
-        inside.items.values_mut().for_each(|s| s.tree.remove(id));
-        inside.peers.remove(id);
+        let mut state = self.lock_state();
+        state.items.values_mut().for_each(|s| s.tree.remove(id));
+        state.peers.remove(id);
     }
 
     /// Makes a version available, and records how long the previous one took to spread.
     pub fn publish(&self, version: u64) {
         let now = self.now();
-        let mut inside = self.inside();
-        for spread in inside.items.iter_mut().filter(|(i, _)| **i != Item::Frozen).map(|(_, s)| s) {
+        let mut state = self.lock_state();
+        for spread in state.items.iter_mut().filter(|(i, _)| **i != Item::Frozen).map(|(_, s)| s) {
             if let Some((last, transport)) = spread.last.take() {
                 metric::WEIGHT_SYNC_DURATION_SECONDS.with([transport]).record(last - spread.published);
             }
         }
-        inside.items.insert(Item::Version(version), Spread { published: now, ..Spread::default() });
-        while inside.items.keys().filter(|i| **i != Item::Frozen).count() > TRACKED_VERSIONS {
-            let Some(oldest) = inside.items.keys().find(|i| **i != Item::Frozen).copied() else { break };
-            inside.items.remove(&oldest);
+        state.items.insert(Item::Version(version), Spread { published: now, ..Spread::default() });
+        while state.items.keys().filter(|i| **i != Item::Frozen).count() > TRACKED_VERSIONS {
+            let Some(oldest) = state.items.keys().find(|i| **i != Item::Frozen).copied() else { break };
+            state.items.remove(&oldest);
         }
     }
 
     /// Forgets which workers hold which versions.
     pub(super) fn clear(&self) {
-        self.inside().items.retain(|item, _| *item == Item::Frozen);
+        self.lock_state().items.retain(|item, _| *item == Item::Frozen);
     }
 
     /// Records the relays that failed for worker `by`.
     pub fn failed(&self, by: &str, failures: &[v1::RelayFailure]) {
         let now = self.now();
-        let mut inside = self.inside();
+        let mut state = self.lock_state();
         for failure in failures {
             let id = failure.caller_id.as_str();
-            let Some(peer) = inside.peers.get_mut(id) else { continue };
+            let Some(peer) = state.peers.get_mut(id) else { continue };
             let lies = failure.reason == "checksum";
             peer.rests_until = peer.rests_until.max(if lies { f64::INFINITY } else { now + REST });
-            if let Some(left_out) = inside.complaints.about(now, by) {
+            if let Some(left_out) = state.complaints.about(now, by) {
                 tracing::warn!(
                     relay = id,
                     by,
@@ -188,9 +188,9 @@ impl Fanout {
     /// A `passive` worker will not relay it.
     pub fn locate(&self, id: &str, item: Item, form: Form, fanout: usize, passive: bool) -> Option<(String, String)> {
         let now = self.now();
-        let Inside { peers, items, .. } = &mut *self.inside();
+        let FanoutState { peers, items, .. } = &mut *self.lock_state();
         let tree = &mut items.entry(item).or_default().tree;
-        let source = tree.attach(id, form, fanout, passive, &World { peers, now })?;
+        let source = tree.attach(id, form, fanout, passive, &PeerView { peers, now })?;
         let relay = peers.get(&source).map(|p| p.relay.clone())?;
         Some((source, relay))
     }
@@ -198,12 +198,12 @@ impl Fanout {
     /// Records that `id` holds a verified copy of `item`.
     pub fn holds(&self, id: &str, item: Item, report: &v1::ReportWeightsRequest) {
         let now = self.now();
-        let mut inside = self.inside();
-        if !inside.peers.contains_key(id) {
+        let mut state = self.lock_state();
+        if !state.peers.contains_key(id) {
             return;
         }
         // Versions that can no longer be requested need no tree.
-        let Some(spread) = inside.items.get_mut(&item) else { return };
+        let Some(spread) = state.items.get_mut(&item) else { return };
         let source = Some(report.source.as_str()).filter(|s| !s.is_empty());
         let form = if report.delta { Form::Delta(report.version.saturating_sub(1)) } else { Form::Whole };
         spread.tree.holds(id, source, form);
@@ -215,7 +215,7 @@ impl Fanout {
         };
         spread.last = Some((now, transport));
         let hops = spread.tree.depth(id);
-        if let (Item::Version(version), Some(peer)) = (item, inside.peers.get_mut(id)) {
+        if let (Item::Version(version), Some(peer)) = (item, state.peers.get_mut(id)) {
             let source = report.source.clone();
             let bytes = report.bytes;
             let seconds = report.seconds;
@@ -225,12 +225,12 @@ impl Fanout {
 
     /// Whether `id` is registered, and so may request weights.
     pub fn knows(&self, id: &str) -> bool {
-        self.inside().peers.contains_key(id)
+        self.lock_state().peers.contains_key(id)
     }
 
     /// Where the newest weights of `id` came from, and its relay's URL.
     pub fn whence(&self, id: &str) -> (Option<Whence>, String) {
-        self.inside().peers.get(id).map(|p| (p.newest.clone(), p.relay.clone())).unwrap_or_default()
+        self.lock_state().peers.get(id).map(|p| (p.newest.clone(), p.relay.clone())).unwrap_or_default()
     }
 }
 
@@ -272,11 +272,11 @@ mod tests {
         let f = fanout(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
         source(&f, "a");
         f.failed("b", &failure("a", "checksum"));
-        assert_eq!(f.inside().peers["a"].rests_until, f64::INFINITY);
+        assert_eq!(f.lock_state().peers["a"].rests_until, f64::INFINITY);
         assert_eq!(source(&f, "b"), None);
         f.join("a", "http://a".into(), None);
         source(&f, "a");
-        assert!(f.inside().peers["a"].rests_until == 0.0);
+        assert!(f.lock_state().peers["a"].rests_until == 0.0);
     }
 
     #[test]
