@@ -2,6 +2,7 @@
 //! written atomically.
 
 pub mod class_folders;
+mod column;
 mod deprecated;
 mod inputs;
 pub mod label_studio;

@@ -1,9 +1,11 @@
 //! Writes one result per row as JSON lines, CSV, Parquet or an Excel workbook, with the same columns in each format.
 
+pub use crate::column::Column;
+
 use super::{Inputs, Output, workbook};
+use crate::column::text_of;
 use anyhow::{Context, bail};
-use quorum_data::schema::ColumnType;
-use quorum_data::table::{Cells, Table};
+use quorum_data::table::Table;
 use quorum_store::record::escape::write_csv;
 use serde_json::Value;
 use std::fs::File;
@@ -18,45 +20,6 @@ enum Format {
     Csv,
     Parquet,
     Xlsx,
-}
-
-type TextOf<'a, R> = Box<dyn Fn(&R) -> Option<String> + 'a>;
-
-/// A column's type and the function that extracts its value from a row.
-pub enum Column<'a, R> {
-    Whole(fn(&R) -> u64),
-    Real(fn(&R) -> Option<f64>),
-    Text(TextOf<'a, R>),
-    /// Nested JSON in JSON lines, and a JSON string in the other formats.
-    Json(fn(&R) -> Option<Value>),
-    /// A field of a schema.
-    Typed(ColumnType, Box<dyn Fn(&R) -> Value + 'a>),
-}
-
-impl<'a, R> Column<'a, R> {
-    pub fn text(of: impl Fn(&R) -> Option<String> + 'a) -> Self {
-        Self::Text(Box::new(of))
-    }
-
-    pub(crate) fn value(&self, row: &R) -> Value {
-        match self {
-            Self::Whole(of) => of(row).into(),
-            Self::Real(of) => of(row).into(),
-            Self::Text(of) => of(row).into(),
-            Self::Json(of) => of(row).into(),
-            Self::Typed(_, of) => of(row),
-        }
-    }
-
-    fn cells(&self, rows: &[R]) -> Cells {
-        match self {
-            Self::Whole(of) => Cells::Whole(rows.iter().map(|row| i64::try_from(of(row)).ok()).collect()),
-            Self::Real(of) => Cells::Real(rows.iter().map(of).collect()),
-            Self::Text(of) => Cells::Text(rows.iter().map(of).collect()),
-            Self::Json(of) => Cells::Text(rows.iter().map(|row| Some(of(row)?.to_string())).collect()),
-            Self::Typed(column_type, of) => Cells::from_json(*column_type, Vec::from_iter(rows.iter().map(of)).iter()),
-        }
-    }
 }
 
 pub struct TableFile {
@@ -103,12 +66,4 @@ impl TableFile {
 /// A row as JSON lines have it.
 pub fn to_object<R>(row: &R, columns: &[(&str, Column<R>)]) -> Value {
     Value::from_iter(columns.iter().map(|(name, column)| (*name, column.value(row))))
-}
-
-pub(crate) fn text_of(value: Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text,
-        number => number.to_string(),
-    }
 }

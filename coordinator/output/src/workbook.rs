@@ -1,6 +1,6 @@
 //! Writes a table as an Excel workbook.
 
-use crate::table::{Column, text_of};
+use crate::column::{Column, text_of};
 use anyhow::Context;
 use quorum_store::record::escape::as_workbook_number;
 use rust_xlsxwriter::{Format, Workbook};

@@ -1,6 +1,6 @@
 //! The inputs of Label Studio's form: one for the label, or one for each field of a schema.
 
-use crate::table::text_of;
+use crate::column::text_of;
 use quick_xml::escape::escape;
 use quorum_data::schema::{FieldKind, SchemaField};
 use serde_json::{Value, json};

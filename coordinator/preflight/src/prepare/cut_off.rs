@@ -2,8 +2,10 @@
 
 use super::*;
 use quorum_store::ledger::moments::watch;
+use quorum_store::rundir::{CONFIG, RunDir};
 use std::cell::Cell;
 use std::fs;
+use std::path::Path;
 use std::rc::Rc;
 
 /// Two questions for the bundled model.

@@ -1,7 +1,7 @@
 //! A table with a column for each field of a schema: a voter's file, or a person's labels.
 
-use super::file_of;
 use super::matching::{Matches, RowKeys, match_lines, read_keys};
+use super::paths::file_of;
 use quorum_cluster::foreign::printable;
 use quorum_data::Dataset;
 use quorum_data::dataset::{Values, read_values};

@@ -1,9 +1,11 @@
 //! A run's pseudo-labels at rest: stores those of `quorum label`, and opens any run's on its present data.
 
+use super::decisions::merge_decisions;
 use super::error::PrepareError;
-use super::known::{adapt, merge_decisions};
+use super::identity::{make_first_writes, new_run_id};
+use super::known::adapt;
 use super::stored_run::{Answers, RowIndex, RowKey, StoredRun};
-use super::{first_rows, looked_at, new_run_id};
+use super::viewing::looked_at;
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind, shell};
@@ -37,7 +39,7 @@ pub fn save_with(
         Ok(Write::Eval { version: 0, purpose: TaskKind::Teach.name(), slot, row: *row, outcome })
     };
     let ballots: serde_json::Result<Vec<Write>> = (0..).zip(answered).map(ballots).collect();
-    writes.extend(first_rows(&new_run_id(dir), inputs, Vec::new())?);
+    writes.extend(make_first_writes(&new_run_id(dir), inputs, Vec::new())?);
     writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
     for part in [ballots, pool_writes(0, labelled)] {
         writes.extend(part.map_err(|e| PrepareError::Unfit(e.to_string()))?);

@@ -15,13 +15,21 @@ pub type Hashes = Vec<(&'static str, String)>;
 /// Hashes of files that were read already.
 pub type Read = BTreeMap<PathBuf, blake3::Hash>;
 
-/// Returns the size of a published version in bytes, the frozen weights and the model's hashes. Reads every value once
-/// to report damage early. Unless the run `trains`, all weights are frozen and their digest replaces the file hashes.
-pub(super) fn weights(
+/// What a run needs to know about weights that were found intact.
+pub(super) struct CheckedWeights {
+    /// The size of a published version.
+    pub trainable_bytes: u64,
+    pub frozen: Option<Frozen>,
+    pub hashes: Hashes,
+}
+
+/// Reads every value once to report damage early. Unless the run `trains`, all weights are frozen and their digest
+/// replaces the file hashes.
+pub(super) fn check_weights(
     config: &RunConfig,
     checkpoint: &Checkpoint,
     trains: bool,
-) -> Result<(u64, Option<Frozen>, Hashes), PrepareError> {
+) -> Result<CheckedWeights, PrepareError> {
     let layout = &checkpoint.layout;
     let precision = config.train.precision;
     let parts = match trains {
@@ -46,7 +54,8 @@ pub(super) fn weights(
     let source = FrozenSource::new(stored, &parts);
     let frozen = (source.total() > 0).then(|| Frozen { digest: source.digest(), source: Arc::new(source) });
     hashes.extend(frozen.iter().map(|f| ("frozen_sha256", f.digest.clone())));
-    Ok(((parts.trainable.total() * weight_size(precision)) as u64, frozen, hashes))
+    let trainable_bytes = (parts.trainable.total() * weight_size(precision)) as u64;
+    Ok(CheckedWeights { trainable_bytes, frozen, hashes })
 }
 
 fn hash_side_files(checkpoint: &Checkpoint) -> blake3::Hasher {

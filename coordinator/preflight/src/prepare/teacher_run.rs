@@ -19,15 +19,18 @@ use std::path::Path;
 ///
 /// # Errors
 /// There is no such run, or none of its answers can be used.
-pub(super) fn taken_over(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option<String>), PrepareError> {
-    imported(inputs, hashes).or_else(|error| {
+pub(super) fn import_answers(
+    inputs: &RunInputs,
+    hashes: &Hashes,
+) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+    try_import(inputs, hashes).or_else(|error| {
         let note = super::known::answers_again(&inputs.config, &error.to_string()).ok_or(error)?;
         // Voters say so themselves.
         Ok((Vec::new(), Some(note).filter(|_| !inputs.config.teacher.has_voters())))
     })
 }
 
-fn imported(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+fn try_import(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option<String>), PrepareError> {
     let config = &inputs.config;
     if config.teacher.run.is_empty() {
         return Ok((Vec::new(), None));

@@ -1,9 +1,11 @@
 //! The results of `quorum compare`, and their effect on a run's outcome.
 
+pub use super::weights::Weights;
+
 use super::checkpoints::MANIFEST;
 use super::error::{RunDirError, io_error};
+use super::files::replace;
 use super::forgetting::find_forgetting;
-use crate::ledger::CheckpointRow;
 use quorum_core::digest::sha256_hex;
 use quorum_labels::comparison::Tally;
 use quorum_labels::outcome::{Level, Outcome};
@@ -14,21 +16,6 @@ use std::path::Path;
 /// The folder of a run directory that holds all comparisons.
 pub const COMPARE: &str = "compare";
 const RESULTS: &str = "results.json";
-
-/// A checkpoint that was compared with the start model.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Weights {
-    pub step: u64,
-    pub weights_sha256: String,
-    /// SHA-256 of the checkpoint's manifest.
-    pub manifest: String,
-}
-
-impl Weights {
-    pub fn new(row: &CheckpointRow, weights_sha256: &str) -> Self {
-        Self { step: row.steps, weights_sha256: weights_sha256.to_owned(), manifest: row.manifest.clone() }
-    }
-}
 
 /// A comparison whose whole sample was judged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -67,7 +54,7 @@ impl Comparisons {
     }
 
     pub fn write(&self, run_dir: &Path) -> Result<(), RunDirError> {
-        super::replace(&run_dir.join(COMPARE), RESULTS, &format!("{:#}\n", serde_json::json!(self.0)))
+        replace(&run_dir.join(COMPARE), RESULTS, &format!("{:#}\n", serde_json::json!(self.0)))
     }
 
     fn outcomes(&self, predicate: impl Fn(&Weights) -> bool) -> Vec<Outcome> {

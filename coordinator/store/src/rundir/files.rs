@@ -1,8 +1,9 @@
 //! A run directory's well-known files. They must be regular files, and must not disappear while a coordinator runs.
 
-use super::error::RunDirError;
+use super::error::{RunDirError, io_error};
+use crate::ledger::moments::reached;
 use std::fs::{self, FileType};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
@@ -18,6 +19,17 @@ pub const REPORT: &str = "report.json";
 pub const LOCK: &str = "lock";
 /// Names the coordinator that drives the run.
 pub(crate) const OWNER: &str = "owner.json";
+
+/// Replaces a file of a run directory atomically and durably.
+pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
+    let path = dir.join(name);
+    let temporary = dir.join(format!(".{name}.tmp"));
+    let written = quorum_core::durable::write_via(&temporary, &path, |file| {
+        file.write_all(content.as_bytes()).map(|()| reached())
+    });
+    reached();
+    written.map_err(io_error(&path, "write"))
+}
 
 /// Fails if a well-known path exists but is not a regular file.
 pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {

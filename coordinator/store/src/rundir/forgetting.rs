@@ -1,8 +1,8 @@
 //! The results of the check for forgetting: one for each checkpoint that was checked.
 
-use super::compared::Weights;
 use super::error::RunDirError;
 use super::journal::{read_lines, write_lines};
+use super::weights::Weights;
 use quorum_labels::forgetting::Forgetting;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

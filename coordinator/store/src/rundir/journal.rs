@@ -2,6 +2,7 @@
 //! Each change replaces the whole file, so a kill leaves it as it was before or after.
 
 use super::error::{RunDirError, io_error};
+use super::files::replace;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -13,7 +14,7 @@ pub fn write_lines(path: &Path, lines: impl IntoIterator<Item = impl Serialize>)
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     fs::create_dir_all(dir).map_err(io_error(dir, "make the folder"))?;
     let text: Result<String, _> = lines.into_iter().map(|line| Ok(serde_json::to_string(&line)? + "\n")).collect();
-    super::replace(dir, &name, &text.map_err(io_error(path, "write"))?)
+    replace(dir, &name, &text.map_err(io_error(path, "write"))?)
 }
 
 /// Reads JSON lines. `what` describes the expected line in error messages.

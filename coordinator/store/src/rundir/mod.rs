@@ -9,10 +9,10 @@ pub mod journal;
 mod owner;
 mod retention;
 pub mod reviewed;
+mod weights;
 
 pub use error::RunDirError;
-pub use files::LOCK;
-pub use files::{CONFIG, ENDPOINTS, LEDGER, REPORT};
+pub use files::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, replace};
 pub use retention::Keep;
 
 use crate::ledger::moments::reached;
@@ -33,17 +33,6 @@ pub struct RunDir {
     /// Must be dropped before the lock.
     owned: Arc<Ownership>,
     _lock: Arc<File>,
-}
-
-/// Replaces a file of a run directory atomically and durably.
-pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
-    let path = dir.join(name);
-    let temporary = dir.join(format!(".{name}.tmp"));
-    let written = quorum_core::durable::write_via(&temporary, &path, |file| {
-        file.write_all(content.as_bytes()).map(|()| reached())
-    });
-    reached();
-    written.map_err(io_error(&path, "write"))
 }
 
 impl RunDir {

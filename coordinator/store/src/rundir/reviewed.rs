@@ -1,7 +1,8 @@
 //! A run's known labels: those that it began with are in its ledger, and those of its review are in a journal.
 
+use super::error::RunDirError;
+use super::files::LEDGER;
 use super::journal::{read_lines, write_lines};
-use super::{LEDGER, RunDirError};
 use crate::ledger::{EARLIER_ROWS, History, KNOWN_LABELS};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;

@@ -8,27 +8,28 @@ mod reviews;
 mod tables;
 mod wording;
 
+pub use super::decisions::last_decisions;
 pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
-pub use order::last_decisions;
-pub(super) use order::merge_decisions;
 pub(super) use reviews::adapt;
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
-
-pub use tables::{MODEL_LABELLED, check_for_slips};
+pub use tables::MODEL_LABELLED;
 
 use super::error::PrepareError;
-use super::file_of;
+use super::paths::file_of;
 use super::stored_run::{RowIndex, json_write, saved_at};
+use notes::check_listed;
 use order::Source;
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
 use quorum_core::text::one_line;
+use quorum_data::Record;
+use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::KnownLabel;
+use quorum_labels::known::{KnownLabel, Origin};
 use quorum_store::ledger::{ABSENT_LABELS, History, WORDINGS, Write};
 use quorum_store::rundir::reviewed;
 use reviews::Reviewed;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::path::Path;
 use tables::{read_column, read_file, read_folder};
 
@@ -84,6 +85,29 @@ pub fn attach(inputs: &mut RunInputs) -> Result<Attached, PrepareError> {
         attached.writes = vec![json_write(ABSENT_LABELS, &gathered.absent)?, json_write(WORDINGS, &gathered.wordings)?];
     }
     Ok(attached)
+}
+
+/// Without a list, a slip in the known labels shows only beside the voters' answers, so this checks them again.
+///
+/// # Errors
+/// A table has a word that may be a mark or a slip.
+pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> {
+    if inputs.known_labels.is_empty() || !inputs.config.data.choices.is_empty() {
+        return Ok(());
+    }
+    let answers = |record: &Record| {
+        BTreeSet::from_iter(voters.iter().filter_map(|ballots| ballots.get(&record.row)).filter_map(Ballot::answer))
+    };
+    inputs.set_answers_in_use(inputs.train().records().iter().flat_map(answers));
+    let is_doubtful = |label: &KnownLabel| {
+        let written = inputs.training_record(label.row).zip(label.answer.as_ref());
+        written.is_some_and(|(record, answer)| inputs.known_label(record, answer, label.origin).is_err())
+    };
+    // Only its source tells whether such an answer was asked for, and on which line it stands.
+    if inputs.known_labels.iter().filter(|label| label.origin == Origin::Given).any(is_doubtful) {
+        read(inputs)?;
+    }
+    Ok(())
 }
 
 fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
@@ -165,19 +189,6 @@ fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
         return Err("it labels no row of the data; fill in an answer, or leave the option out".into());
     }
     check_listed(inputs, &found.labels).map(|()| found)
-}
-
-/// Refuses labels that seem to be for another list of answers.
-fn check_listed(inputs: &RunInputs, labels: &[KnownLabel]) -> Result<(), String> {
-    let answers = Vec::from_iter(labels.iter().filter_map(|label| label.answer.as_ref()));
-    let are_new = labels.iter().all(|label| label.answer.is_none() || notes::is_new(inputs, label));
-    if are_new && HashSet::<_>::from_iter(&answers).len() > 1 {
-        return Err(format!(
-            "none of its answers, such as `{}`, is in --choices; write them as the list does, or add them to it",
-            printable(answers[0], 60)
-        ));
-    }
-    Ok(())
 }
 
 /// Gives a resumed run the labels that it began with. Returns notes on those that came since.

@@ -1,22 +1,22 @@
 //! Tells the user which known labels were read, and which a run leaves unused.
 
-use super::{Found, last_decisions};
-use crate::prepare::file_of;
-use crate::prepare::labels_file::run_beside;
+use super::Found;
+use crate::prepare::decisions::last_decisions;
+use crate::prepare::paths::{file_of, run_beside};
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, shell};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
 use quorum_store::rundir::reviewed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 /// Answers that a note names.
 const SHOWN: usize = 8;
 
 /// Whether the label adds an answer to the list.
-pub(super) fn is_new(inputs: &RunInputs, label: &KnownLabel) -> bool {
+fn is_new(inputs: &RunInputs, label: &KnownLabel) -> bool {
     let uses_list = inputs.training_record(label.row).is_some_and(|record| inputs.uses_list(record));
     uses_list && label.answer.as_deref().is_some_and(|answer| inputs.listed_by_name(answer).is_none())
 }
@@ -113,4 +113,17 @@ pub(super) fn unused_review(dir: &Path, how: &str) -> Option<String> {
     Some(format!(
         "warning: this run does not use the review of {dir} ({labels}); to use it, {how} --known-labels {dir}"
     ))
+}
+
+/// Refuses labels that seem to be for another list of answers.
+pub(super) fn check_listed(inputs: &RunInputs, labels: &[KnownLabel]) -> Result<(), String> {
+    let answers = Vec::from_iter(labels.iter().filter_map(|label| label.answer.as_ref()));
+    let are_new = labels.iter().all(|label| label.answer.is_none() || is_new(inputs, label));
+    if are_new && HashSet::<_>::from_iter(&answers).len() > 1 {
+        return Err(format!(
+            "none of its answers, such as `{}`, is in --choices; write them as the list does, or add them to it",
+            printable(answers[0], 60)
+        ));
+    }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Puts labels from files, journals and their copies in ledgers into the order in which they were decided. Pure.
 
+use crate::prepare::decisions::merge_decisions;
 use quorum_labels::known::{KnownLabel, Origin};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 /// The labels of one entry of `teacher.known_labels`.
 #[derive(Default)]
@@ -17,31 +18,6 @@ pub(super) struct Source {
     pub is_table: bool,
     /// Whether it is the run that the new one replaces. It has no place in the user's order of sources.
     pub is_own: bool,
-}
-
-/// The last decision on each item, leaving out skips.
-pub fn last_decisions(labels: &[KnownLabel]) -> BTreeMap<&str, &KnownLabel> {
-    labels.iter().filter(|label| !label.skipped).map(|label| (label.item.as_str(), label)).collect()
-}
-
-/// What a decision and its copies have in common.
-fn identity(label: &KnownLabel) -> impl Eq + std::hash::Hash {
-    (&label.item, label.decided, &label.answer, label.skipped)
-}
-
-/// The `decisions` and those `copies` that were not `undone`, oldest first and each once.
-pub(crate) fn merge_decisions(
-    copies: &[KnownLabel],
-    decisions: &[KnownLabel],
-    undone: &[KnownLabel],
-) -> Vec<KnownLabel> {
-    let undone: HashSet<_> = undone.iter().map(identity).collect();
-    let all = copies.iter().filter(|copy| !undone.contains(&identity(copy))).chain(decisions);
-    let mut seen = HashSet::new();
-    let mut merged = Vec::from_iter(all.rev().filter(|label| seen.insert(identity(label))).cloned());
-    merged.reverse();
-    merged.sort_by_key(|label| label.decided);
-    merged
 }
 
 /// All labels, oldest first. A file that is read now replaces what runs have copied from it for the present rows.

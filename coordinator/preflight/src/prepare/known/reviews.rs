@@ -1,11 +1,12 @@
 //! Reads known labels from an earlier run or a review's journal. They find their rows by content alone.
 
-use super::notes::describe;
-use super::order::{Source, last_decisions, merge_decisions};
-use super::{Found, check_listed};
+use super::Found;
+use super::notes::{check_listed, describe};
+use super::order::Source;
+use crate::prepare::decisions::{last_decisions, merge_decisions};
 use crate::prepare::error::PrepareError;
-use crate::prepare::file_of;
-use crate::prepare::labels_file::{LabelsFile, find_run, run_beside};
+use crate::prepare::labels_file::LabelsFile;
+use crate::prepare::paths::{file_of, find_run, run_beside};
 use crate::prepare::stored_run::{RowIndex, RowKey, StoredRun};
 use quorum_core::text::count;
 use quorum_core::{config, shell};

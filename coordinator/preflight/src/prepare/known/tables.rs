@@ -2,7 +2,6 @@
 
 use super::Found;
 use crate::prepare::data::open;
-use crate::prepare::error::PrepareError;
 use crate::prepare::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Label;
@@ -10,7 +9,6 @@ use quorum_core::config::DataSection;
 use quorum_core::text::count;
 use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
 use quorum_data::{Dataset, Record};
-use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, strip_new_marker};
 use std::collections::{BTreeSet, HashMap};
@@ -204,29 +202,6 @@ fn read_matches(
     found.notes.extend(matches.warnings());
     found.strays.extend(matches.strays.into_iter().map(|stray| stray.name));
     Ok(found)
-}
-
-/// Without a list, a slip in the known labels shows only beside the voters' answers, so this checks them again.
-///
-/// # Errors
-/// A table has a word that may be a mark or a slip.
-pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> {
-    if inputs.known_labels.is_empty() || !inputs.config.data.choices.is_empty() {
-        return Ok(());
-    }
-    let answers = |record: &Record| {
-        BTreeSet::from_iter(voters.iter().filter_map(|ballots| ballots.get(&record.row)).filter_map(Ballot::answer))
-    };
-    inputs.set_answers_in_use(inputs.train().records().iter().flat_map(answers));
-    let is_doubtful = |label: &KnownLabel| {
-        let written = inputs.training_record(label.row).zip(label.answer.as_ref());
-        written.is_some_and(|(record, answer)| inputs.known_label(record, answer, label.origin).is_err())
-    };
-    // Only its source tells whether such an answer was asked for, and on which line it stands.
-    if inputs.known_labels.iter().filter(|label| label.origin == Origin::Given).any(is_doubtful) {
-        super::read(inputs)?;
-    }
-    Ok(())
 }
 
 /// One label for each record. A record's cells follow one another.

@@ -2,7 +2,7 @@
 
 use super::reviews::{Reviewed, is_own};
 use crate::prepare::error::PrepareError;
-use crate::prepare::file_of;
+use crate::prepare::paths::file_of;
 use crate::prepare::stored_run::StoredRun;
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Choices;

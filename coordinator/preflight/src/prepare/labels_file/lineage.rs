@@ -1,8 +1,9 @@
 //! Traces each line of a labels' file to the row and the revision that it was written for. It needs no images.
 
-use super::revisions::{Cells, Revisions};
+use super::revisions::Revisions;
 use super::rewritten::may_become;
-use super::table::Table;
+use crate::prepare::labels_table::Table;
+use crate::prepare::labels_table::cells::Cells;
 use crate::prepare::stored_run::RowKey;
 use quorum_data::without_images;
 use std::collections::HashMap;

@@ -4,45 +4,27 @@ mod edits;
 mod lineage;
 mod revisions;
 mod rewritten;
-mod table;
 mod update;
 
+pub use super::labels_table::by_field::{field_columns, join_cells};
+pub use super::labels_table::cells::Cells;
+pub use super::paths::{find_run, run_beside};
 pub use edits::Edits;
-pub use revisions::{Cells, REVISIONS, Revisions};
+pub use revisions::{REVISIONS, Revisions};
 pub use rewritten::may_become;
-pub(super) use table::Table;
-pub use table::by_field::{field_columns, join_cells};
 
 use super::error::PrepareError;
+use super::labels_table::Table;
+use super::paths::file_beside;
 use super::stored_run::{RowKey, StoredRun};
 use lineage::Descent;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
-use quorum_store::rundir::LEDGER;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// What the column `error` says of a row whose label is "none of these".
 pub const NO_ANSWER_FITS: &str = "no answer fits";
-
-/// The run directory of a labels' file.
-pub fn run_beside(file: &Path) -> PathBuf {
-    file.with_added_extension("run")
-}
-
-/// The run that `path` stands for: a run directory itself, or a labels' file with its run beside it.
-pub fn find_run(path: &Path) -> Option<PathBuf> {
-    let dir = if path.is_dir() { path.to_owned() } else { run_beside(path) };
-    dir.join(LEDGER).is_file().then_some(dir)
-}
-
-/// Where the labels' file of a run directory belongs, going by the directory's name.
-pub(super) fn file_beside(dir: &Path) -> Option<PathBuf> {
-    let is_named = |dir: &PathBuf| dir.extension().is_some_and(|extension| extension == "run");
-    let file = [Some(dir.to_owned()), dir.canonicalize().ok()].into_iter().flatten().find(is_named)?.with_extension("");
-    let format = file.extension()?.to_ascii_lowercase();
-    ["csv", "jsonl", "parquet", "xlsx"].iter().any(|known| format == *known).then_some(file)
-}
 
 impl StoredRun {
     /// Where its labels' file belongs. `None` for a training run, or if the directory was renamed.

@@ -2,8 +2,9 @@
 
 use super::{RowIndex, RowKey, StoredRun};
 use crate::prepare::error::PrepareError;
-use crate::prepare::labels_file::{Table, file_beside};
-use crate::prepare::looked_at;
+use crate::prepare::labels_table::Table;
+use crate::prepare::paths::file_beside;
+use crate::prepare::viewing::looked_at;
 use quorum_core::{TaskKind, config};
 use quorum_data::template::Template;
 use quorum_data::{Dataset, without_images};

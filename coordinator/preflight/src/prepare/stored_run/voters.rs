@@ -2,7 +2,7 @@
 
 use super::StoredRun;
 use crate::prepare::error::PrepareError;
-use crate::prepare::hash_model;
+use crate::prepare::model::hash_model;
 use quorum_core::fusion::voter::Voter;
 use quorum_model::Checkpoint;
 use quorum_store::ledger::VOTER_KEYS;

@@ -1,7 +1,7 @@
 //! With a schema, a labels' file has a line for each image and two columns for each field. This splits such a line
 //! into the lines that its cells would have without a schema, and joins them again.
 
-use super::super::revisions::{A_PERSON, Cells};
+use super::cells::{A_PERSON, Cells};
 use super::{Column, Line, row_number, text};
 use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Schema, SchemaField, is_ambiguous};
 use serde_json::Value;

@@ -1,6 +1,7 @@
 //! A labels' file as a person saved it. Single cells can be replaced, and all else stays as it is.
 
 pub(super) mod by_field;
+pub(super) mod cells;
 mod delimited;
 mod parquet_file;
 mod workbook;

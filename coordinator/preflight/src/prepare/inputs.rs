@@ -1,0 +1,159 @@
+//! Opens a run's model and data, and fits its settings to them.
+
+use super::choices;
+use super::data::{self, usable_datasets};
+use super::error::PrepareError;
+use super::fit::{fit, fit_positions};
+use super::lengths::Ruler;
+use super::model::{CheckedWeights, Hashes, check_weights};
+use super::thought::fit_thought;
+use super::tiles::fit_tiles;
+use super::unusual::{Known, describe_choices, describe_data, unusual};
+use quorum_core::config::{self, RunConfig};
+use quorum_data::Dataset;
+use quorum_labels::choices::caption_tokens;
+use quorum_labels::inputs::{Frozen, Model, RunInputs};
+use quorum_labels::sample_only::SampleOnly;
+use quorum_labels::vocabulary::Vocabulary;
+use quorum_model::Checkpoint;
+use std::path::Path;
+
+/// The model and data of a run, and what was learnt while opening them.
+pub(super) struct OpenedInputs {
+    pub inputs: RunInputs,
+    pub hashes: Hashes,
+    /// Notes on the data, and on the settings that were fitted to it and to the model.
+    pub input_notes: Vec<String>,
+    /// Warnings of settings that are probably unintended.
+    pub unusual_settings: Vec<String>,
+    /// The first system message in the data, for the model card.
+    pub row_system: Option<String>,
+}
+
+/// Opens the model and data. A resumed run keeps its configuration.
+pub(super) fn open_inputs(
+    mut config: RunConfig,
+    is_resumed: bool,
+    sample_only: Option<SampleOnly>,
+) -> Result<OpenedInputs, PrepareError> {
+    let trains = sample_only.is_none();
+    let mut checkpoint = open_checkpoint(&config, sample_only)?;
+    let early_weights = check_weights_early(&config, &checkpoint, trains)?;
+    let mut input_notes = Vec::new();
+    if !is_resumed {
+        (config, input_notes) = fit_positions(config, checkpoint.processor.max_positions());
+    }
+
+    let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
+    if checkpoint.processor.is_contrastive()
+        && let Some(questions) = &mut test
+    {
+        let tokens = caption_tokens(&config, questions, &checkpoint.processor)?;
+        data::any_left(data::QUESTIONS, questions)?;
+        checkpoint = checkpoint.pruned_to(tokens)?;
+    }
+
+    let CheckedWeights { trainable_bytes, frozen, mut hashes } = match early_weights {
+        Some(weights) => weights,
+        None => check_weights(&config, &checkpoint, trains)?,
+    };
+    hashes.push(("data_train", train.digest()));
+    hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
+
+    let processor = &checkpoint.processor;
+    if !is_resumed {
+        let (fitted, notes) = fit(config, train.input_rows().len() as u64);
+        config = fitted;
+        input_notes.extend(notes);
+    }
+    let questions = match &test {
+        Some(test) if train.is_empty() => test,
+        _ => &train,
+    };
+    input_notes.extend(fit_tiles(&mut config, processor, questions));
+    if !is_resumed {
+        input_notes.extend(fit_thought(&mut config, processor));
+    }
+    input_notes.extend(describe_questions(&config, &train, test.as_ref(), sample_only));
+
+    let row_system = find_system_message(&train, test.as_ref());
+    let mut unusual_settings = Vec::new();
+    if !is_resumed && is_about_training(sample_only) {
+        let parameters = checkpoint.layout.total() as u64;
+        let known = Known { parameters, processor, train: train.input_rows(), test: test.as_ref() };
+        unusual_settings = unusual(&config, &known);
+    }
+
+    let model = build_model(checkpoint, trainable_bytes, frozen);
+    let toml = config::to_toml(&config)?;
+    let mut inputs = RunInputs::new(config, toml, train, test, model);
+    inputs.sample_only = sample_only;
+    choices::check(&inputs)?;
+    Ok(OpenedInputs { inputs, hashes, input_notes, unusual_settings, row_system })
+}
+
+/// Whether the run trains, or tries out the settings of one that will.
+pub(super) fn is_about_training(sample_only: Option<SampleOnly>) -> bool {
+    matches!(sample_only, None | Some(SampleOnly::Probe))
+}
+
+fn open_checkpoint(config: &RunConfig, sample_only: Option<SampleOnly>) -> Result<Checkpoint, PrepareError> {
+    let checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(config)?;
+    if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
+        return Err(PrepareError::Unfit(format!("model.path: {}", quorum_hub::ONLY_VOTES)));
+    }
+    Ok(checkpoint)
+}
+
+/// Reports bad weights before the data is read, which can take minutes. A contrastive model must first be pruned to the
+/// data's captions, so only the headers of its files are checked, and the result is `None`.
+fn check_weights_early(
+    config: &RunConfig,
+    checkpoint: &Checkpoint,
+    trains: bool,
+) -> Result<Option<CheckedWeights>, PrepareError> {
+    if checkpoint.processor.is_contrastive() {
+        checkpoint.stored()?;
+        return Ok(None);
+    }
+    check_weights(config, checkpoint, trains).map(Some)
+}
+
+/// Notes on how the data and the list of answers were read.
+fn describe_questions(
+    config: &RunConfig,
+    train: &Dataset,
+    test: Option<&Dataset>,
+    sample_only: Option<SampleOnly>,
+) -> Vec<String> {
+    let mut notes = match sample_only {
+        None | Some(SampleOnly::Evaluation) => describe_data(Some(train), test),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => describe_data(test, None),
+        // These read a file that their command wrote, and it has printed the notes on the user's data.
+        Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
+    };
+    if sample_only.is_none_or(|kind| config.eval.scores && !kind.votes()) {
+        notes.extend(describe_choices(&config.data));
+    }
+    notes
+}
+
+fn find_system_message(train: &Dataset, test: Option<&Dataset>) -> Option<String> {
+    let mut records = test.into_iter().chain([train]).flat_map(Dataset::records);
+    records.find_map(|record| record.system.clone())
+}
+
+fn build_model(checkpoint: Checkpoint, trainable_bytes: u64, frozen: Option<Frozen>) -> Model {
+    let vocabulary = Vocabulary {
+        size: checkpoint.config.text.vocab_size,
+        forbidden: checkpoint.processor.forbidden_tokens(),
+        stop: checkpoint.processor.stop_tokens().to_vec(),
+    };
+    Model {
+        side_files: checkpoint.side_files().clone(),
+        slab_bytes: trainable_bytes,
+        frozen,
+        processor: Some(checkpoint.processor),
+        vocabulary: Some(vocabulary),
+    }
+}

@@ -1,0 +1,66 @@
+//! Notes on settings of a new run that may surprise the user.
+
+use super::fit::unevaluated;
+use super::request::RunRequest;
+use super::unusual;
+use quorum_core::config::{self, RunConfig};
+
+/// The recipes that also change how answers are read and images are shown.
+const SHORT_ANSWER_RECIPES: [&str; 3] = ["adapt", "ensemble", "ensemble_replay"];
+
+/// Whether sampling is truncated, so that log-probs come from a different distribution than the samples.
+pub fn is_biased(config: &RunConfig) -> bool {
+    config.objective.kind.samples() && (config.rollout.top_p < 1.0 || config.rollout.top_k > 0)
+}
+
+/// The warning printed if `is_biased` is true.
+pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of \
+                          the whole one: the policy gradient is biased";
+
+/// All notes of a new run, in the order in which they are shown. `input_notes` and `unusual_settings` were found when
+/// its model and data were opened.
+pub(super) fn collect_notes(
+    request: &RunRequest,
+    config: &RunConfig,
+    input_notes: Vec<String>,
+    unusual_settings: Vec<String>,
+) -> Vec<String> {
+    let examined = config::examine(request.config.as_deref(), &request.set);
+    let preset = examined.recipe;
+    let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
+    let preset_fits = preset.is_some() && misplaced.is_none();
+
+    let mut notes = Vec::new();
+    notes.extend(preset.map(config::preset_message));
+    notes.extend(misplaced);
+    if let Some(recipe) = examined.method {
+        notes.extend(describe_implied_settings(recipe, config));
+    }
+    notes.extend(input_notes);
+    notes.extend(unevaluated(config));
+    if preset_fits {
+        // A preset's own settings are consistent, so only report overrides that have no effect.
+        notes.extend(unusual::without_effect(config));
+    } else {
+        notes.extend(unusual_settings);
+    }
+    notes
+}
+
+/// A note on the extra settings that a recipe for short answers implies, unless they were overridden.
+fn describe_implied_settings(recipe: &str, config: &RunConfig) -> Option<String> {
+    if !SHORT_ANSWER_RECIPES.contains(&recipe) {
+        return None;
+    }
+    let mut implied = Vec::new();
+    if config.vote.extract.whole && config.data.suffix.is_empty() {
+        implied.push("expects answers of a few words");
+    }
+    if !config.data.tiles {
+        implied.push("looks at each image as a whole (for small print, add --set data.tiles=true)");
+    }
+    if implied.is_empty() {
+        return None;
+    }
+    Some(format!("the recipe {recipe} {}", implied.join(" and ")))
+}

@@ -1,0 +1,141 @@
+//! Turns what the user asked for into a configuration whose paths hold in any working directory.
+
+use super::error::PrepareError;
+use super::known::find_reviewed_run;
+use super::paths::file_of;
+use super::resume;
+use quorum_core::config::{self, ReplaySection, RunConfig};
+use quorum_core::fusion::voter::endpoint;
+use quorum_hub::{self as hub, bundled};
+use quorum_store::rundir::{CONFIG, RunDir};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// What the user asked for.
+#[derive(Debug, Clone, Default)]
+pub struct RunRequest {
+    pub config: Option<PathBuf>,
+    /// `key=value` overrides. Later ones win.
+    pub set: Vec<String>,
+    pub resume: Option<PathBuf>,
+    pub insecure: bool,
+}
+
+/// Loads the resumed run's configuration, or the defaults and the file, then applies `--set`.
+///
+/// # Errors
+/// The configuration is invalid.
+pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
+    let stored = request.resume.as_ref().map(|dir| dir.join(CONFIG));
+    if let (Some(dir), Some(file)) = (&request.resume, &stored) {
+        RunDir::check(dir)?;
+        // A power cut can leave an empty file.
+        if !std::fs::metadata(file).is_ok_and(|m| m.is_file() && m.len() > 0) {
+            resume::restore_configuration(dir)?;
+        }
+    }
+    let mut config = match (&request.config, &stored) {
+        (None, Some(stored)) => config::load_resolved(stored, &request.set)?,
+        (file, _) => config::load(file.as_deref(), &request.set)?,
+    };
+    if let Some(stored) = &stored
+        && hub::needs_fetching(&mut config)
+    {
+        hub::keep(&mut config, config::load_resolved(stored, &[])?);
+    }
+    Ok(with_resolved_paths(config, request))
+}
+
+/// Fills in the run directory and makes paths absolute. Hub names are unchanged.
+pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig {
+    let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
+    bundled::warn_of_substitutes(&config, is_given);
+    let mut config = bundled::located(config);
+    if let Some(dir) = &request.resume {
+        config.run.dir = dir.display().to_string();
+    }
+    if config.run.dir.is_empty() {
+        config.run.dir = format!("runs/{}-{}", format_timestamp(SystemTime::now()), config.run.seed);
+    }
+    config.cluster.insecure |= request.insecure;
+    make_paths_absolute(&mut config);
+    config
+}
+
+/// Lets the run be resumed from another working directory.
+fn make_paths_absolute(config: &mut RunConfig) {
+    make_absolute(&mut config.data.train);
+    make_absolute(&mut config.data.train_labels);
+    make_absolute(&mut config.data.test);
+    make_absolute(&mut config.data.image_root);
+    if !hub::is_model_name(&config.model.path) {
+        make_absolute(&mut config.model.path);
+    }
+    make_absolute(&mut config.teacher.run);
+    make_absolute(&mut config.forgetting.questions);
+
+    for voter in &mut config.teacher.voters {
+        if endpoint(voter).is_none() && !hub::is_model_name(file_of(voter)) {
+            make_absolute(voter);
+        }
+    }
+    for source in &mut config.teacher.known_labels {
+        // Any other source names a column of the data.
+        if Path::new(file_of(source)).exists() || find_reviewed_run(source).is_some() {
+            make_absolute(source);
+        }
+    }
+    for source in &mut config.replay.sources {
+        if ReplaySection::is_path(source) {
+            make_absolute(source);
+        }
+    }
+}
+
+fn make_absolute(path: &mut String) {
+    if path.is_empty() || hub::is_name(path) {
+        return;
+    }
+    if let Ok(absolute) = std::path::absolute(&*path) {
+        *path = absolute.display().to_string();
+    }
+}
+
+/// UTC as YYYYMMDD-HHMMSS.
+fn format_timestamp(time: SystemTime) -> String {
+    let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
+    let days = seconds / 86_400;
+    let second_of_day = seconds % 86_400;
+
+    // Days to a civil date: H. Hinnant, "chrono-compatible low-level date algorithms".
+    // Its years begin in March, and an era has 400 of them.
+    let days_since_year_0 = days + 719_468;
+    let era = days_since_year_0 / 146_097;
+    let day_of_era = days_since_year_0 % 146_097;
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let months_since_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
+    let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
+    let year = year_of_era + era * 400 + u64::from(month <= 2);
+
+    let hour = second_of_day / 3600;
+    let minute = second_of_day / 60 % 60;
+    let second = second_of_day % 60;
+    format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}{second:02}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn stamps_are_civil_dates() {
+        let at = |s| format_timestamp(UNIX_EPOCH + Duration::from_secs(s));
+        assert_eq!(at(0), "19700101-000000");
+        assert_eq!(at(951_782_399), "20000228-235959");
+        assert_eq!(at(951_782_400), "20000229-000000");
+        assert_eq!(at(1_767_225_599), "20251231-235959");
+    }
+}
