@@ -190,7 +190,7 @@ impl Learner for LearnerService {
                 }
             }
             if let Some(Err(why)) = upload.as_mut().map(|u| u.add(&chunk)) {
-                quorum_core::metric::WEIGHT_SYNC_FAILURES.with(["checksum"]).increment(1);
+                count_checksum_failure(&why);
                 return self.untaken(why);
             }
         }
@@ -200,7 +200,7 @@ impl Learner for LearnerService {
         let published = match finished.map_err(|e| Status::internal(format!("an upload ended abnormally: {e}")))? {
             Ok(published) => published,
             Err(why) => {
-                quorum_core::metric::WEIGHT_SYNC_FAILURES.with(["checksum"]).increment(1);
+                count_checksum_failure(&why);
                 return self.untaken(why);
             }
         };
@@ -224,5 +224,32 @@ impl Learner for LearnerService {
                 v1::CommitReply { accepted: false, reason }
             }
         }))
+    }
+}
+
+/// Counts a rejected upload, unless it only lacked room on the disk.
+fn count_checksum_failure(why: &Untaken) {
+    match why {
+        Untaken::Wrong(_) => quorum_core::metric::WEIGHT_SYNC_FAILURES.with(["checksum"]).increment(1),
+        Untaken::Full(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metrics_exporter_prometheus::PrometheusBuilder;
+
+    #[test]
+    fn a_full_disk_is_no_checksum_failure() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        let page_after = |why: Untaken| {
+            metrics::with_local_recorder(&recorder, || count_checksum_failure(&why));
+            recorder.handle().render()
+        };
+        let page = page_after(Untaken::Full("no room".into()));
+        assert!(!page.contains("quorum_weight_sync_failures_total"), "{page}");
+        let page = page_after(Untaken::Wrong("damaged".into()));
+        assert!(page.contains(r#"quorum_weight_sync_failures_total{reason="checksum"} 1"#), "{page}");
     }
 }

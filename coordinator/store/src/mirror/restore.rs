@@ -20,10 +20,9 @@ pub async fn restore(location: &Bucket, dir: &Path) -> Result<u64, MirrorError> 
 }
 
 pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> {
-    let local = |path: &Path, reason: String| MirrorError::Local { path: path.display().to_string(), reason };
     for name in [crate::rundir::LEDGER, "config.resolved.toml", "checkpoints"] {
         if dir.join(name).exists() {
-            return Err(local(dir, format!("it holds {name} already: give an empty --run-dir")));
+            return Err(local_error(dir, format!("it holds {name} already: give an empty --run-dir")));
         }
     }
     let names = store.list("snapshots").await?;
@@ -32,13 +31,13 @@ pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> 
     for name in manifests {
         let arriving = dir.join(ARRIVING);
         let _ = std::fs::remove_dir_all(&arriving);
-        std::fs::create_dir_all(&arriving).map_err(|e| local(&arriving, e.to_string()))?;
+        std::fs::create_dir_all(&arriving).map_err(|e| local_error(&arriving, e.to_string()))?;
         match fetch(store, name, &arriving).await {
             Ok(manifest) => {
                 let epoch = claim::newest(store).await?.max(manifest.epoch);
                 Ledger::raise_epoch(&arriving.join(crate::rundir::LEDGER), epoch)
-                    .map_err(|e| local(&arriving, e.to_string()))?;
-                settle(&arriving, dir).map_err(|e| local(dir, e.to_string()))?;
+                    .map_err(|e| local_error(&arriving, e.to_string()))?;
+                settle(&arriving, dir).map_err(|e| local_error(dir, e.to_string()))?;
                 return Ok(manifest.steps);
             }
             Err(error) => {
@@ -51,13 +50,18 @@ pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> 
     Err(MirrorError::Nothing { place: store.location.clone(), passed_over })
 }
 
+/// Why a copy is passed over.
+#[derive(Debug, thiserror::Error)]
+enum UnusableCopy {
+    #[error(transparent)]
+    Download(#[from] MirrorError),
+    #[error("{place}: verifying {name}: {reason}")]
+    Damaged { place: Bucket, name: String, reason: String },
+}
+
 /// Downloads one copy and checks all of it.
-async fn fetch(store: &Store, name: &str, to: &Path) -> Result<Manifest, MirrorError> {
-    let damaged = |reason: String| MirrorError::Store {
-        place: store.location.clone(),
-        action: format!("verifying {name}"),
-        reason,
-    };
+async fn fetch(store: &Store, name: &str, to: &Path) -> Result<Manifest, UnusableCopy> {
+    let damaged = |reason: String| UnusableCopy::Damaged { place: store.location.clone(), name: name.into(), reason };
     let manifest: Manifest = serde_json::from_slice(&store.read(name).await?).map_err(|e| damaged(e.to_string()))?;
     if !manifest.sound() {
         return Err(damaged("its manifest cannot be used by this build".into()));
@@ -66,7 +70,7 @@ async fn fetch(store: &Store, name: &str, to: &Path) -> Result<Manifest, MirrorE
     for file in &manifest.files {
         let path = to.join(&file.path);
         if let Some(parent) = path.parent() {
-            std::fs::create_dir_all(parent).map_err(|e| damaged(e.to_string()))?;
+            std::fs::create_dir_all(parent).map_err(|e| local_error(parent, e.to_string()))?;
         }
         let (bytes, sha256) = store.download(&format!("{folder}/{}", file.path), &path).await?;
         if (bytes, &sha256) != (file.bytes, &file.sha256) {
@@ -89,4 +93,8 @@ fn settle(arriving: &Path, dir: &Path) -> std::io::Result<()> {
     }
     std::fs::remove_dir(arriving)?;
     quorum_core::durable::sync_directory(dir)
+}
+
+fn local_error(path: &Path, reason: String) -> MirrorError {
+    MirrorError::Local { path: path.display().to_string(), reason }
 }

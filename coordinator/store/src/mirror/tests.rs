@@ -112,6 +112,7 @@ async fn torn_and_damaged_copies_are_passed_over() {
     run.memory.delete(&key(&format!("{}.json", name(1, 1)))).await.unwrap();
     let nothing = run.restored().await.unwrap_err().to_string();
     assert!(nothing.contains("model.safetensors") && nothing.contains("no complete copy"), "{nothing}");
+    assert!(nothing.contains("SHA-256") && !nothing.contains("AWS_"), "credentials are not the cause: {nothing}");
 }
 
 #[tokio::test]
