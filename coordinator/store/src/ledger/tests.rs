@@ -73,6 +73,7 @@ async fn bodies_are_kept_up_to_a_size_and_the_oldest_go_first() {
         let mut steps = Vec::new();
         for step in 0..6 {
             let bodies = ledger.groups(step).await.unwrap();
+            assert_eq!(bodies.len(), 2);
             assert!(bodies.iter().all(|b| (b.1 == Ok(None)) == (bodies[0].1 == Ok(None))), "a step goes whole");
             if bodies[0].1 != Ok(None) {
                 steps.push(step);
@@ -96,7 +97,7 @@ async fn pruned_bodies_make_room_for_new_ones() {
     for step in 0..10 {
         let mut writes: Vec<Write> = (0..100).map(|index| group(step, index)).collect();
         for write in &mut writes {
-            let Write::Group { body, .. } = write else { continue };
+            let Write::Group { body, .. } = write else { panic!("only groups have bodies") };
             body.resize(3000, 7);
         }
         writes.extend([commit(step, ""), Write::Prune { below: step, keep: 0 }]);
@@ -275,7 +276,9 @@ async fn a_damaged_body_is_found_when_it_is_read() {
     );
     assert!(Browser::new(&path).group(0, 1).is_err() && Browser::new(&path).groups(0, 1).unwrap().len() == 2);
     ledger.commit(vec![Write::Prune { below: 1, keep: 0 }]).await.unwrap();
-    assert!(ledger.groups(0).await.unwrap().iter().all(|g| g.1 == Ok(None)), "without its body the row is whole");
+    let pruned = ledger.groups(0).await.unwrap();
+    assert_eq!(pruned.len(), 2);
+    assert!(pruned.iter().all(|g| g.1 == Ok(None)), "without its body the row is whole");
 }
 
 #[tokio::test]
@@ -338,6 +341,7 @@ async fn no_flipped_bit_is_taken_for_what_was_written() {
     let good = fs::read(&file).unwrap();
     let rows = |file: &Path| [0, 1].map(|index| Browser::new(file).group(0, index).ok());
     let groups = rows(&file);
+    assert!(groups.iter().all(Option::is_some), "the undamaged groups can be read");
     let mut seen = 0;
     for i in (0..good.len()).filter(|i| good[*i] != 0).step_by(3) {
         let mut bad = good.clone();

@@ -197,6 +197,7 @@ mod tests {
         for i in 0..n {
             tree.attach(&format!("w{i}"), Form::Whole, fanout, false, world);
         }
+        assert_eq!(tree.nodes.len(), n);
         tree
     }
 
@@ -264,19 +265,31 @@ mod tests {
         );
     }
 
+    #[derive(Debug)]
+    struct TreeEvent {
+        /// The worker asks for a source (0 or 1), holds the version (2), or leaves (3).
+        kind: u8,
+        worker: usize,
+        delta: bool,
+    }
+
+    fn any_event() -> impl Strategy<Value = TreeEvent> {
+        (0u8..4, 0usize..40, any::<bool>()).prop_map(|(kind, worker, delta)| TreeEvent { kind, worker, delta })
+    }
+
     proptest! {
         #[test]
         fn no_history_makes_a_cycle_or_an_orphan(
             fanout in 1usize..6,
             hosts in 1usize..5,
             quiet in prop::collection::btree_set(0usize..40, 0..30),
-            events in prop::collection::vec((0u8..4, 0usize..40, any::<bool>()), 1..200),
+            events in prop::collection::vec(any_event(), 1..200),
         ) {
             let world = World { hosts, quiet };
             let mut tree = Tree::default();
             let mut again = Tree::default();
-            for (kind, n, delta) in events {
-                let id = format!("w{n}");
+            for TreeEvent { kind, worker, delta } in events {
+                let id = format!("w{worker}");
                 let form = if delta { Form::Delta(1) } else { Form::Whole };
                 match kind {
                     0 | 1 => {
