@@ -3,7 +3,6 @@
 
 use quorum_core::config::{CacheSection, RunConfig};
 use quorum_core::durable;
-use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -114,7 +113,8 @@ fn unpack(cache: &Path) -> io::Result<PathBuf> {
         if !fs::read(&path).is_ok_and(|found| found == *bytes) {
             fs::create_dir_all(path.parent().unwrap_or(&root))?;
             // The temporary file must not be in the model's folder, whose files another process may be counting.
-            durable::write_via(&durable::temporary_beside(&root.join("file"))?, &path, |file| file.write_all(bytes))?;
+            let temporary = durable::temporary_beside(&root.join("file"))?;
+            replace_unsynced(&temporary, &path, bytes)?;
         }
     }
     // One more file, such as a chat template, would make it another model.
@@ -123,4 +123,13 @@ fn unpack(cache: &Path) -> io::Result<PathBuf> {
         return Err(io::Error::other(format!("{} holds files that are not the model's", model.display())));
     }
     Ok(root)
+}
+
+/// Replaces a file atomically. It needs no sync, because every use compares it and mends what a power cut has damaged.
+fn replace_unsynced(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let replaced = fs::write(temporary, bytes).and_then(|()| fs::rename(temporary, path));
+    if replaced.is_err() {
+        let _ = fs::remove_file(temporary);
+    }
+    replaced
 }

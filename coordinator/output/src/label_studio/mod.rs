@@ -37,9 +37,8 @@ impl LabelStudioTasks {
             Some(schema) => schema.fields.iter().map(|field| Control::for_field(field)).collect(),
             None => vec![Control::for_label(choices)],
         };
-        let records = data.input_rows().records().iter();
-        let images: HashMap<_, _> = records.filter_map(|record| Some((record.row, record.images.first()?))).collect();
-        let folder = find_common_folder(images.values().copied())?;
+        let images = locate_images(data)?;
+        let folder = find_common_folder(images.values());
         // Label Studio serves only from folders below its document root.
         let root = folder.as_deref().and_then(Path::parent).unwrap_or(Path::new("/"));
         let mut tasks = Vec::new();
@@ -84,28 +83,54 @@ fn make_task(line: &Value, url: &str, controls: &[Control]) -> Value {
     json!({"data": data, "predictions": [{"model_version": "quorum", "score": score, "result": results}]})
 }
 
+/// Where the image of a row is.
+enum ImageLocation<'a> {
+    /// A file of its own, with links resolved.
+    File(PathBuf),
+    /// Inside a data file.
+    Embedded(&'a ImageBytes),
+}
+
+/// The image of each row, by the row's number.
+fn locate_images(data: &Dataset) -> anyhow::Result<HashMap<u64, ImageLocation<'_>>> {
+    let mut locations = HashMap::new();
+    for record in data.input_rows().records() {
+        let Some(image) = record.images.first() else { continue };
+        let location = match image.file() {
+            Some(file) => ImageLocation::File(file.canonicalize()?),
+            None => ImageLocation::Embedded(image),
+        };
+        locations.insert(record.row, location);
+    }
+    Ok(locations)
+}
+
 /// The innermost folder that has all of the images that are files.
-fn find_common_folder<'a>(images: impl Iterator<Item = &'a ImageBytes>) -> anyhow::Result<Option<PathBuf>> {
+fn find_common_folder<'a>(images: impl Iterator<Item = &'a ImageLocation<'a>>) -> Option<PathBuf> {
     let mut common: Option<PathBuf> = None;
-    for file in images.filter_map(ImageBytes::file) {
-        let mut folder = file.canonicalize()?;
+    for image in images {
+        let ImageLocation::File(file) = image else { continue };
+        let mut folder = file.clone();
         folder.pop();
         let common = common.get_or_insert_with(|| folder.clone());
         while !folder.starts_with(&*common) {
             common.pop();
         }
     }
-    Ok(common)
+    common
 }
 
 /// An image that is stored inside a data file travels in its URL.
-fn make_url(image: &ImageBytes, root: &Path) -> anyhow::Result<String> {
-    let Some(file) = image.file() else {
-        let bytes = image.load()?;
-        let media_type = image::guess_format(&bytes)?.to_mime_type();
-        return Ok(format!("data:{media_type};base64,{}", BASE64_STANDARD.encode(bytes)));
-    };
-    let file = file.canonicalize()?;
-    let relative = file.strip_prefix(root)?.as_os_str().as_encoded_bytes();
-    Ok(format!("/data/local-files/?d={}", percent_encode(relative, ESCAPED_IN_PATH)))
+fn make_url(image: &ImageLocation, root: &Path) -> anyhow::Result<String> {
+    match image {
+        ImageLocation::File(file) => {
+            let relative = file.strip_prefix(root)?.as_os_str().as_encoded_bytes();
+            Ok(format!("/data/local-files/?d={}", percent_encode(relative, ESCAPED_IN_PATH)))
+        }
+        ImageLocation::Embedded(image) => {
+            let bytes = image.load()?;
+            let media_type = image::guess_format(&bytes)?.to_mime_type();
+            Ok(format!("data:{media_type};base64,{}", BASE64_STANDARD.encode(bytes)))
+        }
+    }
 }

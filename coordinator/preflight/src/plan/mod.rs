@@ -112,8 +112,7 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     }
     if let (Some(model), Some(processor), Some(train), true) = (model, processor, train, plan.mistakes.is_empty()) {
         let job = time::Job { model, processor, train, test_questions: plan.test_questions };
-        let on_cpus =
-            setting.room.is_none() && !setting.served && setting.devices.are_cpus() && !config.learner.uses_torch();
+        let on_cpus = setting.room.is_none() && time::runs_on_cpus(config, setting.devices, setting.served);
         plan.time = plan.prompts.as_ref().filter(|_| on_cpus).and_then(|prompts| job.time(config, prompts));
         plan.notes.splice(..0, job.better_recipe(request, config, on_cpus, plan.time.as_ref()));
     }

@@ -14,6 +14,7 @@ use quorum_core::pool::MIN_ROWS;
 use quorum_data::Dataset;
 use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
+use quorum_server::launcher::Devices;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::process::Command;
@@ -39,6 +40,12 @@ pub struct TimePlan {
     pub seconds: Seconds,
     /// What takes time but is not counted, such as the voters at endpoints.
     pub uncounted: Vec<String>,
+}
+
+/// Whether Quorum's own engine does all of a run's work on CPUs, which is the only case that can be timed.
+/// `served` says that inference servers sample instead of the workers.
+pub fn runs_on_cpus(config: &RunConfig, devices: &Devices, served: bool) -> bool {
+    !served && devices.are_cpus() && !config.learner.uses_torch()
 }
 
 /// A run's model and data.
