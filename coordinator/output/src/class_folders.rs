@@ -5,14 +5,18 @@ use anyhow::{Context, ensure};
 use image::ImageFormat;
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
+use quorum_core::durable;
 use quorum_data::{Dataset, ImageBytes};
 use quorum_preflight::prepare::known::MODEL_LABELLED;
 use std::collections::{BTreeMap, HashSet};
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// File systems allow 255 bytes, and a name may still gain a number and an extension.
 const LONGEST_NAME: usize = 200;
+/// Files that are synced at once, so that they share the wait for the disk.
+const SYNC_THREADS: usize = 16;
 
 pub struct ClassFolders {
     root: PathBuf,
@@ -63,7 +67,8 @@ impl ClassFolders {
             }
             self.fill(&draft.join(name), images).with_context(failed)?;
         }
-        fs::rename(draft, &self.root).with_context(failed)
+        sync_folder(&draft).with_context(failed)?;
+        durable::rename(&draft, &self.root).with_context(failed)
     }
 
     fn fill(&self, folder: &Path, images: &[&ImageBytes]) -> anyhow::Result<()> {
@@ -82,6 +87,36 @@ impl ClassFolders {
         }
         Ok(())
     }
+}
+
+/// Syncs a folder and everything in it. Links are not followed.
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let file_type = entry.file_type()?;
+        if file_type.is_dir() {
+            sync_folder(&entry.path())?;
+        } else if file_type.is_file() {
+            files.push(entry.path());
+        }
+    }
+    sync_files(&files)?;
+    durable::sync_directory(folder)
+}
+
+fn sync_files(files: &[PathBuf]) -> io::Result<()> {
+    let files_per_thread = files.len().div_ceil(SYNC_THREADS).max(1);
+    std::thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for share in files.chunks(files_per_thread) {
+            threads.push(scope.spawn(move || share.iter().try_for_each(|file| File::open(file)?.sync_all())));
+        }
+        for thread in threads {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        Ok(())
+    })
 }
 
 /// Other tools know an image by its extension, so one that has none gets that of its format.
