@@ -14,6 +14,7 @@ use quorum_core::pool::MIN_ROWS;
 use quorum_data::Dataset;
 use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
+use quorum_server::launcher::Devices;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::process::Command;
@@ -41,6 +42,12 @@ pub struct TimePlan {
     pub uncounted: Vec<String>,
 }
 
+/// Whether Quorum's own engine does all of a run's work on CPUs, which is the only case that can be timed.
+/// `served` says that inference servers sample instead of the workers.
+pub fn runs_on_cpus(config: &RunConfig, devices: &Devices, served: bool) -> bool {
+    !served && devices.are_cpus() && !config.learner.uses_torch()
+}
+
 /// A run's model and data.
 #[derive(Clone, Copy)]
 pub struct Job<'a> {
@@ -55,7 +62,7 @@ impl Job<'_> {
     pub(super) fn time(&self, config: &RunConfig, prompts: &Prompts) -> Option<TimePlan> {
         let Self { model, train, test_questions, .. } = *self;
         let tower_learns = training(&config.train, &model.config, &model.layout, false).ok()?.vision_trained;
-        let asked = Asked::of(&model.shapes, prompts, config.model.int8 && !tower_learns);
+        let asked = Asked::new(&model.shapes, prompts, config.model.int8 && !tower_learns);
         let rows = [train.len() as u64, test_questions];
         let [short, long] = lengths(config).map(|length| asked.phases(config, rows, tower_learns, length));
         let mut phases =
@@ -101,7 +108,7 @@ impl Job<'_> {
             false => {
                 let prompts = prompts::measure(config, &processor.with_bounds(&config.data).ok()?, self.train, SAMPLE);
                 lengths(config)
-                    .map(|length| Asked::of(&model.shapes, &prompts, int8).labelling(config, [rows; 2], length))
+                    .map(|length| Asked::new(&model.shapes, &prompts, int8).labelling(config, [rows; 2], length))
             }
         };
         Some((model.shapes.elements, loads))

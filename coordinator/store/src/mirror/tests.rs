@@ -30,7 +30,7 @@ async fn run() -> Run {
     std::fs::write(dir.path().join("config.resolved.toml"), "[run]").unwrap();
     std::fs::write(dir.path().join("eval-before.jsonl"), "{}").unwrap();
     let memory = Arc::new(InMemory::new());
-    let store = Store::of(memory.clone(), &location());
+    let store = Store::new(memory.clone(), &location());
     Run { dir, ledger, memory, store }
 }
 
@@ -112,6 +112,7 @@ async fn torn_and_damaged_copies_are_passed_over() {
     run.memory.delete(&key(&format!("{}.json", name(1, 1)))).await.unwrap();
     let nothing = run.restored().await.unwrap_err().to_string();
     assert!(nothing.contains("model.safetensors") && nothing.contains("no complete copy"), "{nothing}");
+    assert!(nothing.contains("SHA-256") && !nothing.contains("AWS_"), "credentials are not the cause: {nothing}");
 }
 
 #[tokio::test]

@@ -1,9 +1,11 @@
 //! The results of `quorum compare`, and their effect on a run's outcome.
 
+pub use super::weights::Weights;
+
 use super::checkpoints::MANIFEST;
 use super::error::{RunDirError, io_error};
+use super::files::replace;
 use super::forgetting::find_forgetting;
-use crate::ledger::CheckpointRow;
 use quorum_core::digest::sha256_hex;
 use quorum_labels::comparison::Tally;
 use quorum_labels::outcome::{Level, Outcome};
@@ -14,21 +16,6 @@ use std::path::Path;
 /// The folder of a run directory that holds all comparisons.
 pub const COMPARE: &str = "compare";
 const RESULTS: &str = "results.json";
-
-/// A checkpoint that was compared with the start model.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Weights {
-    pub step: u64,
-    pub weights_sha256: String,
-    /// SHA-256 of the checkpoint's manifest.
-    pub manifest: String,
-}
-
-impl Weights {
-    pub fn new(row: &CheckpointRow, weights_sha256: &str) -> Self {
-        Self { step: row.steps, weights_sha256: weights_sha256.to_owned(), manifest: row.manifest.clone() }
-    }
-}
 
 /// A comparison whose whole sample was judged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -67,7 +54,7 @@ impl Comparisons {
     }
 
     pub fn write(&self, run_dir: &Path) -> Result<(), RunDirError> {
-        super::replace(&run_dir.join(COMPARE), RESULTS, &format!("{:#}\n", serde_json::json!(self.0)))
+        replace(&run_dir.join(COMPARE), RESULTS, &format!("{:#}\n", serde_json::json!(self.0)))
     }
 
     fn outcomes(&self, predicate: impl Fn(&Weights) -> bool) -> Vec<Outcome> {
@@ -76,13 +63,13 @@ impl Comparisons {
     }
 
     /// The outcomes of one version.
-    pub fn of_weights(&self, weights_sha256: &str) -> Vec<Outcome> {
+    pub fn find_outcomes(&self, weights_sha256: &str) -> Vec<Outcome> {
         self.outcomes(|weights| weights.weights_sha256 == weights_sha256)
     }
 
     /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint,
     /// and with that version's check for forgetting.
-    pub fn of_run(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
+    pub fn combine_outcomes(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
         let outcome = self.combine(run_dir, weights_sha256, own).in_run(run_dir);
         outcome.with_forgetting(find_forgetting(run_dir, weights_sha256).as_ref())
     }
@@ -132,13 +119,13 @@ mod tests {
             fs::write(dir.join(MANIFEST), [step]).unwrap();
         };
         let all = Comparisons(vec![compared(Some(2), Level::Worse), compared(None, Level::Improved)]);
-        let of = |weights| all.of_run(run.path(), weights, Outcome::default());
+        let of = |weights| all.combine_outcomes(run.path(), weights, Outcome::default());
         assert_eq!(of("w2").level, Level::Worse);
         checkpoint(2);
         assert_eq!(of("w3").level, Level::Worse, "a run that stopped between checkpoints");
         checkpoint(4);
         assert_eq!(of("w4").level, Level::NotMeasured);
         assert!(of("w4").line.ends_with("step 2 was compared: worse"), "{}", of("w4"));
-        assert_eq!([all.of_weights("w2").len(), all.of_weights("w4").len()], [1, 0]);
+        assert_eq!([all.find_outcomes("w2").len(), all.find_outcomes("w4").len()], [1, 0]);
     }
 }
