@@ -67,7 +67,8 @@ pub struct MemberFlags {
     pub insecure: bool,
     /// Name of the GPU interconnect. Workers that give the learner's name receive weights by NCCL broadcast, on their
     /// first device. Needs the nccl feature.
-    #[arg(long, value_name = "NAME", env = "QUORUM_FABRIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", env = "QUORUM_FABRIC")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(help_heading = "Connection")]
     pub fabric: Option<String>,
     /// Timeout for the first connection to the coordinator.
@@ -104,16 +105,55 @@ impl MemberFlags {
         served.map_err(|e| ClientError::Fabric { name: name.clone(), reason: e.to_string() })
     }
 
+    /// Returns `--join-seconds`. A process calls this once, as it starts, so it also warns of either invalid timeout.
     pub fn join_timeout(&self) -> Duration {
+        for warning in self.timeout_warnings() {
+            tracing::warn!("{warning}");
+        }
         seconds(self.join_seconds)
     }
 
     pub fn reconnect_timeout(&self) -> Duration {
         seconds(self.reconnect_seconds)
     }
+
+    fn timeout_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (flag, value) in [("--join-seconds", self.join_seconds), ("--reconnect-seconds", self.reconnect_seconds)] {
+            if Duration::try_from_secs_f64(value).is_err() {
+                let used = seconds(value).as_secs();
+                warnings.push(format!("{flag} {value} is not a valid timeout; using {used} seconds"));
+            }
+        }
+        warnings
+    }
 }
 
 /// Converts a flag in seconds to a duration. An invalid value becomes one minute.
 pub fn seconds(value: f64) -> Duration {
     Duration::try_from_secs_f64(value).unwrap_or(Duration::from_secs(60))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Command, FromArgMatches};
+
+    fn parse(flag: &str) -> MemberFlags {
+        let command = MemberFlags::augment_args(Command::new("member"));
+        let matches = command.try_get_matches_from(["member", "--coordinator=http://127.0.0.1:9", flag]).unwrap();
+        MemberFlags::from_arg_matches(&matches).unwrap()
+    }
+
+    #[test]
+    fn an_invalid_timeout_becomes_a_minute_with_a_warning() {
+        let negative = parse("--join-seconds=-1");
+        assert_eq!(negative.join_timeout(), Duration::from_secs(60));
+        assert_eq!(negative.timeout_warnings(), ["--join-seconds -1 is not a valid timeout; using 60 seconds"]);
+
+        let infinite = parse("--reconnect-seconds=inf");
+        assert_eq!(infinite.timeout_warnings(), ["--reconnect-seconds inf is not a valid timeout; using 60 seconds"]);
+
+        assert!(parse("--join-seconds=0").timeout_warnings().is_empty());
+    }
 }
