@@ -57,7 +57,7 @@ pub struct Holder {
 
 impl Holder {
     /// Identifies the caller from a request's extensions.
-    pub fn of(call: &Extensions) -> Self {
+    pub fn identify(call: &Extensions) -> Self {
         let chain = call.get::<TlsConnectInfo<Guest>>().and_then(TlsConnectInfo::peer_certs);
         match chain.as_deref().and_then(|chain| chain.first()) {
             Some(certificate) => Self::named_in(certificate).unwrap_or(Self { roles: Roles::VIEWER, key: None }),

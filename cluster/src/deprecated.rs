@@ -14,6 +14,17 @@ pub mod logging {
     }
 }
 
+pub mod weights {
+    #[deprecated = "renamed to `IncomingVersion`"]
+    pub type Incoming = crate::weights::IncomingVersion;
+}
+
+impl crate::certificate::Holder {
+    quorum_core::renamed! {
+        fn of(call: &tonic::Extensions) -> Self = Self::identify;
+    }
+}
+
 impl crate::member::MemberFlags {
     quorum_core::renamed! {
         fn join_patience(self: &Self) -> Duration = Self::join_timeout;

@@ -41,21 +41,22 @@ pub fn inert(text: &str) -> String {
 fn is_unseen(c: char) -> bool {
     c.is_control()
         || matches!(c,
-            '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
+            '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
+            | '\u{2060}'..='\u{206f}'
             | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
 /// Whether `id` is a valid process id: 1 to 128 ASCII letters, digits and `. _ - : @`.
 pub fn is_id(id: &str) -> bool {
-    (1..=LONGEST_ID).contains(&id.len()) && id.chars().all(of_id)
+    (1..=LONGEST_ID).contains(&id.len()) && id.chars().all(is_id_char)
 }
 
 /// Converts `name`, such as a host name, into a valid part of a process id.
 pub fn to_id(name: &str) -> String {
-    name.trim().chars().take(LONGEST_ID / 2).map(|c| if of_id(c) { c } else { '-' }).collect()
+    name.trim().chars().take(LONGEST_ID / 2).map(|c| if is_id_char(c) { c } else { '-' }).collect()
 }
 
-fn of_id(c: char) -> bool {
+fn is_id_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | ':' | '@')
 }
 

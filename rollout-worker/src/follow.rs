@@ -4,7 +4,7 @@
 use crate::arrivals::{Arrival, Arrivals};
 use crate::relay::RelayCache;
 use quorum_cluster::member::Session;
-use quorum_cluster::weights::{ContentError, Fetched, Incoming};
+use quorum_cluster::weights::{ContentError, Fetched, IncomingVersion};
 use quorum_core::metric;
 use quorum_fabric::collective::{CollectiveError, Timeout};
 use quorum_fabric::nccl::{Communicator, Way, broadcast};
@@ -125,7 +125,7 @@ impl Member {
         let rank = rank.ok_or_else(|| ("disconnected", format!("`{me}` is no member of the round")))?;
         let precision = self.session.config.train.precision;
         let wrong = |error: ContentError| ("checksum", error.to_string());
-        let mut incoming = Incoming::new(round, self.elements, precision).map_err(wrong)?;
+        let mut incoming = IncomingVersion::new(round, self.elements, precision).map_err(wrong)?;
         let stop = self.stop.clone();
         let interrupt = Arc::new(move || stop.is_cancelled().then(|| "the worker leaves".to_owned()));
         let timeout = Timeout { deadline, interrupt };

@@ -3,7 +3,7 @@
 //! the token; `--insecure` makes both optional.
 
 use super::LinkOptions;
-use super::page::respond;
+use super::page::{PageResponse, respond};
 use crate::host::{is_local, refusal};
 use crate::listen::{Listener, ListenerKind};
 use crate::tls::{TlsListener, may_listen, server_config};
@@ -153,9 +153,9 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Page) ->
     }
     let head = String::from_utf8_lossy(&head);
     let path = head.split(' ').nth(1).unwrap_or_default();
-    let (status, kind, body) = match page.refuses(path, &head) {
+    let PageResponse { status, content_type, body } = match page.refuses(path, &head) {
         None => respond(path, &page.render),
-        Some((status, why)) => (status, "text/plain; charset=utf-8", why),
+        Some((status, why)) => PageResponse::text(status, why),
     };
     let reason = match status {
         200 => "OK",
@@ -166,7 +166,7 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Page) ->
     };
     let length = body.len();
     let reply = format!(
-        "HTTP/1.1 {status} {reason}\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\nconnection: \
+        "HTTP/1.1 {status} {reason}\r\ncontent-type: {content_type}\r\ncontent-length: {length}\r\nconnection: \
          close\r\n\r\n{body}"
     );
     stream.write_all(reply.as_bytes()).await?;

@@ -5,14 +5,27 @@ use super::ready::is_ready;
 const TEXT: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Returns the status, content type and body for `/metrics`, `/healthz` (liveness) or `/readyz` (readiness).
-pub(super) fn respond(path: &str, render: &dyn Fn() -> String) -> (u16, &'static str, String) {
+/// An HTTP response of the page.
+pub(super) struct PageResponse {
+    pub status: u16,
+    pub content_type: &'static str,
+    pub body: String,
+}
+
+impl PageResponse {
+    pub fn text(status: u16, body: impl Into<String>) -> Self {
+        Self { status, content_type: TEXT, body: body.into() }
+    }
+}
+
+/// Responds to `/metrics`, `/healthz` (liveness) or `/readyz` (readiness).
+pub(super) fn respond(path: &str, render: &dyn Fn() -> String) -> PageResponse {
     match path.split('?').next().unwrap_or_default() {
-        "/metrics" => (200, METRICS, render()),
-        "/healthz" => (200, TEXT, "ok\n".into()),
-        "/readyz" if is_ready() => (200, TEXT, "ready\n".into()),
-        "/readyz" => (503, TEXT, "not ready: the current version is not served yet\n".into()),
-        _ => (404, TEXT, "this process has /metrics, /healthz and /readyz\n".into()),
+        "/metrics" => PageResponse { status: 200, content_type: METRICS, body: render() },
+        "/healthz" => PageResponse::text(200, "ok\n"),
+        "/readyz" if is_ready() => PageResponse::text(200, "ready\n"),
+        "/readyz" => PageResponse::text(503, "not ready: the current version is not served yet\n"),
+        _ => PageResponse::text(404, "this process has /metrics, /healthz and /readyz\n"),
     }
 }
 
@@ -23,12 +36,12 @@ mod tests {
 
     #[test]
     fn paths_are_told_apart() {
-        let of = |path: &str| respond(path, &|| "quorum_up 1\n".into());
-        assert_eq!(of("/metrics?name=x").2, "quorum_up 1\n");
-        assert_eq!(of("/secret").0, 404);
+        let get = |path: &str| respond(path, &|| "quorum_up 1\n".into());
+        assert_eq!(get("/metrics?name=x").body, "quorum_up 1\n");
+        assert_eq!(get("/secret").status, 404);
         set_ready(false);
-        assert_eq!((of("/readyz").0, of("/healthz").0), (503, 200));
+        assert_eq!((get("/readyz").status, get("/healthz").status), (503, 200));
         set_ready(true);
-        assert_eq!(of("/readyz").0, 200);
+        assert_eq!(get("/readyz").status, 200);
     }
 }

@@ -187,6 +187,7 @@ mod tests {
         let old = vec![1u8; 4000];
         let new = vec![2u8; 4000];
         let good = delta(&old, &new, Precision::F32);
+        assert_eq!(back(&old, &good, Precision::F32).unwrap(), new);
         for cut in 0..good.len() {
             assert!(back(&old, &good[..cut], Precision::F32).is_err(), "cut at {cut}");
             let mut flipped = good.clone();

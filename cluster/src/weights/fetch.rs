@@ -304,7 +304,7 @@ mod tests {
     use quorum_core::digest::{f32_to_le, params_digest};
 
     fn located(stream: Stream, total: usize, params: &[f32], base: &[f32]) -> Located {
-        Located::of(stream, total as u64, &params_digest(params), &params_digest(base))
+        Located::for_test(stream, total as u64, &params_digest(params), &params_digest(base))
     }
 
     #[test]

@@ -10,14 +10,14 @@ use quorum_core::digest::Sha256;
 use quorum_proto::v1;
 
 /// The partly received version of a broadcast round.
-pub struct Incoming {
+pub struct IncomingVersion {
     assembly: Assembly,
     hash: Sha256,
     stated: Located,
     learner: String,
 }
 
-impl Incoming {
+impl IncomingVersion {
     /// For a model of `elements` trainable weights that are published in `precision`.
     ///
     /// # Errors
@@ -83,7 +83,7 @@ mod tests {
                 ..Default::default()
             };
             let take = |bytes: &[u8]| {
-                let mut incoming = Incoming::new(&round, params.len(), precision).unwrap();
+                let mut incoming = IncomingVersion::new(&round, params.len(), precision).unwrap();
                 bytes.chunks(333).for_each(|part| incoming.add(part));
                 incoming.finish()
             };
@@ -94,7 +94,7 @@ mod tests {
             wrong[500] ^= 1;
             assert!(take(&wrong).unwrap_err().to_string().contains("SHA-256"));
             assert!(take(&bytes[..bytes.len() - 1]).unwrap_err().to_string().contains("SHA-256"));
-            let other = Incoming::new(&round, params.len() + 1, precision).err().unwrap().to_string();
+            let other = IncomingVersion::new(&round, params.len() + 1, precision).err().unwrap().to_string();
             assert!(other.contains("same model"), "{other}");
         }
     }

@@ -122,7 +122,7 @@ pub(super) async fn report(session: &Session, version: Option<u64>, delta: bool,
 
 #[cfg(test)]
 impl Located {
-    pub(super) fn of(stream: Stream, total: u64, weights_digest: &str, base_digest: &str) -> Self {
+    pub(super) fn for_test(stream: Stream, total: u64, weights_digest: &str, base_digest: &str) -> Self {
         let digest = String::new();
         let weights_digest = weights_digest.to_owned();
         let base_digest = base_digest.to_owned();

@@ -9,12 +9,13 @@ mod locate;
 mod shards;
 mod transfer;
 
+pub use crate::deprecated::weights::*;
 pub use cache::ByteCache;
 pub use error::ContentError;
 pub use fetch::{
     Both, Fetched, PolicyVersion, fetch_blob, fetch_frozen, fetch_into, fetch_teacher, fetch_weights, report_frozen,
 };
-pub use incoming::Incoming;
+pub use incoming::IncomingVersion;
 pub use locate::{Delivery, Stream};
 pub use shards::{Shards, WEIGHTS};
 pub use transfer::Sink;

@@ -85,7 +85,11 @@ pub(super) async fn transfer(
                 }
                 Err(error) if at.from.is_empty() => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, from = at.from.join(", "), "relayed bytes are wrong: all again from the coordinator");
+                    tracing::warn!(
+                        %error,
+                        from = at.from.join(", "),
+                        "relayed bytes are wrong: all again from the coordinator"
+                    );
                     for id in std::mem::take(&mut at.from) {
                         note(&mut at, &id, "checksum");
                     }
@@ -280,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_chunk_that_is_damaged_foreign_or_out_of_place_is_refused() {
-        let located = Located::of(Stream::Whole(3), 32, "", "");
+        let located = Located::for_test(Stream::Whole(3), 32, "", "");
         let data = Bytes::from_static(b"sixteen bytes...");
         let good = v1::WeightChunk {
             version: 3,
