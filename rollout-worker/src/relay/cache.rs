@@ -16,7 +16,7 @@ use tokio::sync::watch;
 const MAX_STREAMS: usize = 5;
 
 #[derive(Default)]
-struct Inside {
+struct CacheState {
     run_id: String,
     fanout: usize,
     timeout: Duration,
@@ -26,64 +26,94 @@ struct Inside {
     streams: BTreeMap<Stream, Arc<CachedStream>>,
 }
 
+impl CacheState {
+    /// Adds a stream, and evicts those that are too old or too many. The frozen weights are never evicted.
+    fn insert(&mut self, cached: &Arc<CachedStream>) {
+        if cached.stream != Stream::Frozen {
+            self.evict_outdated(cached);
+        }
+        if let Some(replaced) = self.streams.insert(cached.stream, cached.clone()) {
+            replaced.fail();
+        }
+        while self.streams.len() > MAX_STREAMS
+            && let Some(oldest) = self.oldest_version()
+        {
+            self.streams.remove(&oldest);
+        }
+    }
+
+    fn evict_outdated(&mut self, new: &CachedStream) {
+        // A cached version keeps its weights alive. If they are large, only one fits, as in the worker's own store.
+        let versions = if new.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 };
+        let retained = versions + self.lag;
+        let is_recent = |stream: Stream| version_or_max(stream).saturating_add(retained) > version_or_max(new.stream);
+        self.streams.retain(|&stream, _| stream == Stream::Frozen || is_recent(stream));
+    }
+
+    fn oldest_version(&self) -> Option<Stream> {
+        let versions = self.streams.keys().copied().filter(|&stream| stream != Stream::Frozen);
+        versions.min_by_key(|&stream| version_or_max(stream))
+    }
+}
+
 /// The streams available for relaying. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct RelayCache {
     /// Directory for buffering large streams while they arrive.
     dir: Option<PathBuf>,
     /// Whether the relay listens. If not, nothing is cached.
-    open: bool,
-    inside: Arc<Mutex<Inside>>,
+    listening: bool,
+    state: Arc<Mutex<CacheState>>,
     changed: Arc<watch::Sender<()>>,
 }
 
 impl RelayCache {
     /// Creates the cache of a listening relay. Large streams are buffered in `dir`, if given, while they arrive.
     pub fn new(dir: Option<PathBuf>) -> Self {
-        Self { dir, open: true, ..Self::default() }
+        Self { dir, listening: true, ..Self::default() }
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, CacheState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a new session and discards the previous session's streams.
     pub fn serve(&self, session: &Session) {
-        let old = std::mem::replace(
-            &mut *self.inside(),
-            Inside {
-                run_id: session.reply.run_id.clone(),
-                fanout: session.config.cluster.relay_fanout as usize,
-                timeout: session.relay_timeout(),
-                precision: session.config.train.precision,
-                lag: session.config.rollout.max_lag.into(),
-                streams: BTreeMap::new(),
-            },
-        );
-        old.streams.values().for_each(|cached| cached.fail());
+        let fresh = CacheState {
+            run_id: session.reply.run_id.clone(),
+            fanout: session.config.cluster.relay_fanout as usize,
+            timeout: session.relay_timeout(),
+            precision: session.config.train.precision,
+            lag: session.config.rollout.max_lag.into(),
+            streams: BTreeMap::new(),
+        };
+        let old = std::mem::replace(&mut *self.state(), fresh);
+        for cached in old.streams.values() {
+            cached.fail();
+        }
     }
 
     pub fn run_id(&self) -> String {
-        self.inside().run_id.clone()
+        self.state().run_id.clone()
     }
 
     /// Whether the relay listens.
     pub fn listens(&self) -> bool {
-        self.open
+        self.listening
     }
 
     /// Streams that are served at once.
     pub fn fanout(&self) -> usize {
-        self.inside().fanout
+        self.state().fanout
     }
 
     /// How long a downstream worker waits for data or a keepalive.
     pub fn timeout(&self) -> Duration {
-        self.inside().timeout
+        self.state().timeout
     }
 
     pub fn get(&self, stream: Stream) -> Option<Arc<CachedStream>> {
-        self.inside().streams.get(&stream).cloned()
+        self.state().streams.get(&stream).cloned()
     }
 
     /// Returns a receiver that is notified when a stream is added.
@@ -94,41 +124,21 @@ impl RelayCache {
     /// Whether a stream of `total` bytes can be relayed.
     /// Size never rules out a version, which can be served from its weights.
     pub fn keeps(&self, stream: Stream, total: u64) -> bool {
-        let large = total > IN_MEMORY && self.dir.is_none();
-        self.open && self.inside().fanout > 0 && !(large && stream == Stream::Frozen)
+        let can_buffer = total <= IN_MEMORY || self.dir.is_some();
+        self.listening && self.state().fanout > 0 && (can_buffer || stream != Stream::Frozen)
     }
 
     fn put(&self, cached: CachedStream) -> Arc<CachedStream> {
         let cached = Arc::new(cached);
-        let mut inside = self.inside();
-        if cached.stream != Stream::Frozen {
-            // A cached version keeps its weights alive. If they are large, only one fits, as in the worker's own store.
-            let retained = if cached.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 } + inside.lag;
-            let new = newest(cached.stream);
-            let stays = |stream: &Stream| *stream == Stream::Frozen || newest(*stream).saturating_add(retained) > new;
-            inside.streams.retain(|stream, _| stays(stream));
-        }
-        if let Some(old) = inside.streams.insert(cached.stream, cached.clone()) {
-            old.fail();
-        }
-        // The frozen weights sort first and stay.
-        while inside.streams.len() > MAX_STREAMS {
-            let Some(oldest) =
-                inside.streams.keys().filter(|s| **s != Stream::Frozen).min_by_key(|s| newest(**s)).copied()
-            else {
-                break;
-            };
-            inside.streams.remove(&oldest);
-        }
-        drop(inside);
+        self.state().insert(&cached);
         self.changed.send_replace(());
         cached
     }
 
     /// Makes these weights available to other workers, if relaying is enabled.
     pub fn hold(&self, weights: &Arc<PolicyVersion>) {
-        let precision = self.inside().precision;
-        let cached = CachedStream::of(weights.clone(), precision);
+        let precision = self.state().precision;
+        let cached = CachedStream::from_weights(weights.clone(), precision);
         if self.keeps(cached.stream, cached.total) {
             self.put(cached);
         }
@@ -140,7 +150,7 @@ impl RelayCache {
     }
 }
 
-fn newest(stream: Stream) -> u64 {
+fn version_or_max(stream: Stream) -> u64 {
     stream.version().unwrap_or(u64::MAX)
 }
 
@@ -168,12 +178,12 @@ impl Tee {
     /// `weights` is the resulting version, or `None` for the frozen weights.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
         let Some(cached) = self.cached.take() else { return };
-        let precision = self.cache.inside().precision;
+        let precision = self.cache.state().precision;
         match (cached.stream, weights) {
             (Stream::Whole(_), Some(weights)) => cached.complete(Some((weights.clone(), precision))),
             (Stream::Delta(..), Some(weights)) => {
                 cached.complete(None);
-                self.cache.put(CachedStream::of(weights.clone(), precision));
+                self.cache.put(CachedStream::from_weights(weights.clone(), precision));
             }
             _ => cached.complete(None),
         }
@@ -188,7 +198,7 @@ impl Sink for Tee {
         if self.passive || !self.cache.keeps(stream, total) {
             return Ok(());
         }
-        match CachedStream::arriving(stream, total, digest, self.cache.dir.as_deref()) {
+        match CachedStream::begin(stream, total, digest, self.cache.dir.as_deref()) {
             Ok(cached) => self.cached = Some(self.cache.put(cached)),
             Err(error) => tracing::warn!(%error, dir = ?self.cache.dir, "nothing is handed on: no file for it"),
         }
@@ -222,7 +232,7 @@ mod tests {
     #[test]
     fn a_version_that_came_as_a_difference_is_handed_on_whole_too() {
         let cache = RelayCache::new(None);
-        cache.inside().fanout = 1;
+        cache.state().fanout = 1;
         assert!(cache.keeps(Stream::Frozen, IN_MEMORY) && !cache.keeps(Stream::Frozen, IN_MEMORY + 1));
         let mut tee = cache.tee(false);
         tee.begin(Stream::Delta(2, 3), 1, "difference").unwrap();

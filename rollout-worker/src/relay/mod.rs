@@ -51,15 +51,17 @@ pub struct Relay {
 
 /// Rejects calls that lack the token, if one is configured, and calls from viewers.
 #[derive(Clone)]
-struct Guard(Option<Token>);
+struct Authenticator {
+    token: Option<Token>,
+}
 
-impl Interceptor for Guard {
+impl Interceptor for Authenticator {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let given = request.metadata().get("authorization").map(|v| v.as_bytes());
-        if self.0.as_ref().is_some_and(|token| !token.matches(given)) {
+        if self.token.as_ref().is_some_and(|token| !token.matches(given)) {
             return Err(Status::unauthenticated("the call carries no valid token"));
         }
-        if !Holder::of(request.extensions()).roles.take_part() {
+        if !Holder::identify(request.extensions()).roles.take_part() {
             return Err(Status::permission_denied("the certificate is a viewer's, who gets no weights"));
         }
         welcome(&mut request);
@@ -73,11 +75,12 @@ impl Relay {
     /// # Errors
     /// An address that is unusable, in use, or open without protection.
     pub async fn bind(options: RelayOptions) -> Result<Self, WorkerError> {
-        let wrong = |reason: String| WorkerError::Relay { listen: options.listen.clone().unwrap_or_default(), reason };
-        let near = options.link.is_loopback();
+        let relay_error =
+            |reason: String| WorkerError::Relay { listen: options.listen.clone().unwrap_or_default(), reason };
+        let coordinator_is_local = options.link.is_loopback();
         let listen = match options.listen.as_deref() {
             Some(OFF) => None,
-            None if near => Some("127.0.0.1:0"),
+            None if coordinator_is_local => Some("127.0.0.1:0"),
             other => other,
         };
         let Some(listen) = listen else {
@@ -89,17 +92,21 @@ impl Relay {
                 server: None,
             });
         };
-        let address = address(listen, &wrong)?;
+
+        let address = resolve(listen, &relay_error)?;
         let tls = options.link.tls_cert.is_some() && !address.ip().is_loopback();
         if !may_listen(address, tls, options.link.token_file.is_some(), options.insecure) {
             let what = "it is not a loopback address: give --tls-cert, --tls-key and --token-file, or --insecure";
-            return Err(wrong(what.into()));
+            return Err(relay_error(what.into()));
         }
         if address.ip().is_unspecified() {
-            return Err(wrong("others must be told an address: give this machine's own, e.g. 10.0.0.5:7072".into()));
+            return Err(relay_error(
+                "others must be told an address: give this machine's own, e.g. 10.0.0.5:7072".into(),
+            ));
         }
-        let listener = network::bind(address).await.map_err(|e| wrong(e.to_string()))?;
-        let bound = listener.local_addr().map_err(|e| wrong(e.to_string()))?;
+
+        let listener = network::bind(address).await.map_err(|e| relay_error(e.to_string()))?;
+        let bound = listener.local_addr().map_err(|e| relay_error(e.to_string()))?;
         let url = format!("{}://{bound}", if tls { "https" } else { "http" });
         let cache = RelayCache::new(options.dir.clone());
         Ok(Self { url, shelf: cache, options, listener: Some(listener), server: None })
@@ -112,18 +119,22 @@ impl Relay {
     pub fn serve(&mut self, session: &Session) -> Result<(), WorkerError> {
         self.shelf.serve(session);
         let Some(listener) = self.listener.take() else { return Ok(()) };
-        let wrong = |reason: String| WorkerError::Relay { listen: self.url.clone(), reason };
+        let relay_error = |reason: String| WorkerError::Relay { listen: self.url.clone(), reason };
         let link = &self.options.link;
         let token = link.token_file.as_deref().map(|path| Token::read("--token-file", path)).transpose();
-        let guard = Guard(token.map_err(|e| wrong(e.to_string()))?);
+        let authenticator = Authenticator { token: token.map_err(|e| relay_error(e.to_string()))? };
+
         let mut builder =
             Server::builder().http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE));
         if self.url.starts_with("https://") {
             let client_auth = !session.config.cluster.tls_client_ca.is_empty();
-            builder = builder.tls_config(tls(link, client_auth, &wrong)?).map_err(|e| wrong(e.to_string()))?;
+            builder = builder
+                .tls_config(load_tls_config(link, client_auth, &relay_error)?)
+                .map_err(|e| relay_error(e.to_string()))?;
         }
-        let service = RelayService { cache: self.shelf.clone(), served: Arc::default() };
-        let router = builder.add_service(RelayServer::with_interceptor(service, guard));
+
+        let service = RelayService { cache: self.shelf.clone(), readers: Arc::default() };
+        let router = builder.add_service(RelayServer::with_interceptor(service, authenticator));
         let incoming = Incoming::new(Listener::new(listener, ListenerKind::Calls));
         tracing::debug!(url = self.url, "handing weights on");
         self.server = Some(tokio::spawn(async move {
@@ -143,22 +154,22 @@ impl Drop for Relay {
     }
 }
 
-fn address(listen: &str, wrong: &dyn Fn(String) -> WorkerError) -> Result<SocketAddr, WorkerError> {
-    let mut found = listen.to_socket_addrs().map_err(|e| wrong(format!("{e}; give HOST:PORT or off")))?;
-    found.next().ok_or_else(|| wrong("the name has no address".to_owned()))
+fn resolve(listen: &str, relay_error: &dyn Fn(String) -> WorkerError) -> Result<SocketAddr, WorkerError> {
+    let mut found = listen.to_socket_addrs().map_err(|e| relay_error(format!("{e}; give HOST:PORT or off")))?;
+    found.next().ok_or_else(|| relay_error("the name has no address".to_owned()))
 }
 
 /// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from
 /// the same CA.
-fn tls(
+fn load_tls_config(
     link: &LinkOptions,
     client_auth: bool,
-    wrong: &dyn Fn(String) -> WorkerError,
+    relay_error: &dyn Fn(String) -> WorkerError,
 ) -> Result<ServerTlsConfig, WorkerError> {
     choose_provider();
     let read = |what: &str, path: &Option<PathBuf>| {
-        let path = path.as_ref().ok_or_else(|| wrong(format!("{what} is missing")))?;
-        std::fs::read(path).map_err(|e| wrong(format!("{what} {}: {e}", path.display())))
+        let path = path.as_ref().ok_or_else(|| relay_error(format!("{what} is missing")))?;
+        std::fs::read(path).map_err(|e| relay_error(format!("{what} {}: {e}", path.display())))
     };
     let identity = Identity::from_pem(read("--tls-cert", &link.tls_cert)?, read("--tls-key", &link.tls_key)?);
     let config = ServerTlsConfig::new().identity(identity);

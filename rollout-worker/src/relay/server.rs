@@ -4,7 +4,7 @@
 use super::cache::RelayCache;
 use super::stream::{CachedStream, Read};
 use bytes::Bytes;
-use futures::stream::{BoxStream, StreamExt, unfold};
+use futures::stream::{BoxStream, StreamExt, try_unfold};
 use quorum_cluster::weights::Stream;
 use quorum_core::metric;
 use quorum_proto::v1;
@@ -17,28 +17,31 @@ use tonic::{Request, Response, Status};
 
 type Chunks = BoxStream<'static, Result<v1::WeightChunk, Status>>;
 
+/// Interval of the HTTP/2 pings that detect dead downstream workers.
+pub(super) const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Keepalives sent to a downstream worker per relay timeout.
-const SIGNS: u32 = 5;
+const KEEPALIVES_PER_TIMEOUT: u32 = 5;
 
 #[derive(Clone)]
 pub(super) struct RelayService {
     pub(super) cache: RelayCache,
-    pub(super) served: Arc<AtomicUsize>,
+    pub(super) readers: Arc<AtomicUsize>,
 }
 
-/// One stream under way; counts as served until it is dropped.
+/// A downstream worker's position in a stream.
 struct Reader {
     cache: RelayCache,
     stream: Stream,
     cached: Option<Arc<CachedStream>>,
     offset: u64,
     began: Instant,
-    _served: Served,
+    _slot: ReaderSlot,
 }
 
-struct Served(Arc<AtomicUsize>);
+/// Decrements the number of readers on drop.
+struct ReaderSlot(Arc<AtomicUsize>);
 
-impl Drop for Served {
+impl Drop for ReaderSlot {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -50,61 +53,82 @@ impl RelayService {
         if caller.is_none_or(|c| c.run_id != run) {
             return Err(Status::permission_denied(format!("this relay serves run {run}")));
         }
-        let served = Served(self.served.clone());
+
+        let slot = ReaderSlot(self.readers.clone());
         // A downstream worker that has switched sources may not have disconnected yet.
-        let most = 2 * self.cache.fanout();
-        if self.served.fetch_add(1, Ordering::Relaxed) >= most {
-            return Err(Status::resource_exhausted(format!("this relay serves {most} others already")));
+        let max_readers = 2 * self.cache.fanout();
+        if self.readers.fetch_add(1, Ordering::Relaxed) >= max_readers {
+            return Err(Status::resource_exhausted(format!("this relay serves {max_readers} others already")));
         }
+
         let began = Instant::now();
-        let reader = Reader { cache: self.cache.clone(), stream, cached: None, offset, began, _served: served };
-        Ok(Response::new(unfold(Some(reader), |reader| async { reader?.next().await }).boxed()))
+        let reader = Reader { cache: self.cache.clone(), stream, cached: None, offset, began, _slot: slot };
+        let chunks = try_unfold(reader, |mut reader| async move {
+            let next = reader.next_chunk().await?;
+            Ok(next.map(|chunk| (chunk, reader)))
+        });
+        Ok(Response::new(chunks.boxed()))
     }
 }
 
 impl Reader {
-    /// Returns the next chunk or keepalive, and the reader unless the stream has ended.
-    async fn next(mut self) -> Option<(Result<v1::WeightChunk, Status>, Option<Self>)> {
+    /// Returns the next chunk or keepalive, or `None` at the end of the stream.
+    async fn next_chunk(&mut self) -> Result<Option<v1::WeightChunk>, Status> {
         let timeout = self.cache.timeout();
-        let sign = Instant::now() + timeout / SIGNS;
+        let keepalive_at = Instant::now() + timeout / KEEPALIVES_PER_TIMEOUT;
+        let Some(cached) = self.wait_for_stream(timeout, keepalive_at).await? else {
+            let keepalive = build_chunk(self.stream, "", 0, 0, Bytes::new());
+            return Ok(Some(keepalive));
+        };
+        if self.offset >= cached.total {
+            return Ok(None);
+        }
+
         loop {
-            let mut cache_changes = self.cache.changes();
-            let found = self.cache.get(self.stream);
-            let Some(cached) = self.cached.clone().or(found) else {
-                if self.began.elapsed() > timeout {
-                    return Some((Err(Status::not_found("this relay was never asked to fetch that")), None));
-                }
-                if tokio::time::timeout_at(sign, cache_changes.changed()).await.is_err() {
-                    let waiting = chunk(self.stream, "", 0, 0, Bytes::new());
-                    return Some((Ok(waiting), Some(self)));
-                }
-                continue;
-            };
-            self.cached = Some(cached.clone());
-            if self.offset >= cached.total {
-                return None;
-            }
             let mut changes = cached.changes();
             match cached.read(self.offset) {
                 Read::Data(data) => {
-                    let sent = chunk(self.stream, &cached.digest, self.offset, cached.total, data);
+                    let sent = build_chunk(self.stream, &cached.digest, self.offset, cached.total, data);
                     self.offset += sent.data.len() as u64;
                     metric::WEIGHT_SYNC_BYTES.with(["relay"]).increment(sent.data.len() as u64);
-                    return Some((Ok(sent), Some(self)));
+                    return Ok(Some(sent));
                 }
-                Read::Gone => return Some((Err(Status::aborted("this relay's own source failed")), None)),
-                Read::Wait(have) => {
-                    if tokio::time::timeout_at(sign, changes.changed()).await.is_err() {
-                        let waiting = chunk(self.stream, &cached.digest, have, cached.total, Bytes::new());
-                        return Some((Ok(waiting), Some(self)));
+                Read::Gone => return Err(Status::aborted("this relay's own source failed")),
+                Read::Wait(received) => {
+                    if tokio::time::timeout_at(keepalive_at, changes.changed()).await.is_err() {
+                        let keepalive = build_chunk(self.stream, &cached.digest, received, cached.total, Bytes::new());
+                        return Ok(Some(keepalive));
                     }
                 }
             }
         }
     }
+
+    /// Waits until this worker has begun to fetch the stream. Returns `None` if a keepalive is due first.
+    async fn wait_for_stream(
+        &mut self,
+        timeout: Duration,
+        keepalive_at: Instant,
+    ) -> Result<Option<Arc<CachedStream>>, Status> {
+        loop {
+            let mut changes = self.cache.changes();
+            if self.cached.is_none() {
+                self.cached = self.cache.get(self.stream);
+            }
+            if let Some(cached) = &self.cached {
+                return Ok(Some(cached.clone()));
+            }
+            if self.began.elapsed() > timeout {
+                return Err(Status::not_found("this relay was never asked to fetch that"));
+            }
+            if tokio::time::timeout_at(keepalive_at, changes.changed()).await.is_err() {
+                return Ok(None);
+            }
+        }
+    }
 }
 
-fn chunk(stream: Stream, digest: &str, offset: u64, total: u64, data: Bytes) -> v1::WeightChunk {
+fn build_chunk(stream: Stream, digest: &str, offset: u64, total: u64, data: Bytes) -> v1::WeightChunk {
     let version = stream.version().unwrap_or(0);
     let chunk_digest = Bytes::copy_from_slice(blake3::hash(&data).as_bytes());
     v1::WeightChunk { version, offset, total, data, chunk_digest, weights_digest: digest.to_owned() }
@@ -115,22 +139,19 @@ impl Relay for RelayService {
     type FetchWeightsStream = Chunks;
 
     async fn fetch_weights(&self, request: Request<v1::FetchWeightsRequest>) -> Result<Response<Chunks>, Status> {
-        let r = request.into_inner();
-        let stream = match r.base_version {
-            _ if r.teacher => Stream::Teacher(r.version),
-            None => Stream::Whole(r.version),
-            Some(base) => Stream::Delta(base, r.version),
+        let request = request.into_inner();
+        let stream = match request.base_version {
+            _ if request.teacher => Stream::Teacher(request.version),
+            None => Stream::Whole(request.version),
+            Some(base) => Stream::Delta(base, request.version),
         };
-        self.open(r.caller.as_ref(), stream, r.offset)
+        self.open(request.caller.as_ref(), stream, request.offset)
     }
 
     type FetchFrozenStream = Chunks;
 
     async fn fetch_frozen(&self, request: Request<v1::FetchFrozenRequest>) -> Result<Response<Chunks>, Status> {
-        let r = request.into_inner();
-        self.open(r.caller.as_ref(), Stream::Frozen, r.offset)
+        let request = request.into_inner();
+        self.open(request.caller.as_ref(), Stream::Frozen, request.offset)
     }
 }
-
-/// Interval of the HTTP/2 pings that detect dead downstream workers.
-pub(super) const KEEPALIVE: Duration = Duration::from_secs(10);

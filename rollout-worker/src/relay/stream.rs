@@ -23,21 +23,53 @@ enum Store {
     /// An unlinked file.
     File(File),
     /// Not buffered: readers wait for the finished weights.
-    Nowhere,
+    Unbuffered,
     Weights(Arc<PolicyVersion>, Precision),
     Shards(Shards),
+}
+
+impl Store {
+    /// Returns the bytes from `from` to at most `until`; `None` if they cannot be read.
+    fn read(&self, from: u64, until: u64) -> Option<Bytes> {
+        match self {
+            Self::Chunks(chunks) => {
+                let i = chunks.partition_point(|(chunk_offset, _)| *chunk_offset <= from).checked_sub(1)?;
+                let (chunk_offset, chunk) = chunks.get(i)?;
+                let start = usize::try_from(from - chunk_offset).ok()?;
+                let end = usize::try_from(until - chunk_offset).ok()?;
+                (start < chunk.len()).then(|| chunk.slice(start..end.min(chunk.len())))
+            }
+            Self::File(file) => {
+                let mut part = vec![0; usize::try_from(until - from).ok()?];
+                file.read_exact_at(&mut part, from).ok()?;
+                Some(part.into())
+            }
+            Self::Unbuffered => None,
+            Self::Shards(shards) => shards.read(from, until).ok(),
+            Self::Weights(weights, precision) => {
+                // The range may begin or end inside a weight, so whole weights are encoded and then trimmed.
+                let size = weight_size(*precision) as u64;
+                let first = usize::try_from(from / size).ok()?;
+                let end = usize::try_from(until.div_ceil(size)).ok()?;
+                let bytes = Bytes::from(policy_to_le(weights.slab.get(first..end)?, *precision));
+                let skip = usize::try_from(from % size).ok()?;
+                let length = usize::try_from(until - from).ok()?;
+                Some(bytes.slice(skip..skip + length))
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Arriving,
-    Whole,
+    Complete,
     Failed,
 }
 
-struct Inside {
+struct Buffer {
     store: Store,
-    have: u64,
+    received: u64,
     state: State,
 }
 
@@ -57,7 +89,7 @@ pub struct CachedStream {
     pub total: u64,
     /// SHA-256 as the coordinator states it.
     pub digest: String,
-    inside: Mutex<Inside>,
+    buffer: Mutex<Buffer>,
     changed: watch::Sender<()>,
 }
 
@@ -66,32 +98,32 @@ impl CachedStream {
     ///
     /// # Errors
     /// The buffer file cannot be created.
-    pub fn arriving(stream: Stream, total: u64, digest: &str, dir: Option<&Path>) -> std::io::Result<Self> {
+    pub fn begin(stream: Stream, total: u64, digest: &str, dir: Option<&Path>) -> std::io::Result<Self> {
         let store = match dir {
             _ if total <= IN_MEMORY => Store::Chunks(Vec::new()),
-            Some(dir) => Store::File(nameless(dir)?),
-            None => Store::Nowhere,
+            Some(dir) => Store::File(create_unlinked_file(dir)?),
+            None => Store::Unbuffered,
         };
-        Ok(Self::new(stream, total, digest, Inside { store, have: 0, state: State::Arriving }))
+        Ok(Self::new(stream, total, digest, Buffer { store, received: 0, state: State::Arriving }))
     }
 
     /// Creates a complete entry from weights already in memory.
-    pub fn of(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
+    pub fn from_weights(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
         let total = (weights.slab.len() * weight_size(precision)) as u64;
         let stream = Stream::Whole(weights.version);
         let digest = weights.digest.clone();
-        let inside = Inside { store: Store::Weights(weights, precision), have: total, state: State::Whole };
-        Self::new(stream, total, &digest, inside)
+        let buffer = Buffer { store: Store::Weights(weights, precision), received: total, state: State::Complete };
+        Self::new(stream, total, &digest, buffer)
     }
 
-    fn new(stream: Stream, total: u64, digest: &str, inside: Inside) -> Self {
-        let inside = Mutex::new(inside);
+    fn new(stream: Stream, total: u64, digest: &str, buffer: Buffer) -> Self {
+        let buffer = Mutex::new(buffer);
         let changed = watch::Sender::new(());
-        Self { stream, total, digest: digest.to_owned(), inside, changed }
+        Self { stream, total, digest: digest.to_owned(), buffer, changed }
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    fn buffer(&self) -> MutexGuard<'_, Buffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a receiver that is notified of every later change.
@@ -101,102 +133,75 @@ impl CachedStream {
 
     /// Appends received bytes. A full disk fails the cached stream, but not the transfer.
     pub fn add(&self, part: &Bytes) {
-        let mut inside = self.inside();
-        let at = inside.have;
-        let written = match &mut inside.store {
+        let mut buffer = self.buffer();
+        let chunk_offset = buffer.received;
+        let written = match &mut buffer.store {
             Store::Chunks(chunks) => {
-                chunks.push((at, part.clone()));
+                chunks.push((chunk_offset, part.clone()));
                 Ok(())
             }
-            Store::File(file) => file.write_all_at(part, at),
-            Store::Nowhere | Store::Weights(..) | Store::Shards(_) => Ok(()),
+            Store::File(file) => file.write_all_at(part, chunk_offset),
+            Store::Unbuffered | Store::Weights(..) | Store::Shards(_) => Ok(()),
         };
-        inside.have += part.len() as u64;
+        buffer.received += part.len() as u64;
         if let Err(error) = written {
             tracing::warn!(%error, "what arrives cannot be kept for others");
-            inside.state = State::Failed;
+            buffer.state = State::Failed;
         }
-        drop(inside);
+        drop(buffer);
         self.changed.send_replace(());
     }
 
     /// Marks the stream as verified, so all of it can be read. If `weights` is given, reads are served from it.
     pub fn complete(&self, weights: Option<(Arc<PolicyVersion>, Precision)>) {
-        let mut inside = self.inside();
+        let mut buffer = self.buffer();
         if let Some((weights, precision)) = weights {
-            inside.store = Store::Weights(weights, precision);
-            inside.have = self.total;
-            inside.state = State::Whole;
-        } else if inside.state == State::Arriving {
-            let buffered = !matches!(inside.store, Store::Nowhere);
-            inside.state = if buffered { State::Whole } else { State::Failed };
+            buffer.store = Store::Weights(weights, precision);
+            buffer.received = self.total;
+            buffer.state = State::Complete;
+        } else if buffer.state == State::Arriving {
+            let buffered = !matches!(buffer.store, Store::Unbuffered);
+            buffer.state = if buffered { State::Complete } else { State::Failed };
         }
-        drop(inside);
+        drop(buffer);
         self.changed.send_replace(());
     }
 
     /// Like `complete`, for a version stored in files.
     pub(super) fn complete_in_files(&self, shards: Shards) {
-        *self.inside() = Inside { store: Store::Shards(shards), have: self.total, state: State::Whole };
+        *self.buffer() = Buffer { store: Store::Shards(shards), received: self.total, state: State::Complete };
         self.changed.send_replace(());
     }
 
     /// Marks an incomplete stream as failed, so that readers switch to another source.
     pub fn fail(&self) {
-        let mut inside = self.inside();
-        if inside.state == State::Arriving {
-            inside.state = State::Failed;
+        let mut buffer = self.buffer();
+        if buffer.state == State::Arriving {
+            buffer.state = State::Failed;
         }
-        drop(inside);
+        drop(buffer);
         self.changed.send_replace(());
     }
 
     /// Reads at most one chunk at `offset`.
     pub fn read(&self, offset: u64) -> Read {
-        let inside = self.inside();
-        let free = match (inside.state, &inside.store) {
+        let buffer = self.buffer();
+        let readable = match (buffer.state, &buffer.store) {
             (State::Failed, _) => return Read::Gone,
-            (State::Arriving, Store::Nowhere) => 0,
-            (State::Arriving, _) => inside.have.min(self.total.saturating_sub(CHUNK)),
-            (State::Whole, _) => self.total,
+            (State::Arriving, Store::Unbuffered) => 0,
+            (State::Arriving, _) => buffer.received.min(self.total.saturating_sub(CHUNK)),
+            (State::Complete, _) => self.total,
         };
-        if offset >= free {
-            return Read::Wait(inside.have);
+        if offset >= readable {
+            return Read::Wait(buffer.received);
         }
-        let until = free.min(offset + CHUNK);
-        read(&inside.store, offset, until).map_or(Read::Gone, Read::Data)
-    }
-}
-
-/// Returns the bytes from `from` to at most `until`; `None` if they cannot be read.
-fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
-    match store {
-        Store::Chunks(chunks) => {
-            let i = chunks.partition_point(|(at, _)| *at <= from).checked_sub(1)?;
-            let (at, chunk) = chunks.get(i)?;
-            let start = usize::try_from(from - at).ok()?;
-            let end = usize::try_from(until - at).ok()?;
-            (start < chunk.len()).then(|| chunk.slice(start..end.min(chunk.len())))
-        }
-        Store::File(file) => {
-            let mut part = vec![0; usize::try_from(until - from).ok()?];
-            file.read_exact_at(&mut part, from).ok()?;
-            Some(part.into())
-        }
-        Store::Nowhere => None,
-        Store::Shards(shards) => shards.read(from, until).ok(),
-        Store::Weights(weights, precision) => {
-            let size = weight_size(*precision) as u64;
-            let values = usize::try_from(from / size).ok()?..usize::try_from(until.div_ceil(size)).ok()?;
-            let bytes = Bytes::from(policy_to_le(weights.slab.get(values)?, *precision));
-            let skip = usize::try_from(from % size).ok()?;
-            Some(bytes.slice(skip..skip + usize::try_from(until - from).ok()?))
-        }
+        let until = readable.min(offset + CHUNK);
+        buffer.store.read(offset, until).map_or(Read::Gone, Read::Data)
     }
 }
 
 /// Creates an unlinked file, which is freed when its last handle closes.
-fn nameless(dir: &Path) -> std::io::Result<File> {
+fn create_unlinked_file(dir: &Path) -> std::io::Result<File> {
     let path = dir.join(format!(".quorum-relay-{}", std::process::id()));
     let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
     std::fs::remove_file(&path)?;
@@ -208,7 +213,7 @@ mod tests {
     use super::*;
     use quorum_core::digest::{f32_to_le, params_digest};
 
-    fn all(cached: &CachedStream) -> Vec<u8> {
+    fn read_all(cached: &CachedStream) -> Vec<u8> {
         let mut out = Vec::new();
         while let Read::Data(part) = cached.read(out.len() as u64) {
             out.extend_from_slice(&part);
@@ -222,21 +227,25 @@ mod tests {
         let bytes: Vec<u8> = (0..3 * CHUNK + 5).map(|i| (i % 251) as u8).collect();
         let chunks = |n: usize| bytes.chunks(n).map(Bytes::copy_from_slice).collect::<Vec<_>>();
         let file = |total| {
-            let inside = Inside { store: Store::File(nameless(dir.path()).unwrap()), have: 0, state: State::Arriving };
-            CachedStream::new(Stream::Frozen, total, "", inside)
+            let buffer = Buffer {
+                store: Store::File(create_unlinked_file(dir.path()).unwrap()),
+                received: 0,
+                state: State::Arriving,
+            };
+            CachedStream::new(Stream::Frozen, total, "", buffer)
         };
         for n in [1000, 1 << 20, 5 << 20] {
             let total = bytes.len() as u64;
-            for cached in [CachedStream::arriving(Stream::Frozen, total, "", None).unwrap(), file(total)] {
+            for cached in [CachedStream::begin(Stream::Frozen, total, "", None).unwrap(), file(total)] {
                 assert_eq!(cached.read(0), Read::Wait(0));
                 chunks(n).iter().for_each(|part| cached.add(part));
-                assert!(all(&cached) == bytes[..bytes.len() - CHUNK as usize], "chunks of {n}");
+                assert!(read_all(&cached) == bytes[..bytes.len() - CHUNK as usize], "chunks of {n}");
                 cached.complete(None);
-                assert!(all(&cached) == bytes);
+                assert!(read_all(&cached) == bytes);
                 cached.fail();
-                assert!(all(&cached) == bytes, "what is whole stays so");
+                assert!(read_all(&cached) == bytes, "what is whole stays so");
             }
-            let failed = CachedStream::arriving(Stream::Frozen, total, "", None).unwrap();
+            let failed = CachedStream::begin(Stream::Frozen, total, "", None).unwrap();
             failed.fail();
             assert_eq!(failed.read(0), Read::Gone);
         }
@@ -248,13 +257,15 @@ mod tests {
         let params: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
         let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), slab: params });
         let total = weights.slab.len() as u64 * 4;
-        let inside = Inside { store: Store::Nowhere, have: 0, state: State::Arriving };
-        let cached = CachedStream::new(Stream::Whole(2), total, "", inside);
+        let buffer = Buffer { store: Store::Unbuffered, received: 0, state: State::Arriving };
+        let cached = CachedStream::new(Stream::Whole(2), total, "", buffer);
         cached.add(&Bytes::from(vec![0; 2 << 20]));
         assert_eq!(cached.read(0), Read::Wait(2 << 20));
         cached.complete(Some((weights.clone(), Precision::F32)));
-        assert!(all(&cached) == f32_to_le(&weights.slab));
-        let Read::Data(odd) = CachedStream::of(weights.clone(), Precision::F32).read(3) else { panic!("it is whole") };
+        assert!(read_all(&cached) == f32_to_le(&weights.slab));
+        let Read::Data(odd) = CachedStream::from_weights(weights.clone(), Precision::F32).read(3) else {
+            panic!("it is whole")
+        };
         assert!(odd == f32_to_le(&weights.slab)[3..3 + CHUNK as usize]);
     }
 }
