@@ -11,7 +11,7 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// State of the newest broadcast.
 #[derive(Debug, Default)]
-#[cfg_attr(not(any(test, feature = "nccl")), expect(dead_code, reason = "only who follows a fabric makes them"))]
+#[cfg_attr(not(any(test, feature = "nccl")), expect(dead_code, reason = "only NCCL broadcasts construct these"))]
 pub(crate) enum Arrival {
     #[default]
     Nothing,
@@ -29,27 +29,31 @@ pub struct Arrivals {
 impl Arrivals {
     /// Takes `version` if it has arrived, waiting first if it is in transit.
     pub async fn take(&self, version: u64) -> Option<Fetched> {
-        let mut changes = self.state.subscribe();
-        let until = match &*changes.borrow_and_update() {
-            Arrival::Coming(coming, until) if *coming == version => Some(*until + GRACE),
-            _ => None,
-        };
-        if let Some(until) = until {
-            let arrived = changes.wait_for(|a| !matches!(a, Arrival::Coming(coming, _) if *coming == version));
-            if tokio::time::timeout_at(until, arrived).await.is_err() {
-                tracing::warn!(version, "the broadcast does not end: the stream of chunks serves");
+        self.wait_while_in_transit(version).await;
+
+        let mut taken = Arrival::Nothing;
+        self.state.send_if_modified(|arrival| {
+            if matches!(arrival, Arrival::Here(fetched) if fetched.weights.version == version) {
+                taken = std::mem::take(arrival);
             }
-        }
-        let mut taken = None;
-        self.state.send_if_modified(|a| {
-            if matches!(a, Arrival::Here(fetched) if fetched.weights.version == version) {
-                taken = Some(std::mem::take(a));
-            }
+            // Nobody waits for a version to be taken, so nobody is notified.
             false
         });
         match taken {
-            Some(Arrival::Here(fetched)) => Some(fetched),
+            Arrival::Here(fetched) => Some(fetched),
             _ => None,
+        }
+    }
+
+    async fn wait_while_in_transit(&self, version: u64) {
+        let mut changes = self.state.subscribe();
+        let deadline = match &*changes.borrow_and_update() {
+            Arrival::Coming(coming, deadline) if *coming == version => *deadline + GRACE,
+            _ => return,
+        };
+        let ended = changes.wait_for(|arrival| !matches!(arrival, Arrival::Coming(coming, _) if *coming == version));
+        if tokio::time::timeout_at(deadline, ended).await.is_err() {
+            tracing::warn!(version, "the broadcast does not end: the stream of chunks serves");
         }
     }
 }

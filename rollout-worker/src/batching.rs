@@ -3,11 +3,10 @@
 //! those weights.
 
 use crate::engine_actor::{Batching, Job, Task};
-use crate::error::PromptError;
-use crate::generator::{Generated, Generator, Prepared, to_message};
+use crate::generator::{Generated, Generator, Prepared, concat_answers, to_message};
 use crate::metrics;
-use crate::sampler::{Answer, SampleError, Sampler, Served, WeightsSpec};
-use crate::scores::share_prefill;
+use crate::sampler::{Answer, Sampler, Served, WeightsSpec};
+use crate::scores::{needs_annotation, share_prefill};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
@@ -20,11 +19,11 @@ use tokio::sync::mpsc::Receiver;
 
 /// Responses up to this many tokens end at about the same time, so the extra calls and commits of continuous batching
 /// outweigh its gain.
-const SHORT: u32 = 64;
+const SHORT_RESPONSE_TOKENS: u32 = 64;
 
 /// With responses of up to this many tokens, a CPU spends its time on the images and prompts, which gain nothing from a
 /// large batch.
-const FEW_WORDS: u32 = 16;
+const TINY_RESPONSE_TOKENS: u32 = 16;
 /// Such a batch is answered in parts of about this many seconds, so that the run can show its progress.
 const PART_SECONDS: f64 = 4.0;
 
@@ -36,207 +35,280 @@ struct Decoding {
     /// One per augmentation.
     rollouts: Vec<Rollout>,
     /// Tokens of its prompts and of all responses at full length.
-    whole: usize,
+    max_tokens: usize,
     /// Version that sampled the first tokens.
-    began: u64,
+    first_version: u64,
 }
 
 impl Generator {
     /// Chooses the batching mode. Rewards that reread responses, scores and features all need the batch's memory, so
     /// they use whole batches.
     pub(crate) fn batching(&self) -> Batching {
-        let reads_again = matches!(self.config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty);
-        let long = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) > SHORT;
-        let partial = self.config.rollout.partial;
-        let annotates = self.config.teacher.scores || self.config.eval.scores || self.config.pool.neighbours > 0;
-        let (able, goes_on) = match &self.sampler {
-            Sampler::Own(engine) => ((long || partial) && !annotates && engine.batches_continuously(), true),
-            Sampler::Served(server) => (true, server.goes_on()),
-        };
-        match able && !reads_again {
-            true if partial && goes_on => Batching::Partial,
-            true => Batching::Continuous,
-            false => Batching::Whole,
+        let config = &self.config;
+        if matches!(config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty) {
+            return Batching::Whole;
         }
+
+        let can_swap_weights = match &self.sampler {
+            Sampler::Own(engine) => {
+                let is_worthwhile = self.max_response_tokens() > SHORT_RESPONSE_TOKENS || config.rollout.partial;
+                let annotates = config.teacher.scores || config.eval.scores || config.pool.neighbours > 0;
+                if !is_worthwhile || annotates || !engine.batches_continuously() {
+                    return Batching::Whole;
+                }
+                true
+            }
+            Sampler::Served(server) => server.supports_partial_rollouts(),
+        };
+        if config.rollout.partial && can_swap_weights { Batching::Partial } else { Batching::Continuous }
+    }
+
+    fn max_response_tokens(&self) -> u32 {
+        self.config.rollout.max_new_tokens.max(self.config.eval_tokens())
     }
 
     /// Whether all these tasks may be sampled with weights newer than their leases'.
     fn are_partial<'a>(&self, tasks: impl IntoIterator<Item = &'a Task>) -> bool {
-        let partial = |task: &Task| wire::task_kind(task.leased.grant.purpose).is_ok_and(|p| self.config.is_partial(p));
-        self.batching() == Batching::Partial && tasks.into_iter().all(partial)
+        let is_partial =
+            |task: &Task| wire::task_kind(task.leased.grant.purpose).is_ok_and(|kind| self.config.is_partial(kind));
+        self.batching() == Batching::Partial && tasks.into_iter().all(is_partial)
     }
 
     /// For partial rollouts, returns the newest version that may sample all these tasks: the one that their earliest
     /// step trains.
-    fn newest(&self, tasks: &[Task]) -> Option<u64> {
-        tasks.iter().map(|task| task.leased.grant.step).min().filter(|_| self.are_partial(tasks))
+    fn newest_allowed_version(&self, tasks: &[Task]) -> Option<u64> {
+        if !self.are_partial(tasks) {
+            return None;
+        }
+        tasks.iter().map(|task| task.leased.grant.step).min()
     }
 
     /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let mut next = None;
+            let mut waiting_job = None;
             let mut batch = Vec::new();
-            let mut part = 0;
-            while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
-                let mut grants = job.tasks.iter().map(|task| &task.leased.grant);
-                let annotated = grants.any(|grant| grant.features || !grant.candidates.is_empty());
-                match (if annotated { Batching::Whole } else { self.batching() }, &self.sampler) {
-                    (Batching::Whole, Sampler::Own(engine)) if self.answers_in_parts(engine, &job) => {
-                        self.in_parts(job, engine.threads(), &mut part)
+            let mut part_size = 0;
+            while let Some(job) = waiting_job.take().or_else(|| inbox.blocking_recv()) {
+                let is_annotated = job.tasks.iter().any(|task| needs_annotation(&task.leased.grant));
+                let batching = if is_annotated { Batching::Whole } else { self.batching() };
+                match (batching, &self.sampler) {
+                    (Batching::Whole, Sampler::Own(engine)) if self.should_run_in_parts(engine, &job) => {
+                        self.run_in_parts(job, engine.threads(), &mut part_size)
                     }
-                    (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
-                    (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
-                    // The server does the batching. The worker's lease capacity bounds the number of these threads.
-                    (_, Sampler::Served(server)) => drop(scope.spawn(move || self.ask(server, job))),
+                    (Batching::Whole, _) => self.run_whole_batch(&job.weights, job.tasks),
+                    (_, Sampler::Own(engine)) => waiting_job = self.decode(engine, job, &mut batch, &mut inbox),
+                    (_, Sampler::Served(server)) => {
+                        // The server does the batching. The worker's lease capacity bounds the number of these threads.
+                        scope.spawn(move || self.run_on_server(server, job));
+                    }
                 }
             }
         });
     }
 
-    fn answers_in_parts(&self, engine: &Engine, job: &Job) -> bool {
-        let is_short = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) <= FEW_WORDS;
+    fn should_run_in_parts(&self, engine: &Engine, job: &Job) -> bool {
+        let is_short = self.max_response_tokens() <= TINY_RESPONSE_TOKENS;
         is_short && engine.batches_continuously() && job.tasks.iter().all(|task| !task.leased.images.is_empty())
     }
 
-    /// `size` is the number of tasks that fit in a part, going by the last one. No result depends on it.
-    fn in_parts(&self, Job { weights, mut tasks }: Job, threads: usize, size: &mut usize) {
+    /// Runs a job as several small batches. `size` is the number of tasks in each, and is adjusted to the time that the
+    /// previous batch took. No result depends on it.
+    fn run_in_parts(&self, Job { weights, mut tasks }: Job, threads: usize, size: &mut usize) {
         while !tasks.is_empty() {
-            // Every thread gets as many images, and the tasks about one image stay together, as they share its prefill.
-            let mut questions = tasks.chunk_by(|a, b| share_prefill(&a.leased.grant, &b.leased.grant));
+            // Threads get equal numbers of images. Tasks about one image stay together, as they share its prefill.
+            let mut by_image = tasks.chunk_by(|a, b| share_prefill(&a.leased.grant, &b.leased.grant));
             let mut end = 0;
             while end < (*size).clamp(1, tasks.len()) {
-                end += questions.by_ref().take(threads).map(<[_]>::len).sum::<usize>();
+                for same_image in by_image.by_ref().take(threads) {
+                    end += same_image.len();
+                }
             }
+
             let began = Instant::now();
-            self.whole(&weights, tasks.drain(..end).collect());
+            self.run_whole_batch(&weights, tasks.drain(..end).collect());
             *size = (PART_SECONDS * end as f64 / began.elapsed().as_secs_f64()) as usize;
         }
     }
 
     /// Runs one batch to completion. It isolates a prompt that breaks the batch, so it is also the fallback after an
     /// error.
-    fn whole(&self, weights: &Arc<PolicyVersion>, mut tasks: Vec<Task>) {
+    fn run_whole_batch(&self, weights: &Arc<PolicyVersion>, mut tasks: Vec<Task>) {
         tasks.iter_mut().for_each(Task::begin);
         let work: Vec<_> = tasks.iter().map(|task| task.leased.clone()).collect();
         let answers = self.answer(weights, &work, &|| tasks.iter().all(Task::is_unwanted));
-        tasks.into_iter().zip(answers).for_each(|(task, answer)| task.answer(answer));
+        for (task, answer) in tasks.into_iter().zip(answers) {
+            task.answer(answer);
+        }
+    }
+
+    /// Empties a batch that cannot be decoded, and runs each of its tasks alone from the start.
+    fn rerun_one_by_one(&self, weights: &Arc<PolicyVersion>, batch: &mut Vec<Decoding>) {
+        // Collecting frees every KV cache before the first task runs.
+        let tasks: Vec<Task> = batch.drain(..).map(|lease| lease.task).collect();
+        for task in tasks {
+            self.run_whole_batch(weights, vec![task]);
+        }
     }
 
     /// Decodes with the job's weights until the batch is empty or a newer job can take it over.
     /// Returns any job received but not admitted.
     fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
         let Job { weights, tasks } = job;
-        let alone = |batch: &mut Vec<Decoding>| {
-            let tasks: Vec<Task> = batch.drain(..).map(|d| d.task).collect();
-            tasks.into_iter().for_each(|task| self.whole(&weights, vec![task]));
-        };
         let Ok(mut decoder) = engine.decoder(&weights.slab) else {
-            alone(batch);
-            self.whole(&weights, tasks);
+            self.rerun_one_by_one(&weights, batch);
+            self.run_whole_batch(&weights, tasks);
             return None;
         };
-        batch.iter_mut().flat_map(|d| &mut d.rollouts).for_each(|rollout| rollout.go_on_by(weights.version));
+        for rollout in batch.iter_mut().flat_map(|lease| &mut lease.rollouts) {
+            rollout.go_on_by(weights.version);
+        }
         // A teacher's weights also have a version number, so the number alone does not identify the policy.
-        let of_policy = self.are_partial(&tasks);
+        let is_policy = self.are_partial(&tasks);
         batch.extend(self.admit(&decoder, &weights, tasks));
-        let joins = |job: &mut Job| {
-            let newer = |newest| (job.weights.version..=newest).contains(&weights.version);
-            job.weights.digest == weights.digest || of_policy && self.newest(&job.tasks).is_some_and(newer)
+
+        let can_join = |job: &mut Job| {
+            job.weights.digest == weights.digest || (is_policy && self.accepts_version(job, weights.version))
         };
-        let mut other: Option<Job> = None;
+        let mut waiting_job: Option<Job> = None;
         while !batch.is_empty() {
-            if decoder.advance(batch.iter_mut().flat_map(|d| &mut d.rollouts), &|| false).is_err() {
-                alone(batch);
+            let rollouts = batch.iter_mut().flat_map(|lease| &mut lease.rollouts);
+            if decoder.advance(rollouts, &|| false).is_err() {
+                self.rerun_one_by_one(&weights, batch);
             }
             self.retire(batch);
-            other = other.or_else(|| inbox.try_recv().ok());
-            if let Some(job) = other.take_if(joins) {
+
+            if waiting_job.is_none() {
+                waiting_job = inbox.try_recv().ok();
+            }
+            if let Some(job) = waiting_job.take_if(can_join) {
                 batch.extend(self.admit(&decoder, &weights, job.tasks));
             }
-            let newer = other.as_ref().filter(|job| job.weights.version > weights.version);
-            if newer.is_some_and(|job| self.are_partial(job.tasks.iter().chain(batch.iter().map(|d| &d.task)))) {
+            if let Some(job) = &waiting_job
+                && self.can_take_over(job, batch, weights.version)
+            {
                 break;
             }
         }
-        other
+        waiting_job
     }
 
+    /// Whether partial rollouts allow this version of the policy to sample the job.
+    fn accepts_version(&self, job: &Job, version: u64) -> bool {
+        self.newest_allowed_version(&job.tasks).is_some_and(|newest| (job.weights.version..=newest).contains(&version))
+    }
+
+    /// Whether a batch that is being decoded with `version` should continue with the job's weights.
+    fn can_take_over(&self, job: &Job, batch: &[Decoding], version: u64) -> bool {
+        let running = batch.iter().map(|lease| &lease.task);
+        job.weights.version > version && self.are_partial(job.tasks.iter().chain(running))
+    }
+
+    /// Prefills tasks so that they can join the batch. If that fails, they are answered as a batch of their own.
     fn admit(&self, decoder: &Decoder, weights: &Arc<PolicyVersion>, tasks: Vec<Task>) -> Vec<Decoding> {
-        let (tasks, prepared) = self.readable(tasks);
-        let sample_requests = tasks.iter().zip(&prepared).flat_map(|(task, p)| self.requests(&task.leased.grant, p));
-        let requests: Vec<GenRequest> = sample_requests.map(|a| a.request).collect();
+        let (tasks, prepared) = self.prepare_tasks(tasks);
+        let mut requests: Vec<GenRequest> = Vec::new();
+        for (task, prepared) in tasks.iter().zip(&prepared) {
+            requests.extend(self.build_requests(&task.leased.grant, prepared).map(|sample| sample.request));
+        }
         let Ok(rollouts) = decoder.prefill(&requests, &|| tasks.iter().all(Task::is_unwanted)) else {
             drop(prepared);
-            self.whole(weights, tasks);
+            self.run_whole_batch(weights, tasks);
             return Vec::new();
         };
+
         let mut rollouts = rollouts.into_iter();
-        let begun = |(task, p): (Task, Prepared)| {
-            metrics::prefilled(p.tokens());
-            let whole = p.tokens() + task.leased.grant.samples.len() * p.sampling.max_new_tokens as usize;
-            let rollouts = rollouts.by_ref().take(p.augmentations.len()).collect();
-            Decoding { task, kind: p.kind, rollouts, whole, began: weights.version }
-        };
-        tasks.into_iter().zip(prepared).map(begun).collect()
+        let mut admitted = Vec::with_capacity(tasks.len());
+        for (task, prepared) in tasks.into_iter().zip(prepared) {
+            metrics::prefilled(prepared.tokens());
+            let response_tokens = task.leased.grant.samples.len() * prepared.sampling.max_new_tokens as usize;
+            admitted.push(Decoding {
+                task,
+                kind: prepared.kind,
+                rollouts: rollouts.by_ref().take(prepared.augmentations.len()).collect(),
+                max_tokens: prepared.tokens() + response_tokens,
+                first_version: weights.version,
+            });
+        }
+        admitted
     }
 
     /// Answers finished and cancelled leases, and frees the capacity of responses that have ended.
     fn retire(&self, batch: &mut Vec<Decoding>) {
-        batch.extract_if(.., |d| d.task.is_unwanted()).for_each(|d| d.task.answer(Generated::Cancelled));
-        for done in batch.extract_if(.., |d| d.rollouts.iter().all(Rollout::is_done)) {
-            self.conclude(done.task, (done.kind, done.began), done.rollouts.into_iter().map(|r| Ok(r.into_samples())));
+        for cancelled in batch.extract_if(.., |lease| lease.task.is_unwanted()) {
+            cancelled.task.answer(Generated::Cancelled);
         }
-        for Decoding { task, rollouts, whole, .. } in batch {
-            task.share.shrink(rollouts.iter().map(Rollout::reserved).sum(), *whole);
+        for done in batch.extract_if(.., |lease| lease.rollouts.iter().all(Rollout::is_done)) {
+            let answers = done.rollouts.into_iter().map(|rollout| Ok(rollout.into_samples()));
+            self.finish_task(done.task, done.kind, done.first_version, answers);
+        }
+        for running in batch {
+            let reserved_tokens = running.rollouts.iter().map(Rollout::reserved).sum();
+            running.task.share.shrink(reserved_tokens, running.max_tokens);
         }
     }
 
     /// Samples a job on an inference server.
-    fn ask(&self, server: &Served, Job { weights, tasks }: Job) {
-        let (tasks, prepared) = self.readable(tasks);
+    fn run_on_server(&self, server: &Served, Job { weights, tasks }: Job) {
+        let (tasks, prepared) = self.prepare_tasks(tasks);
         let mut requests = Vec::new();
+        // The lease and augmentation that each request belongs to, as indices into `answers`.
         let mut positions = Vec::new();
-        for (lease, (task, p)) in tasks.iter().zip(&prepared).enumerate() {
-            requests.extend(self.requests(&task.leased.grant, p));
-            positions.extend((0..p.augmentations.len()).map(|augmentation| (lease, augmentation)));
+        let mut answers: Vec<Vec<Option<Answer>>> = Vec::new();
+        for (lease, task) in tasks.iter().enumerate() {
+            let augmentations = prepared[lease].augmentations.len();
+            requests.extend(self.build_requests(&task.leased.grant, &prepared[lease]));
+            positions.extend((0..augmentations).map(|augmentation| (lease, augmentation)));
+            answers.push(vec![None; augmentations]);
         }
-        let mut answers: Vec<Vec<Option<Answer>>> =
-            prepared.iter().map(|p| vec![None; p.augmentations.len()]).collect();
-        let spec = WeightsSpec { weights: &weights, newest: self.newest(&tasks) };
-        let open = RefCell::new(tasks.into_iter().map(Some).collect::<Vec<_>>());
-        let unwanted = || open.borrow().iter().flatten().all(Task::is_unwanted);
-        let ended = server.each(spec, &requests, &unwanted, &mut |i, answer| {
-            let (lease, augmentation) = positions[i];
+
+        let spec = WeightsSpec { weights: &weights, newest: self.newest_allowed_version(&tasks) };
+        let unanswered = RefCell::new(tasks.into_iter().map(Some).collect::<Vec<_>>());
+        let is_unwanted = || unanswered.borrow().iter().flatten().all(Task::is_unwanted);
+        let result = server.sample_each(spec, &requests, &is_unwanted, &mut |request, answer| {
+            let (lease, augmentation) = positions[request];
             answers[lease][augmentation] = Some(answer);
-            if let Some(task) = open.borrow_mut()[lease].take_if(|_| answers[lease].iter().all(Option::is_some)) {
+            let is_complete = answers[lease].iter().all(Option::is_some);
+            if is_complete && let Some(task) = unanswered.borrow_mut()[lease].take() {
                 metrics::prefilled(prepared[lease].tokens());
-                self.conclude(task, (prepared[lease].kind, weights.version), answers[lease].drain(..).flatten());
+                self.finish_task(task, prepared[lease].kind, weights.version, answers[lease].drain(..).flatten());
             }
         });
-        let why = ended.err().map_or(Generated::Cancelled, |error| Generated::from(&PromptError::from(error)));
-        open.take().into_iter().flatten().for_each(|task| task.answer(why.clone()));
+
+        let outcome = match result {
+            Ok(()) => Generated::Cancelled,
+            Err(error) => Generated::from_error(error),
+        };
+        for task in unanswered.take().into_iter().flatten() {
+            task.answer(outcome.clone());
+        }
     }
 
     /// Returns the tasks whose prompts can be prepared, and fails the others with the reason.
-    fn readable(&self, mut tasks: Vec<Task>) -> (Vec<Task>, Vec<Prepared>) {
+    fn prepare_tasks(&self, mut tasks: Vec<Task>) -> (Vec<Task>, Vec<Prepared>) {
         tasks.iter_mut().for_each(Task::begin);
         let prepared = self.prepare_all(tasks.iter().map(|task| &task.leased));
-        let sort = |(task, prepared): (Task, Result<Prepared, PromptError>)| match prepared {
-            Ok(prepared) => Some((task, prepared)),
-            Err(error) => {
-                task.answer(Generated::from(&error));
-                None
+
+        let mut usable_tasks = Vec::new();
+        let mut usable_prompts = Vec::new();
+        for (task, prepared) in tasks.into_iter().zip(prepared) {
+            match prepared {
+                Ok(prepared) => {
+                    usable_tasks.push(task);
+                    usable_prompts.push(prepared);
+                }
+                Err(error) => task.answer(Generated::from(&error)),
             }
-        };
-        tasks.into_iter().zip(prepared).filter_map(sort).unzip()
+        }
+        (usable_tasks, usable_prompts)
     }
 
-    /// Votes on the samples of all augmentations and answers the task.
-    /// `began` is the version that sampled their first tokens.
-    fn conclude(&self, task: Task, (kind, began): (TaskKind, u64), answers: impl Iterator<Item = Answer>) {
-        let answers = answers.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
-        let group = answers.and_then(|answers| self.group(&task.leased.grant, (kind, began), answers.concat()));
-        task.answer(group.map_or_else(|error| Generated::from(&error), to_message));
+    /// Votes on the samples of all augmentations and answers the task. `first_version` sampled their first tokens.
+    fn finish_task(&self, task: Task, kind: TaskKind, first_version: u64, answers: impl Iterator<Item = Answer>) {
+        let group = match concat_answers(answers) {
+            Ok(samples) => self.build_group(&task.leased.grant, kind, first_version, samples),
+            Err(error) => Err(error.into()),
+        };
+        task.answer(group.map_or_else(Generated::from_error, to_message));
     }
 }

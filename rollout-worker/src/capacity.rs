@@ -5,10 +5,10 @@
 use tokio::sync::watch;
 
 /// Units held by a prompt whose responses are all still running.
-const WHOLE: u64 = 1 << 10;
-/// Leases are requested once 1/`PART` of the capacity is free.
+const UNITS_PER_PROMPT: u64 = 1 << 10;
+/// Leases are requested once 1/`REFILL_DIVISOR` of the capacity is free.
 /// One call per prompt would cost the coordinator more than it gains.
-const PART: u32 = 8;
+const REFILL_DIVISOR: u32 = 8;
 
 /// The capacity of one engine.
 pub struct Capacity {
@@ -30,8 +30,8 @@ impl Capacity {
 
     /// Takes a full share for a newly leased prompt.
     pub fn take(&self) -> Share {
-        self.taken.send_modify(|taken| *taken += WHOLE);
-        Share { units: WHOLE, taken: self.taken.clone() }
+        self.taken.send_modify(|taken| *taken += UNITS_PER_PROMPT);
+        Share { units: UNITS_PER_PROMPT, taken: self.taken.clone() }
     }
 
     /// Waits until all shares are released.
@@ -41,23 +41,25 @@ impl Capacity {
 
     /// Waits until enough capacity is free for a lease request, and returns how many whole prompts fit.
     pub async fn credit(&self) -> u32 {
-        let free = |taken: &u64| self.prompts.saturating_sub(taken.div_ceil(WHOLE) as u32);
+        let free_prompts = |taken: &u64| self.prompts.saturating_sub(taken.div_ceil(UNITS_PER_PROMPT) as u32);
         let mut taken = self.taken.subscribe();
-        let enough = taken.wait_for(|taken| free(taken) >= self.prompts.div_ceil(PART)).await;
-        enough.map_or(0, |taken| free(&taken))
+        let enough = taken.wait_for(|taken| free_prompts(taken) >= self.prompts.div_ceil(REFILL_DIVISOR)).await;
+        enough.map_or(0, |taken| free_prompts(&taken))
     }
 }
 
 impl Share {
     /// Shrinks the share to `left` of the prompt's initial maximum of `all` tokens. A share never grows.
     pub fn shrink(&mut self, left: usize, all: usize) {
-        let freed = self.units.saturating_sub((WHOLE * left as u64).div_ceil(all.max(1) as u64));
+        let needed = (UNITS_PER_PROMPT * left as u64).div_ceil(all.max(1) as u64);
+        let freed = self.units.saturating_sub(needed);
         if freed > 0 {
             self.units -= freed;
             // Wake the worker only when another whole prompt fits.
             self.taken.send_if_modified(|taken| {
+                let prompts_before = taken.div_ceil(UNITS_PER_PROMPT);
                 *taken -= freed;
-                taken.div_ceil(WHOLE) < (*taken + freed).div_ceil(WHOLE)
+                taken.div_ceil(UNITS_PER_PROMPT) < prompts_before
             });
         }
     }

@@ -2,38 +2,43 @@
 //! pass.
 
 use crate::error::PromptError;
-use crate::generator::{Generated, Generator, Prepared};
+use crate::generator::{Generated, Generator, GroupResult, Prepared};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::group::Group;
 use quorum_engine::Pack;
 
 impl Generator {
     /// Records the mean self-certainty of each response that gets a reward, one group at a time.
-    pub(crate) fn weigh(
+    pub(crate) fn add_self_certainty(
         &self,
         weights: &PolicyVersion,
         prepared: &[Result<Prepared, PromptError>],
-        groups: &mut [Result<Group, Box<Generated>>],
+        groups: &mut [GroupResult],
     ) {
         for (prepared, group) in prepared.iter().zip(groups) {
-            if let (Ok(prepared), Ok(whole)) = (prepared, &mut *group)
+            if let (Ok(prepared), Ok(sampled)) = (prepared, &mut *group)
                 && self.config.judges(prepared.kind)
-                && let Err(error) = self.weigh_group(weights, prepared, whole)
+                && let Err(error) = self.measure_certainty(weights, prepared, sampled)
             {
                 *group = Err(Box::new(Generated::from(&error)));
             }
         }
     }
 
-    fn weigh_group(&self, weights: &PolicyVersion, prepared: &Prepared, group: &mut Group) -> Result<(), PromptError> {
+    fn measure_certainty(
+        &self,
+        weights: &PolicyVersion,
+        prepared: &Prepared,
+        group: &mut Group,
+    ) -> Result<(), PromptError> {
         let policy = self.policy(prepared.sampling.temperature);
-        for (&augmentation, seen) in &prepared.augmentations {
-            let of_augmentation = || group.completions.iter().filter(|c| c.view == augmentation);
-            let pack = Pack { prompt: &seen.prompt, completions: of_augmentation().map(|c| &c.tokens[..]).collect() };
-            let certainty = self.sampler.certainty(weights, &pack, &policy)?;
-            let means: Vec<f32> = certainty.iter().map(|tokens| mean(tokens)).collect();
-            for (completion, mean) in group.completions.iter_mut().filter(|c| c.view == augmentation).zip(means) {
-                completion.judged = Some(mean);
+        for (&augmentation, augmented) in &prepared.augmentations {
+            let completions: Vec<_> = group.completions.iter_mut().filter(|c| c.view == augmentation).collect();
+            let tokens = completions.iter().map(|completion| &completion.tokens[..]).collect();
+            let pack = Pack { prompt: &augmented.prompt, completions: tokens };
+            let certainties = self.sampler.certainty(weights, &pack, &policy)?;
+            for (completion, per_token) in completions.into_iter().zip(&certainties) {
+                completion.judged = Some(mean(per_token));
             }
         }
         Ok(())

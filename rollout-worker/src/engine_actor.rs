@@ -23,25 +23,27 @@ pub struct Task {
     pub share: Share,
     reply: oneshot::Sender<Generated>,
     cancelled: Cancellations,
-    load: Counted,
+    load: LoadGuard,
 }
 
 /// Guard that counts a task's samples in [`LOAD`] until it is dropped.
-struct Counted {
+struct LoadGuard {
     samples: usize,
     running: bool,
 }
 
-impl Counted {
+impl LoadGuard {
     fn begin(&mut self) {
-        if !std::mem::replace(&mut self.running, true) {
+        if !self.running {
+            self.running = true;
             LOAD.began(self.samples);
         }
     }
 }
 
-impl Drop for Counted {
+impl Drop for LoadGuard {
     fn drop(&mut self) {
+        // A task that never ran must still leave the count of waiting samples.
         self.begin();
         LOAD.ended(self.samples);
     }
@@ -53,7 +55,8 @@ impl Task {
         let (reply, answer) = oneshot::channel();
         let samples = leased.grant.samples.len();
         LOAD.queued(samples);
-        (Self { leased, share, reply, cancelled, load: Counted { samples, running: false } }, answer)
+        let load = LoadGuard { samples, running: false };
+        (Self { leased, share, reply, cancelled, load }, answer)
     }
 
     /// Marks the task as running.

@@ -35,43 +35,59 @@ pub trait EngineSource {
 
 /// Engines for the run's model, reloaded only when the model or the settings change.
 #[derive(Default)]
-pub(crate) struct Loaded {
+pub(crate) struct ModelEngines {
     ready: Option<(Model, Vec<EngineHandle>)>,
     servers: Vec<Arc<Served>>,
 }
 
-impl Loaded {
+impl ModelEngines {
     /// Unloads this worker's adapters from all servers.
     pub async fn release(&mut self) {
         futures::future::join_all(self.servers.iter().map(|server| server.release())).await;
         self.servers.clear();
     }
+
+    /// Fetches the session's model and starts an engine thread for each of its samplers.
+    async fn load(
+        &mut self,
+        session: &Session,
+        options: &Options,
+        cache: &RelayCache,
+    ) -> Result<(Model, Vec<EngineHandle>), WorkerError> {
+        self.release().await;
+        let model = Model::fetch(session).await?;
+        let samplers = model.samplers(session, options, cache).await?;
+
+        for sampler in &samplers {
+            if let Sampler::Served(server) = sampler {
+                self.servers.push(server.clone());
+            }
+        }
+        // Neighbouring samplers may share a server.
+        self.servers.dedup_by(|a, b| Arc::ptr_eq(a, b));
+
+        let mut handles = Vec::new();
+        for sampler in samplers {
+            let generator = Generator::new(model.checkpoint.clone(), session.config.clone(), sampler);
+            handles.push(EngineHandle::start(generator)?);
+        }
+        Ok((model, handles))
+    }
 }
 
-impl EngineSource for &mut Loaded {
+impl EngineSource for &mut ModelEngines {
     async fn engines(
         &mut self,
         session: &Session,
         options: &Options,
         cache: &RelayCache,
     ) -> Result<Engines, WorkerError> {
-        let (model, handles) = match self.ready.take().filter(|(model, _)| model.serves(session)) {
-            Some(ready) => self.ready.insert(ready),
-            None => {
-                self.release().await;
-                let model = Model::fetch(session).await?;
-                let samplers = model.samplers(session, options, cache).await?;
-                self.servers.extend(samplers.iter().filter_map(|sampler| match sampler {
-                    Sampler::Served(server) => Some(server.clone()),
-                    Sampler::Own(_) => None,
-                }));
-                self.servers.dedup_by(|a, b| Arc::ptr_eq(a, b));
-                let start =
-                    |s| EngineHandle::start(Generator::new(model.checkpoint.clone(), session.config.clone(), s));
-                let handles = samplers.into_iter().map(start).collect::<Result<_, _>>()?;
-                self.ready.insert((model, handles))
-            }
+        let reusable = self.ready.take().filter(|(model, _)| model.serves(session));
+        let ready = match reusable {
+            Some(ready) => ready,
+            None => self.load(session, options, cache).await?,
         };
+        let (model, handles) = self.ready.insert(ready);
         Ok(Engines { handles: handles.clone(), trainable: model.trainable(session)? })
     }
 

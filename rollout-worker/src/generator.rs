@@ -9,7 +9,7 @@ use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
-use quorum_core::parallel::each;
+use quorum_core::parallel;
 use quorum_core::reward::RewardSource;
 use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
@@ -20,7 +20,7 @@ use quorum_engine::{EngineError, GenRequest, PolicyDist, Sample};
 use quorum_model::{Checkpoint, EncodedPrompt};
 use quorum_proto::{v1, wire};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// One leased prompt with its images' encoded bytes.
 #[derive(Debug, Clone)]
@@ -51,17 +51,41 @@ impl From<&PromptError> for Generated {
     }
 }
 
+impl Generated {
+    pub(crate) fn from_error(error: impl Into<PromptError>) -> Self {
+        Self::from(&error.into())
+    }
+}
+
+/// A lease's group, or the outcome to report instead of it.
+pub(crate) type GroupResult = Result<Group, Box<Generated>>;
+
+/// Joins the samples of a prompt's augmentations, or returns the first error.
+pub(crate) fn concat_answers(answers: impl IntoIterator<Item = Answer>) -> Answer {
+    let mut samples = Vec::new();
+    for answer in answers {
+        samples.extend(answer?);
+    }
+    Ok(samples)
+}
+
 /// Converts a group to its wire message.
 pub(crate) fn to_message(group: Group) -> Generated {
-    v1::GroupMsg::try_from(&group).map_or_else(|error| Generated::Failure(error.to_string()), Generated::Group)
+    match v1::GroupMsg::try_from(&group) {
+        Ok(message) => Generated::Group(message),
+        Err(error) => Generated::Failure(error.to_string()),
+    }
 }
 
 /// Returns the spans of a response that were sampled with weights newer than its lease's.
-fn spans(grant: &v1::LeaseGrant, began: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
-    let all = [Span { start: 0, version: began }].into_iter().chain(later);
+fn newer_spans(grant: &v1::LeaseGrant, first_version: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
+    let all = [Span { start: 0, version: first_version }].into_iter().chain(later);
     let newer: Vec<Span> = all.filter(|span| span.version > grant.version).collect();
     // Such weights exist only after the step is trained, so another worker's group was already accepted.
-    if newer.iter().any(|span| span.version > grant.step) { Err(EngineError::Cancelled.into()) } else { Ok(newer) }
+    if newer.iter().any(|span| span.version > grant.step) {
+        return Err(EngineError::Cancelled.into());
+    }
+    Ok(newer)
 }
 
 /// A parsed lease, with its images decoded, augmented and encoded.
@@ -96,7 +120,7 @@ pub struct Generator {
     pub(crate) forbidden: Vec<u32>,
     pub(crate) stop: Vec<u32>,
     /// Cached caption embeddings of a contrastive model.
-    pub(crate) captions: Captions,
+    pub(crate) captions: Mutex<Captions>,
 }
 
 impl Generator {
@@ -105,7 +129,7 @@ impl Generator {
         let sampler = sampler.into();
         let forbidden = checkpoint.processor.forbidden_tokens();
         let stop = checkpoint.processor.stop_tokens().to_vec();
-        Self { sampler, checkpoint, config, forbidden, stop, captions: Captions::default() }
+        Self { sampler, checkpoint, config, forbidden, stop, captions: Mutex::default() }
     }
 
     /// Returns one answer per lease, in order.
@@ -116,38 +140,66 @@ impl Generator {
         work: &[LeasedPrompt],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Vec<Generated> {
-        if let (Sampler::Own(engine), true) = (&self.sampler, self.checkpoint.processor.is_contrastive()) {
-            return self.compare(engine, work);
+        if let Sampler::Own(engine) = &self.sampler
+            && self.checkpoint.processor.is_contrastive()
+        {
+            return self.score_captions(engine, work);
         }
+
         let prepared = self.prepare_all(work);
-        let good: Vec<&Prepared> = prepared.iter().filter_map(|p| p.as_ref().ok()).collect();
-        let mut results = match self.generate(weights, work, &prepared, cancel) {
-            Ok(groups) => groups,
-            // These errors concern the whole batch, not one prompt.
-            Err(error) if error.is_cancelled() || error.is_lost() => {
-                vec![Err(error); good.len()]
-            }
-            Err(error) if good.len() == 1 => vec![Err(error)],
-            Err(_) => self.one_by_one(weights, work, &prepared, cancel),
-        }
-        .into_iter();
-        let voted = |(work, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
-            let prepared = prepared.as_ref().map_err(|error| Box::new(error.into()))?;
-            let samples = results.next().unwrap_or(Err(EngineError::Cancelled.into()));
-            let group = samples
-                .map_err(PromptError::from)
-                .and_then(|s| self.group(&work.grant, (prepared.kind, weights.version), s));
-            group.map_err(|error| Box::new(Generated::from(&error)))
-        };
-        let mut groups: Vec<Result<Group, Box<Generated>>> = work.iter().zip(&prepared).map(voted).collect();
+        let mut groups = self.sample_groups(weights, work, &prepared, cancel);
         match self.config.rollout.reward {
             RewardSource::Judge => self.judge(weights, work, &prepared, &mut groups, cancel),
-            RewardSource::SelfCertainty => self.weigh(weights, &prepared, &mut groups),
+            RewardSource::SelfCertainty => self.add_self_certainty(weights, &prepared, &mut groups),
             _ => {}
         }
-        let mut answers = Vec::from_iter(groups.into_iter().map(|group| group.map_or_else(|other| *other, to_message)));
+
+        let mut answers = Vec::with_capacity(groups.len());
+        for group in groups {
+            answers.push(match group {
+                Ok(group) => to_message(group),
+                Err(outcome) => *outcome,
+            });
+        }
         self.annotate(weights, work, &prepared, &mut answers, cancel);
         answers
+    }
+
+    /// Samples the usable prompts and votes on their responses. Returns one result per lease.
+    fn sample_groups(
+        &self,
+        weights: &Arc<PolicyVersion>,
+        work: &[LeasedPrompt],
+        prepared: &[Result<Prepared, PromptError>],
+        cancel: &(dyn Fn() -> bool + Sync),
+    ) -> Vec<GroupResult> {
+        let usable = prepared.iter().filter(|prepared| prepared.is_ok()).count();
+        let answers = match self.generate(weights, work, prepared, cancel) {
+            Ok(answers) => answers,
+            // These errors concern the whole batch, not one prompt.
+            Err(error) if error.is_cancelled() || error.is_lost() => vec![Err(error); usable],
+            Err(error) if usable == 1 => vec![Err(error)],
+            Err(_) => self.generate_one_by_one(weights, work, prepared, cancel),
+        };
+
+        let mut answers = answers.into_iter();
+        let mut groups = Vec::with_capacity(work.len());
+        for (leased, prepared) in work.iter().zip(prepared) {
+            let kind = match prepared {
+                Ok(prepared) => prepared.kind,
+                Err(error) => {
+                    groups.push(Err(Box::new(Generated::from(error))));
+                    continue;
+                }
+            };
+            let answer = answers.next().unwrap_or(Err(EngineError::Cancelled.into()));
+            let group = match answer {
+                Ok(samples) => self.build_group(&leased.grant, kind, weights.version, samples),
+                Err(error) => Err(error.into()),
+            };
+            groups.push(group.map_err(|error| Box::new(Generated::from(&error))));
+        }
+        groups
     }
 
     /// Prepares prompts on all cores, because decoding a photograph takes longer than sampling an answer.
@@ -155,21 +207,23 @@ impl Generator {
         &self,
         work: impl IntoIterator<Item = &'a LeasedPrompt>,
     ) -> Vec<Result<Prepared, PromptError>> {
-        each(&Vec::from_iter(work), |w| self.prepare(w), || Err(PromptError::Lease("images that can be read")))
+        let work = Vec::from_iter(work);
+        parallel::each(&work, |leased| self.prepare(leased), || Err(PromptError::Lease("images that can be read")))
     }
 
-    fn one_by_one(
+    /// Like `generate`, with a batch for each prompt, so that an error affects only the prompt that caused it.
+    fn generate_one_by_one(
         &self,
         weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Vec<Answer> {
-        let single = |i: usize| {
-            let mut one = self.generate(weights, &work[i..=i], &prepared[i..=i], cancel)?;
-            one.pop().unwrap_or_else(|| Ok(Vec::new()))
+        let generate_alone = |i: usize| {
+            let mut answers = self.generate(weights, &work[i..=i], &prepared[i..=i], cancel)?;
+            answers.pop().unwrap_or_else(|| Ok(Vec::new()))
         };
-        (0..work.len()).filter(|&i| prepared[i].is_ok()).map(single).collect()
+        (0..work.len()).filter(|&i| prepared[i].is_ok()).map(generate_alone).collect()
     }
 
     /// Returns the samples of each usable prompt, ordered by augmentation and then by sample.
@@ -181,26 +235,33 @@ impl Generator {
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Answer>, SampleError> {
         let mut batch = Vec::new();
-        let mut per_prompt = Vec::new();
-        for (work, prepared) in work.iter().zip(prepared) {
+        let mut requests_per_prompt = Vec::new();
+        for (leased, prepared) in work.iter().zip(prepared) {
             let Ok(prepared) = prepared else { continue };
             let before = batch.len();
-            batch.extend(self.requests(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
-            per_prompt.push(batch.len() - before);
+            // A lease with candidates is scored instead of sampled.
+            if leased.grant.candidates.is_empty() {
+                batch.extend(self.build_requests(&leased.grant, prepared));
+            }
+            requests_per_prompt.push(batch.len() - before);
         }
-        let tokens = batch.iter().map(|a| a.request.prompt.ids.len()).sum();
-        let samples = if batch.is_empty() { Vec::new() } else { self.sampler.generate(weights, batch, cancel)? };
-        let mut samples = samples.into_iter();
-        metrics::prefilled(tokens);
-        let whole = |n: usize| {
-            let per_prompt: Vec<Answer> = samples.by_ref().take(n).collect();
-            per_prompt.into_iter().collect::<Result<Vec<_>, _>>().map(|per_prompt| per_prompt.concat())
-        };
-        Ok(per_prompt.into_iter().map(whole).collect())
+
+        let prompt_tokens = batch.iter().map(|sample| sample.request.prompt.ids.len()).sum();
+        let answers = if batch.is_empty() { Vec::new() } else { self.sampler.generate(weights, batch, cancel)? };
+        metrics::prefilled(prompt_tokens);
+
+        let mut answers = answers.into_iter();
+        let mut per_prompt = Vec::with_capacity(requests_per_prompt.len());
+        for count in requests_per_prompt {
+            // Collecting takes all of this prompt's answers, even those after an error.
+            let per_augmentation: Vec<Answer> = answers.by_ref().take(count).collect();
+            per_prompt.push(concat_answers(per_augmentation));
+        }
+        Ok(per_prompt)
     }
 
     /// Returns a lease's sampler requests, one per augmentation in ascending order.
-    pub(crate) fn requests<'a>(
+    pub(crate) fn build_requests<'a>(
         &self,
         grant: &v1::LeaseGrant,
         prepared: &'a Prepared,
@@ -237,12 +298,14 @@ impl Generator {
         let sampling: Sampling = grant.sampling.ok_or(PromptError::Lease("sampling settings"))?.into();
         let images = work.images.iter().map(|bytes| &bytes[..]);
         let scene = Scene::new(images, &self.config, kind, (grant.seed, grant.step, prompt.row))?;
+
         let mut augmentations: BTreeMap<u32, AugmentedPrompt> = BTreeMap::new();
         for spec in &grant.samples {
             if let Some(augmented) = augmentations.get_mut(&spec.view) {
                 augmented.samples.push(spec.sample);
                 continue;
             }
+
             let mut images = scene.augmented(spec.view);
             let system = prompt.system.as_deref();
             let text = scene.text(&prompt.text, spec.view);
@@ -256,26 +319,32 @@ impl Generator {
     }
 
     /// Builds a group: completions in sample order, and their vote.
-    /// The coordinator adds rewards. `began` is the version before the first span.
-    pub(crate) fn group(
+    /// The coordinator adds rewards. `first_version` is the version before the first span.
+    pub(crate) fn build_group(
         &self,
         grant: &v1::LeaseGrant,
-        (kind, began): (TaskKind, u64),
+        kind: TaskKind,
+        first_version: u64,
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
         let mut keys = grant.samples.clone();
         // Match the order of the requests.
         keys.sort_by_key(|key| key.view);
+
         let mut completions = Vec::with_capacity(samples.len());
-        for (v1::SampleSpec { sample, view: augmentation }, s) in keys.into_iter().zip(samples) {
-            let text = self.checkpoint.processor.decode(&s.tokens, true)?;
-            let spans = if self.config.is_partial(kind) { spans(grant, began, s.spans)? } else { Vec::new() };
+        for (v1::SampleSpec { sample, view: augmentation }, sampled) in keys.into_iter().zip(samples) {
+            let text = self.checkpoint.processor.decode(&sampled.tokens, true)?;
+            let spans = if self.config.is_partial(kind) {
+                newer_spans(grant, first_version, sampled.spans)?
+            } else {
+                Vec::new()
+            };
             completions.push(Completion {
                 sample,
                 view: augmentation,
-                tokens: s.tokens,
-                logprobs: s.logprobs,
-                finish: s.finish,
+                tokens: sampled.tokens,
+                logprobs: sampled.logprobs,
+                finish: sampled.finish,
                 text,
                 judged: None,
                 spans,
@@ -283,6 +352,7 @@ impl Generator {
             });
         }
         completions.sort_by_key(|c| c.sample);
+
         let truncated = kind.truncated(&self.config);
         let answers = vote::answers(&completions, &self.config.vote, truncated);
         let vote = vote::vote(&answers, &self.config.vote);

@@ -26,16 +26,17 @@ impl Images {
     ///
     /// # Errors
     /// Only errors that concern the whole session: fenced or unreachable.
-    pub async fn of_prompt(
+    pub async fn fetch(
         &mut self,
         session: &Session,
         hashes: &[String],
     ) -> Result<Result<Vec<Arc<[u8]>>, ClientError>, ClientError> {
+        // A prompt may repeat an image that the cache has no room for.
         let mut fetched: HashMap<&str, Arc<[u8]>> = HashMap::new();
         let mut images = Vec::with_capacity(hashes.len());
         for hash in hashes {
-            let held = self.cache.get(hash).or_else(|| fetched.get(hash.as_str()).cloned());
-            let image = match held {
+            let cached = self.cache.get(hash).or_else(|| fetched.get(hash.as_str()).cloned());
+            let image = match cached {
                 Some(image) => image,
                 None => match session.retry("FetchBlob", FETCH_TIMEOUT, || fetch_blob(session, hash)).await {
                     Ok(image) => image,

@@ -1,7 +1,7 @@
 //! `rollout.reward = "judge"`: the policy scores its own responses, with the weights that sampled them.
 
 use crate::error::PromptError;
-use crate::generator::{Generated, Generator, LeasedPrompt, Prepared};
+use crate::generator::{Generated, Generator, GroupResult, LeasedPrompt, Prepared};
 use crate::metrics;
 use crate::sampler::{SampleError, SampleRequest};
 use image::RgbImage;
@@ -15,13 +15,13 @@ use quorum_model::EncodedPrompt;
 use std::sync::Arc;
 
 /// Sample index of the first judgement. Judgements share the group's sample keys with its responses.
-const FIRST: u32 = 1 << 31;
+const FIRST_SAMPLE: u32 = 1 << 31;
 
 /// A response to judge, identified by its group and its index in that group.
-struct Doubt<'a> {
+struct JudgePrompt<'a> {
     group: usize,
     response: usize,
-    prompt: EncodedPrompt,
+    encoded: EncodedPrompt,
     images: &'a [RgbImage],
     samples: Vec<SampleKey>,
 }
@@ -34,15 +34,16 @@ impl Generator {
         weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
-        groups: &mut [Result<Group, Box<Generated>>],
+        groups: &mut [GroupResult],
         cancel: &(dyn Fn() -> bool + Sync),
     ) {
-        let together = if self.sampler.reads_images() { groups.len().max(1) } else { 1 };
-        let parts = work.chunks(together).zip(prepared.chunks(together)).zip(groups.chunks_mut(together));
-        for ((work, prepared), groups) in parts {
-            if let Err(error) = self.judge_part(weights, work, prepared, groups, cancel) {
+        let part_size = if self.sampler.reads_images() { groups.len().max(1) } else { 1 };
+        for (part, groups) in groups.chunks_mut(part_size).enumerate() {
+            let start = part * part_size;
+            let end = start + groups.len();
+            if let Err(error) = self.judge_part(weights, &work[start..end], &prepared[start..end], groups, cancel) {
                 for group in groups.iter_mut().filter(|group| group.is_ok()) {
-                    *group = Err(Box::new(Generated::from(&PromptError::from(error.clone()))));
+                    *group = Err(Box::new(Generated::from_error(error.clone())));
                 }
             }
         }
@@ -53,80 +54,100 @@ impl Generator {
         weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
-        groups: &mut [Result<Group, Box<Generated>>],
+        groups: &mut [GroupResult],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), SampleError> {
-        let rule = &self.config.judge;
-        let rewarded = |p: &Prepared| self.config.judges(p.kind);
-        let images = |p: &Result<Prepared, PromptError>| {
-            p.as_ref().ok().filter(|p| rewarded(p)).map(|p| p.scene.augmented(0)).unwrap_or_default()
-        };
-        let images: Vec<Vec<RgbImage>> = prepared.iter().map(images).collect();
-        let mut doubts = Vec::new();
-        for (at, ((work, prepared), group)) in work.iter().zip(prepared).zip(groups.iter()).enumerate() {
-            if let (Ok(prepared), Ok(group)) = (prepared, group)
-                && rewarded(prepared)
-                && let Some(images) = images.get(at)
+        let images: Vec<Vec<RgbImage>> = prepared.iter().map(|prepared| self.images_to_judge(prepared)).collect();
+        let mut prompts = Vec::new();
+        for (index, group) in groups.iter().enumerate() {
+            if let Ok(group) = group
+                && let Ok(prepared) = &prepared[index]
+                && self.config.judges(prepared.kind)
             {
-                doubts.extend(self.doubts(work, prepared, group, images, at));
+                prompts.extend(self.build_judge_prompts(&work[index], prepared, group, &images[index], index));
             }
         }
-        let sampling =
-            Sampling { temperature: rule.temperature, top_p: 1.0, top_k: 0, max_new_tokens: rule.max_new_tokens };
-        let requests = doubts.iter().map(|d| {
-            let policy = self.policy(rule.temperature);
-            let request = GenRequest { prompt: &d.prompt, samples: d.samples.clone(), sampling, policy };
-            SampleRequest { request, images: d.images }
+
+        let settings = &self.config.judge;
+        let sampling = Sampling {
+            temperature: settings.temperature,
+            top_p: 1.0,
+            top_k: 0,
+            max_new_tokens: settings.max_new_tokens,
+        };
+        let requests = prompts.iter().map(|prompt| {
+            let policy = self.policy(settings.temperature);
+            let request = GenRequest { prompt: &prompt.encoded, samples: prompt.samples.clone(), sampling, policy };
+            SampleRequest { request, images: prompt.images }
         });
         let outputs = self.sampler.generate(weights, requests.collect(), cancel)?;
-        metrics::prefilled(doubts.iter().map(|d| d.prompt.ids.len()).sum());
-        // A truncated judgement may mention a score that it was only considering.
-        let score = |s: &Sample| {
-            let text = self.checkpoint.processor.decode(&s.tokens, true).ok().filter(|_| s.finish == Finish::Stop)?;
-            judge::score(rule, &text)
-        };
-        for (doubt, judgements) in doubts.iter().zip(&outputs) {
-            let scores: Vec<f32> = judgements.iter().flatten().filter_map(score).collect();
-            let group = groups.get_mut(doubt.group).and_then(|group| group.as_mut().ok());
-            if let Some(completion) = group.and_then(|group| group.completions.get_mut(doubt.response)) {
-                completion.judged = judge::mean(&scores);
+        metrics::prefilled(prompts.iter().map(|prompt| prompt.encoded.ids.len()).sum());
+
+        for (prompt, judgements) in prompts.iter().zip(&outputs) {
+            let scores: Vec<f32> = judgements.iter().flatten().filter_map(|sample| self.parse_score(sample)).collect();
+            if let Ok(group) = &mut groups[prompt.group] {
+                group.completions[prompt.response].judged = judge::mean(&scores);
             }
         }
         Ok(())
     }
 
+    /// Returns a lease's images as the judge sees them, or none if the lease is not judged.
+    fn images_to_judge(&self, prepared: &Result<Prepared, PromptError>) -> Vec<RgbImage> {
+        match prepared {
+            Ok(prepared) if self.config.judges(prepared.kind) => prepared.scene.augmented(0),
+            _ => Vec::new(),
+        }
+    }
+
+    fn parse_score(&self, judgement: &Sample) -> Option<f32> {
+        // A truncated judgement may mention a score that it was only considering.
+        if judgement.finish != Finish::Stop {
+            return None;
+        }
+        let text = self.checkpoint.processor.decode(&judgement.tokens, true).ok()?;
+        judge::score(&self.config.judge, &text)
+    }
+
     /// Returns the judge prompts for the responses that have an answer, skipping those too long for the context.
-    fn doubts<'a>(
+    fn build_judge_prompts<'a>(
         &self,
         work: &LeasedPrompt,
         prepared: &Prepared,
         group: &Group,
         images: &'a [RgbImage],
-        at: usize,
-    ) -> Vec<Doubt<'a>> {
-        let rule = &self.config.judge;
+        group_index: usize,
+    ) -> Vec<JudgePrompt<'a>> {
+        let settings = &self.config.judge;
         let text = work.grant.prompt.as_ref().map_or("", |p| &p.text);
         // The judge does not need the answer-format instruction.
         let question = text.strip_suffix(&quorum_data::prompt("", &self.config.data.suffix)).unwrap_or(text);
-        let max_prompt_tokens = self.checkpoint.config.text.max_positions.saturating_sub(rule.max_new_tokens as usize);
-        let answers = group.vote.answers();
-        // If a user's program extracts the answers, the worker does not know them.
-        let answered = |i: usize| self.config.vote.by_program() || answers.get(i).copied().flatten().is_some();
+        let max_prompt_tokens =
+            self.checkpoint.config.text.max_positions.saturating_sub(settings.max_new_tokens as usize);
         let key = |response: usize, turn: u32| SampleKey {
             seed: work.grant.seed,
             purpose: prepared.kind,
             step: group.step,
             prompt: group.prompt,
-            sample: FIRST.wrapping_add((response as u32).wrapping_mul(rule.samples)).wrapping_add(turn),
+            sample: FIRST_SAMPLE.wrapping_add((response as u32).wrapping_mul(settings.samples)).wrapping_add(turn),
             view: 0,
         };
-        let doubt = |(response, response_text): (usize, &str)| {
-            let judge_prompt = judge::prompt(rule, question, response_text);
-            let prompt = self.checkpoint.processor.encode_prompt(&judge_prompt, images).ok()?;
-            let samples = (0..rule.samples).map(|turn| key(response, turn)).collect();
-            (prompt.ids.len() <= max_prompt_tokens).then_some(Doubt { group: at, response, prompt, images, samples })
-        };
-        let responses = group.completions.iter().map(|c| c.text.as_str()).enumerate();
-        responses.filter(|(i, text)| answered(*i) && !text.trim().is_empty()).filter_map(doubt).collect()
+
+        let answers = group.vote.answers();
+        let mut prompts = Vec::new();
+        for (response, completion) in group.completions.iter().enumerate() {
+            // If a user's program extracts the answers, the worker does not know them.
+            let may_have_answer = self.config.vote.by_program() || matches!(answers.get(response), Some(Some(_)));
+            if !may_have_answer || completion.text.trim().is_empty() {
+                continue;
+            }
+            let judge_text = judge::prompt(settings, question, &completion.text);
+            let Ok(encoded) = self.checkpoint.processor.encode_prompt(&judge_text, images) else { continue };
+            if encoded.ids.len() <= max_prompt_tokens {
+                let samples = (0..settings.samples).map(|turn| key(response, turn)).collect();
+                prompts.push(JudgePrompt { group: group_index, response, encoded, images, samples });
+            }
+        }
+        prompts
     }
 }

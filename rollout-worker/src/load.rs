@@ -12,20 +12,22 @@ pub static LOAD: Load = Load::new();
 pub struct Load {
     waiting: AtomicUsize,
     running: AtomicUsize,
-    busy: Mutex<Busy>,
+    busy: Mutex<BusyTime>,
 }
 
 #[derive(Debug)]
-struct Busy {
-    /// Batches running now. `since` is when the current busy period began.
+struct BusyTime {
+    /// Batches running now.
     batches: usize,
+    /// When the current busy period began.
     since: Option<Instant>,
+    /// Total length of the earlier busy periods.
     before: Duration,
 }
 
 impl Load {
     const fn new() -> Self {
-        let busy = Busy { batches: 0, since: None, before: Duration::ZERO };
+        let busy = BusyTime { batches: 0, since: None, before: Duration::ZERO };
         Self { waiting: AtomicUsize::new(0), running: AtomicUsize::new(0), busy: Mutex::new(busy) }
     }
 

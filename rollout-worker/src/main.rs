@@ -20,6 +20,7 @@ fn main() -> ExitCode {
         unsafe { quorum_engine::Device::hold_threads(options.threads()) };
     }
     quorum_engine::tune_allocator();
+
     match start(options) {
         Ok(()) => {
             logging::flush();
@@ -33,18 +34,26 @@ fn main() -> ExitCode {
     }
 }
 
-/// Floating-point operations a second. The first product, which starts the threads, is not timed.
-fn speed([rows, inner, columns, milliseconds]: [u16; 4], threads: usize) -> f64 {
+/// Repeats a matrix product for `milliseconds`, and returns its floating-point operations per second.
+fn measure_flops([rows, inner, columns, milliseconds]: [u16; 4], threads: usize) -> f64 {
     let shape = [rows, inner, columns].map(usize::from);
-    let mut began = None;
-    let mut products = -1.0;
+    let mut start: Option<Instant> = None;
+    let mut products = 0.0;
     let mut seconds = 0.0;
+    // The closure runs after each product, and returns whether to compute another.
     quorum_engine::trial::multiply(shape, threads, || {
+        let Some(start) = start else {
+            // The first product starts the threads, so it is not timed.
+            start = Some(Instant::now());
+            return true;
+        };
         products += 1.0;
-        seconds = began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
-        products == 0.0 || 1000.0 * seconds < f64::from(milliseconds)
+        seconds = start.elapsed().as_secs_f64();
+        1000.0 * seconds < f64::from(milliseconds)
     });
-    2.0 * shape.iter().product::<usize>() as f64 * products / seconds
+
+    let operations_per_product = 2.0 * shape.iter().product::<usize>() as f64;
+    operations_per_product * products / seconds
 }
 
 fn start(options: Options) -> anyhow::Result<()> {
@@ -56,27 +65,35 @@ fn start(options: Options) -> anyhow::Result<()> {
         return Ok(());
     }
     if !options.time_products.is_empty() {
-        let mut trials = options.time_products.as_chunks().0.iter();
-        return Ok(trials.try_for_each(|trial| writeln!(std::io::stdout(), "{}", speed(*trial, options.threads())))?);
+        let (trials, _) = options.time_products.as_chunks();
+        for &trial in trials {
+            writeln!(std::io::stdout(), "{}", measure_flops(trial, options.threads()))?;
+        }
+        return Ok(());
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     if options.check_engine {
-        let worked = runtime.block_on(try_server(&options)).map_err(anyhow::Error::msg)?;
-        return Ok(writeln!(std::io::stdout(), "{worked}")?);
+        let summary = runtime.block_on(try_server(&options)).map_err(anyhow::Error::msg)?;
+        writeln!(std::io::stdout(), "{summary}")?;
+        return Ok(());
     }
+
     let result = runtime.block_on(async {
         let stop = Stop::default();
-        let on_signal = stop.clone();
-        tokio::spawn(async move {
-            shutdown_signal().await;
-            tracing::info!("asked to stop: finishing what is leased; a second signal gives it back at once");
-            on_signal.drain.cancel();
-            shutdown_signal().await;
-            on_signal.release.cancel();
-        });
+        tokio::spawn(stop_on_signals(stop.clone()));
         run(options, stop).await
     });
     // A cancelled engine batch may still be running; the process need not wait for it.
     runtime.shutdown_background();
     Ok(result?)
+}
+
+async fn stop_on_signals(stop: Stop) {
+    shutdown_signal().await;
+    tracing::info!("asked to stop: finishing what is leased; a second signal gives it back at once");
+    stop.drain.cancel();
+
+    shutdown_signal().await;
+    stop.release.cancel();
 }

@@ -22,14 +22,14 @@ pub struct Options {
     pub device: Vec<Devices>,
     /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT.
     /// Put their API key in QUORUM_ENGINE_KEY.
-    #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = engine_url)]
+    #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = parse_url)]
     #[arg(help_heading = "Inference servers")]
     pub engine_url: Vec<String>,
     /// Kind of server. Default: sglang if --engine-launch starts it, otherwise vllm.
     #[arg(long, value_name = "KIND", requires = "engine_url", help_heading = "Inference servers")]
     pub engine: Option<ServerKind>,
     /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
-    #[arg(long, value_name = "cuda:N", requires = "engine_url", value_parser = cuda_device)]
+    #[arg(long, value_name = "cuda:N", requires = "engine_url", value_parser = parse_cuda_device)]
     #[arg(help_heading = "Inference servers")]
     pub engine_nccl: Option<usize>,
     /// Directory for passing weights to the servers, which must see it at the same path.
@@ -77,24 +77,28 @@ pub(crate) fn host() -> String {
     to_id(&quorum_cluster::os::hostname())
 }
 
-fn engine_url(text: &str) -> Result<String, String> {
+fn parse_url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").unwrap_or_default();
-    match host.is_empty() || host.contains('/') {
-        true => Err("give http://HOST:PORT, of a server on this machine or in a network that you trust".into()),
-        false => Ok(url.to_owned()),
+    if host.is_empty() || host.contains('/') {
+        return Err("give http://HOST:PORT, of a server on this machine or in a network that you trust".into());
     }
+    Ok(url.to_owned())
 }
 
-fn cuda_device(text: &str) -> Result<usize, String> {
+fn parse_cuda_device(text: &str) -> Result<usize, String> {
     text.strip_prefix("cuda:").and_then(|n| n.parse().ok()).ok_or_else(|| "give a GPU, e.g. cuda:0".into())
 }
 
 impl Options {
     /// Returns the kind of the `--engine-url` servers.
     pub fn server_kind(&self) -> ServerKind {
-        let runs = |command: &String| command.contains("sglang serve") || command.contains("sglang.launch_server");
-        self.engine.unwrap_or(if self.engine_launch.iter().any(runs) { ServerKind::Sglang } else { ServerKind::Vllm })
+        if let Some(kind) = self.engine {
+            return kind;
+        }
+        let starts_sglang =
+            |command: &String| command.contains("sglang serve") || command.contains("sglang.launch_server");
+        if self.engine_launch.iter().any(starts_sglang) { ServerKind::Sglang } else { ServerKind::Vllm }
     }
 
     /// Returns the options of the weight relay.
@@ -130,20 +134,32 @@ impl Options {
     /// # Errors
     /// Names the device and what is missing.
     pub fn check_devices(&self) -> Result<(), EngineError> {
-        for (i, devices) in self.device.iter().enumerate().filter(|_| self.engine_url.is_empty()) {
-            let before = |d: &&Device| self.device.iter().take(i).any(|other| other.all().contains(d));
-            if let Some(device) = devices.all().iter().filter(|_| devices.is_cuda()).find(before) {
-                let reason = "it is named twice; one engine fills a GPU".to_owned();
-                return Err(EngineError::Unavailable { device: device.to_string(), reason });
-            }
-            devices.check()?;
+        if self.engine_url.is_empty() {
+            self.check_engine_devices()?;
         }
+
         let Some(device) = self.engine_nccl else { return Ok(()) };
         #[cfg(feature = "nccl")]
         let usable = quorum_fabric::nccl::usable(device).map_err(|e| e.to_string());
         #[cfg(not(feature = "nccl"))]
         let usable = Err("this executable has no NCCL: build it with --features nccl".to_owned());
         usable.map_err(|reason| EngineError::Unavailable { device: format!("cuda:{device} of --engine-nccl"), reason })
+    }
+
+    /// Checks the devices of the built-in engines.
+    fn check_engine_devices(&self) -> Result<(), EngineError> {
+        for (index, devices) in self.device.iter().enumerate() {
+            let earlier = &self.device[..index];
+            let is_taken = |device: &&Device| earlier.iter().any(|other| other.all().contains(device));
+            if devices.is_cuda()
+                && let Some(device) = devices.all().iter().find(is_taken)
+            {
+                let reason = "it is named twice; one engine fills a GPU".to_owned();
+                return Err(EngineError::Unavailable { device: device.to_string(), reason });
+            }
+            devices.check()?;
+        }
+        Ok(())
     }
 
     /// Returns the ordinal of the first CUDA device, which receives weight broadcasts; 0 if there is none.
@@ -166,13 +182,13 @@ mod tests {
 
     #[test]
     fn engines_share_the_threads() {
-        let of = |more: &[&str]| {
+        let threads = |more: &[&str]| {
             let line = ["rollout-worker", "--coordinator", "http://127.0.0.1:9"];
             Options::try_parse_from(line.iter().chain(more)).unwrap().threads()
         };
-        assert_eq!(of(&["--threads", "6"]), 6);
+        assert_eq!(threads(&["--threads", "6"]), 6);
         assert_eq!(
-            (of(&["--threads", "6", "--device", "cpu,cpu"]), of(&["--threads", "1", "--device", "cpu,cpu"])),
+            (threads(&["--threads", "6", "--device", "cpu,cpu"]), threads(&["--threads", "1", "--device", "cpu,cpu"])),
             (3, 1)
         );
     }

@@ -8,31 +8,34 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum bytes of submissions per call. Above this, the overhead of another call is negligible.
-const SHARED: usize = 1 << 18;
-const CALL: Duration = Duration::from_secs(30);
+const MAX_CALL_BYTES: usize = 1 << 18;
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum retry time. An expired lease is still worth one try, because no other worker may have answered it.
-const LEAST: Duration = Duration::from_secs(2);
+const MIN_RETRY_TIME: Duration = Duration::from_secs(2);
 
 /// Delivers `submissions` before `deadline` and logs each outcome. Failures never end the worker.
 pub async fn submit(session: &Session, submissions: Vec<SubmitRequest>, deadline: Instant) {
-    let timeout = deadline.saturating_duration_since(Instant::now()).max(LEAST);
-    let calls = calls(submissions, SHARED.min(session.config.cluster.max_message_bytes / 2));
+    let timeout = deadline.saturating_duration_since(Instant::now()).max(MIN_RETRY_TIME);
+    let max_bytes = MAX_CALL_BYTES.min(session.config.cluster.max_message_bytes / 2);
+    let calls = pack_into_calls(submissions, max_bytes);
     futures::future::join_all(calls.iter().map(|call| deliver(session, call, timeout))).await;
 }
 
-/// Packs submissions into calls of at most `bytes`. A larger submission gets its own call.
-fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchRequest> {
+/// Packs submissions into calls of at most `max_bytes`. A larger submission gets its own call.
+fn pack_into_calls(submissions: Vec<SubmitRequest>, max_bytes: usize) -> Vec<SubmitBatchRequest> {
     let mut calls = Vec::<SubmitBatchRequest>::new();
     let mut used = 0;
     for submission in submissions {
         let size = submission.encoded_len();
         used += size;
-        match calls.last_mut().filter(|call| used <= bytes && call.submissions.len() < SUBMISSIONS) {
-            Some(call) => call.submissions.push(submission),
-            None => {
-                calls.push(SubmitBatchRequest { submissions: vec![submission] });
-                used = size;
-            }
+        if let Some(call) = calls.last_mut()
+            && used <= max_bytes
+            && call.submissions.len() < SUBMISSIONS
+        {
+            call.submissions.push(submission);
+        } else {
+            calls.push(SubmitBatchRequest { submissions: vec![submission] });
+            used = size;
         }
     }
     calls
@@ -41,9 +44,13 @@ fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchReques
 async fn deliver(session: &Session, call: &SubmitBatchRequest, timeout: Duration) {
     let link = &session.link;
     let groups = call.submissions.len();
-    let attempt = || async { link.call("SubmitBatch", CALL, link.rollout().submit_batch(call.clone())).await };
+    let attempt = || async { link.call("SubmitBatch", CALL_TIMEOUT, link.rollout().submit_batch(call.clone())).await };
     match session.retry("SubmitBatch", timeout, attempt).await {
-        Ok(all) => call.submissions.iter().zip(&all.replies).for_each(|(submission, reply)| log(submission, reply)),
+        Ok(batch) => {
+            for (submission, reply) in call.submissions.iter().zip(&batch.replies) {
+                log_outcome(submission, reply);
+            }
+        }
         Err(ClientError::Fenced { reason, .. }) => {
             tracing::info!(groups, reason, "groups dropped: their leases belong to an earlier epoch")
         }
@@ -51,7 +58,7 @@ async fn deliver(session: &Session, call: &SubmitBatchRequest, timeout: Duration
     }
 }
 
-fn log(submission: &SubmitRequest, reply: &SubmitReply) {
+fn log_outcome(submission: &SubmitRequest, reply: &SubmitReply) {
     let SubmitRequest { lease_id: lease, fence, failure, .. } = submission;
     let reason = &reply.reason;
     match reply.outcome() {
@@ -79,13 +86,16 @@ mod tests {
 
     #[test]
     fn a_call_is_bounded_in_bytes_and_in_number() {
-        let shares = |sizes: &[usize], bytes| {
+        let shares = |sizes: &[usize], max_bytes| {
             // Two bytes go to the field's tag and length.
             let sized = |size: &usize| SubmitRequest { failure: "x".repeat(size - 2), ..Default::default() };
-            calls(sizes.iter().map(sized).collect(), bytes).iter().map(|c| c.submissions.len()).collect::<Vec<_>>()
+            pack_into_calls(sizes.iter().map(sized).collect(), max_bytes)
+                .iter()
+                .map(|c| c.submissions.len())
+                .collect::<Vec<_>>()
         };
         assert_eq!(shares(&[40, 60, 10, 120, 50, 50, 3], 100), [2, 1, 1, 2, 1]);
-        assert_eq!(shares(&[3; 600], SHARED), [256, 256, 88]);
-        assert!(shares(&[], SHARED).is_empty());
+        assert_eq!(shares(&[3; 600], MAX_CALL_BYTES), [256, 256, 88]);
+        assert!(shares(&[], MAX_CALL_BYTES).is_empty());
     }
 }

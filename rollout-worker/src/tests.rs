@@ -5,7 +5,7 @@ use crate::capacity::Capacity;
 use crate::engine_actor::{Batching, Task};
 use crate::generator::{Generated, Generator, LeasedPrompt};
 use crate::load::LOAD;
-use crate::weights::Author;
+use crate::weights::WeightsKey;
 use quorum_cluster::weights::{Fetched, PolicyVersion, Stream};
 use quorum_core::RunConfig;
 use quorum_engine::{Engine, Pack};
@@ -93,11 +93,11 @@ fn a_task_waits_runs_and_is_unwanted_once_nobody_listens() {
 #[test]
 fn a_moving_average_answers_for_the_teacher_once_it_has_moved() {
     let config = config("run.steps=9 teacher.samples=4 teacher.every=1 teacher.rate=0.5");
-    let of = |(kind, version): (v1::Purpose, u64)| {
-        Author::of(&v1::LeaseGrant { purpose: kind.into(), version, ..Default::default() }, &config)
+    let key = |(kind, version): (v1::Purpose, u64)| {
+        WeightsKey::for_lease(&v1::LeaseGrant { purpose: kind.into(), version, ..Default::default() }, &config)
     };
-    let authors = [(v1::Purpose::Teach, 0), (v1::Purpose::Teach, 1), (v1::Purpose::Train, 1)].map(of);
-    assert!(authors == [Author::Policy(0), Author::Teacher(1), Author::Policy(1)]);
+    let keys = [(v1::Purpose::Teach, 0), (v1::Purpose::Teach, 1), (v1::Purpose::Train, 1)].map(key);
+    assert!(keys == [WeightsKey::Policy(0), WeightsKey::Teacher(1), WeightsKey::Policy(1)]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,31 +16,31 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long to retry a damaged or interrupted transfer, on top of its duration at `SLOWEST` bytes per second.
+/// How long to retry a damaged or interrupted transfer, on top of its duration at `SLOWEST_RATE` bytes per second.
 const BASE_TIMEOUT: Duration = Duration::from_secs(60);
-const SLOWEST: f64 = 50e6;
+const SLOWEST_RATE: f64 = 50e6;
 
 /// The model and version that sample a lease.
 /// Sorted in eviction order: a policy goes last, as it may be the base of the next delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Author {
+pub(crate) enum WeightsKey {
     Teacher(u64),
     Policy(u64),
 }
 
-impl Author {
-    pub fn of(lease: &v1::LeaseGrant, config: &RunConfig) -> Self {
-        let average = lease.purpose() == v1::Purpose::Teach && config.average_answers(lease.version);
-        if average { Self::Teacher(lease.version) } else { Self::Policy(lease.version) }
+impl WeightsKey {
+    pub fn for_lease(lease: &v1::LeaseGrant, config: &RunConfig) -> Self {
+        let uses_moving_average = lease.purpose() == v1::Purpose::Teach && config.average_answers(lease.version);
+        if uses_moving_average { Self::Teacher(lease.version) } else { Self::Policy(lease.version) }
     }
 }
 
 /// Versions of one session; a new session starts empty.
 pub struct WeightStore {
     elements: usize,
-    held: BTreeMap<Author, Arc<PolicyVersion>>,
+    held: BTreeMap<WeightsKey, Arc<PolicyVersion>>,
     /// Evicted versions, which an engine may still be sampling with and be topped up for.
-    dropped: BTreeMap<Author, Weak<PolicyVersion>>,
+    evicted: BTreeMap<WeightsKey, Weak<PolicyVersion>>,
     cache: RelayCache,
     arrivals: Option<Arrivals>,
 }
@@ -48,7 +48,7 @@ pub struct WeightStore {
 impl WeightStore {
     /// Creates a store for versions of `elements` weights, which are relayed from `cache`.
     pub fn new(elements: usize, cache: RelayCache) -> Self {
-        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), cache, arrivals: None }
+        Self { elements, held: BTreeMap::new(), evicted: BTreeMap::new(), cache, arrivals: None }
     }
 
     /// Also accepts versions that arrive by broadcast.
@@ -78,7 +78,7 @@ impl WeightStore {
     /// # Errors
     /// `Missing` when the coordinator no longer has that version: the lease is stale.
     pub async fn get(&mut self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
-        self.of(session, Author::Policy(version)).await
+        self.get_in_memory(session, WeightsKey::Policy(version)).await
     }
 
     /// Like `get`, for the policy or the teacher.
@@ -86,74 +86,78 @@ impl WeightStore {
     pub(crate) async fn get_for(
         &mut self,
         session: &Session,
-        author: Author,
+        key: WeightsKey,
         files: Option<&VersionFiles>,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
-        let Some(files) = files else { return Ok(self.of(session, author).await?) };
-        if let Some(held) = self.get_or_evict(session, author) {
+        let Some(files) = files else { return Ok(self.get_in_memory(session, key).await?) };
+        if let Some(held) = self.get_or_evict(session, key) {
             return Ok(held);
         }
-        let stream = match author {
-            Author::Policy(version) => Stream::Whole(version),
-            Author::Teacher(version) => Stream::Teacher(version),
+
+        let stream = match key {
+            WeightsKey::Policy(version) => Stream::Whole(version),
+            WeightsKey::Teacher(version) => Stream::Teacher(version),
         };
         let weights = files.fetch(session, stream, &self.cache, self.fetch_timeout()).await?;
-        self.held.insert(author, weights.clone());
+        self.held.insert(key, weights.clone());
         Ok(weights)
     }
 
     /// Returns the weights if they are held. Otherwise evicts before the fetch, so that three versions are never held
     /// at once.
-    fn get_or_evict(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
+    fn get_or_evict(&mut self, session: &Session, key: WeightsKey) -> Option<Arc<PolicyVersion>> {
         if session.reply.sample_only {
             let digest = session.reply.frozen_digest.clone();
             return Some(Arc::new(PolicyVersion { version: 0, slab: Vec::new(), digest }));
         }
-        if let Some(held) = self.held.get(&author).cloned().or_else(|| self.dropped.get(&author)?.upgrade()) {
-            return Some(held);
+        if let Some(weights) = self.held.get(&key) {
+            return Some(weights.clone());
         }
-        self.dropped.retain(|_, weights| weights.strong_count() > 0);
-        let held = if self.elements > LARGE_PARAMS { 1 } else { VERSIONS };
-        while self.held.len() >= held {
-            self.dropped.extend(self.held.pop_first().map(|(author, weights)| (author, Arc::downgrade(&weights))));
+        if let Some(weights) = self.evicted.get(&key).and_then(Weak::upgrade) {
+            return Some(weights);
+        }
+
+        self.evicted.retain(|_, weights| weights.strong_count() > 0);
+        let max_held = if self.elements > LARGE_PARAMS { 1 } else { VERSIONS };
+        while self.held.len() >= max_held
+            && let Some((oldest, weights)) = self.held.pop_first()
+        {
+            self.evicted.insert(oldest, Arc::downgrade(&weights));
         }
         None
     }
 
-    async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
-        if let Some(held) = self.get_or_evict(session, author) {
+    async fn get_in_memory(&mut self, session: &Session, key: WeightsKey) -> Result<Arc<PolicyVersion>, ClientError> {
+        if let Some(held) = self.get_or_evict(session, key) {
             return Ok(held);
         }
-        let weights = match author {
-            Author::Policy(version) => self.fetch_policy(session, version).await?,
-            Author::Teacher(version) => {
+        let weights = match key {
+            WeightsKey::Policy(version) => self.fetch_policy(session, version).await?,
+            WeightsKey::Teacher(version) => {
                 let fetch = || fetch_teacher(session, version, self.elements);
                 Arc::new(session.retry("FetchWeights", self.fetch_timeout(), fetch).await?)
             }
         };
-        self.held.insert(author, weights.clone());
+        self.held.insert(key, weights.clone());
         Ok(weights)
     }
 
     fn fetch_timeout(&self) -> Duration {
-        BASE_TIMEOUT + Duration::from_secs_f64(4.0 * self.elements as f64 / SLOWEST)
+        BASE_TIMEOUT + Duration::from_secs_f64(4.0 * self.elements as f64 / SLOWEST_RATE)
     }
 
     async fn fetch_policy(&self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
-        let arrived = match &self.arrivals {
-            Some(arrivals) => arrivals.take(version).await,
-            None => None,
-        };
-        if let Some(fetched) = arrived {
+        if let Some(arrivals) = &self.arrivals
+            && let Some(fetched) = arrivals.take(version).await
+        {
             return Ok(fetched.weights);
         }
+
         let start = Instant::now();
-        let base = version.checked_sub(1).and_then(|before| self.held.get(&Author::Policy(before)));
-        let elements = self.elements;
-        let cache = &self.cache;
-        let timeout = self.fetch_timeout();
-        let fetched =
-            session.retry("FetchWeights", timeout, || fetch_once(session, version, elements, base, cache)).await?;
+        let delta_base = version.checked_sub(1).and_then(|before| self.held.get(&WeightsKey::Policy(before)));
+        let fetch = || fetch_once(session, version, self.elements, delta_base, &self.cache);
+        let fetched = session.retry("FetchWeights", self.fetch_timeout(), fetch).await?;
+
         let seconds = start.elapsed().as_secs_f64();
         let digest = &fetched.weights.digest;
         let from = &fetched.delivery.source;
@@ -167,11 +171,11 @@ async fn fetch_once(
     session: &Session,
     version: u64,
     elements: usize,
-    base: Option<&Arc<PolicyVersion>>,
+    delta_base: Option<&Arc<PolicyVersion>>,
     cache: &RelayCache,
 ) -> Result<Fetched, ClientError> {
     let mut tee = cache.tee(!cache.listens());
-    let fetched = fetch_weights(session, version, elements, base.map(Arc::as_ref), &mut tee).await?;
+    let fetched = fetch_weights(session, version, elements, delta_base.map(Arc::as_ref), &mut tee).await?;
     tee.finish(Some(&fetched.weights));
     Ok(fetched)
 }

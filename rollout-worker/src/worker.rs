@@ -1,7 +1,7 @@
 //! The worker's outer loop: joins and serves sessions until the run ends, the coordinator is lost, or a drain is
 //! requested.
 
-use crate::engines::{EngineSource, Loaded};
+use crate::engines::{EngineSource, ModelEngines};
 use crate::error::WorkerError;
 use crate::metrics;
 use crate::options::Options;
@@ -16,11 +16,11 @@ use tokio_util::sync::CancellationToken;
 /// Pause before rejoining after being fenced, and after stale leases.
 pub(crate) const PAUSE: Duration = Duration::from_millis(300);
 /// With `--stay`, the pause before looking for the next run.
-const NEXT_RUN: Duration = Duration::from_secs(30);
+const NEXT_RUN_PAUSE: Duration = Duration::from_secs(30);
 /// Pause after a voter's run before joining the next, so that its coordinator can exit.
-const NEXT_VOTER: Duration = Duration::from_secs(1);
+const NEXT_VOTER_PAUSE: Duration = Duration::from_secs(1);
 /// Failed transfers tolerated, with nothing sampled in between, before the worker exits.
-const CUT_OFF: u32 = 3;
+const MAX_FAILED_TRANSFERS: u32 = 3;
 
 /// Tokens for stopping the worker.
 #[derive(Debug, Clone, Default)]
@@ -32,9 +32,12 @@ pub struct Stop {
 }
 
 /// How a session ended.
-pub(crate) enum End {
+pub(crate) enum SessionEnd {
+    /// The run is over, for this reason.
     Over(String),
+    /// The worker was asked to stop.
     Drained,
+    /// The session is no longer valid, for this reason, but the run may continue.
     Rejoin(String),
 }
 
@@ -44,8 +47,8 @@ pub(crate) enum End {
 /// One line that names the coordinator, the model or the engine.
 pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     let metrics_address = metrics::start(&options.member.page()).await?;
-    metrics::of_worker(&options.caller_id());
-    let mut engines = Loaded::default();
+    metrics::register_worker(&options.caller_id());
+    let mut engines = ModelEngines::default();
     let end = run_on(&mut engines, options, metrics_address, stop).await;
     engines.release().await;
     end
@@ -62,7 +65,54 @@ pub async fn run_on(
     stop: Stop,
 ) -> Result<(), WorkerError> {
     let mut relay = Relay::bind(options.relay()).await?;
-    let mut join = JoinOptions {
+    let mut join = join_options(&options, metrics_address, &relay);
+    let mut failed_transfers = 0;
+    loop {
+        let session = tokio::select! {
+            joined = Session::join(&join) => joined,
+            () = stop.drain.cancelled() => return Ok(()),
+        };
+        let another_run_follows = session.as_ref().is_ok_and(|session| session.reply.followed);
+        let end = match session {
+            Ok(session) => {
+                record_join(&session, &mut join, &options);
+                join.patience = options.member.reconnect_timeout();
+                relay.serve(&session)?;
+                serve_session(session, &options, &relay.shelf, &mut engines, &stop, &mut failed_transfers).await
+            }
+            Err(error) => Err(error.into()),
+        };
+
+        match end {
+            Ok(SessionEnd::Drained) => return Ok(()),
+            Ok(SessionEnd::Rejoin(reason)) => {
+                tracing::info!(reason, "joining again");
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            Ok(SessionEnd::Over(_)) if another_run_follows => {
+                tokio::time::sleep(NEXT_VOTER_PAUSE).await;
+                continue;
+            }
+            Ok(SessionEnd::Over(reason)) => tracing::info!(reason, "the run is over for this worker"),
+            Err(error) if options.stay && error.is_run_failed() => tracing::error!("{error}"),
+            Err(error) => return Err(error),
+        }
+
+        if !options.stay {
+            return Ok(());
+        }
+        join.run_id.clone_from(&options.member.run);
+        join.config_digest.clear();
+        tokio::select! {
+            () = tokio::time::sleep(NEXT_RUN_PAUSE) => {}
+            () = stop.drain.cancelled() => return Ok(()),
+        }
+    }
+}
+
+fn join_options(options: &Options, metrics_address: String, relay: &Relay) -> JoinOptions {
+    JoinOptions {
         link: options.member.link(),
         role: v1::Role::RolloutWorker,
         caller_id: options.caller_id(),
@@ -74,52 +124,11 @@ pub async fn run_on(
         rank: 0,
         world: 1,
         patience: options.member.join_timeout(),
-    };
-    let mut cut_off = 0;
-    loop {
-        let session = tokio::select! {
-            joined = Session::join(&join) => joined,
-            () = stop.drain.cancelled() => return Ok(()),
-        };
-        let followed = session.as_ref().is_ok_and(|session| session.reply.followed);
-        let end = match session {
-            Ok(session) => {
-                joined(&session, &mut join, &options);
-                join.patience = options.member.reconnect_timeout();
-                relay.serve(&session)?;
-                serve(session, &options, &relay.shelf, &mut engines, &stop, &mut cut_off).await
-            }
-            Err(error) => Err(error.into()),
-        };
-        match end {
-            Ok(End::Drained) => return Ok(()),
-            Ok(End::Rejoin(reason)) => {
-                tracing::info!(reason, "joining again");
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            }
-            Ok(End::Over(_)) if followed => {
-                tokio::time::sleep(NEXT_VOTER).await;
-                continue;
-            }
-            Ok(End::Over(reason)) => tracing::info!(reason, "the run is over for this worker"),
-            Err(error) if options.stay && error.is_run_failed() => tracing::error!("{error}"),
-            Err(error) => return Err(error),
-        }
-        if !options.stay {
-            return Ok(());
-        }
-        join.run_id.clone_from(&options.member.run);
-        join.config_digest.clear();
-        tokio::select! {
-            () = tokio::time::sleep(NEXT_RUN) => {}
-            () = stop.drain.cancelled() => return Ok(()),
-        }
     }
 }
 
 /// Pins later joins to this run and configuration, unless it is a voter's run, which another run follows.
-fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
+fn record_join(session: &Session, join: &mut JoinOptions, options: &Options) {
     tracing::info!(run = session.reply.run_id, epoch = session.reply.epoch, coordinator = session.link.url(), "joined");
     if session.reply.followed {
         join.run_id = options.member.run.clone();
@@ -130,29 +139,33 @@ fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
     join.config_digest.clone_from(&session.reply.config_digest);
 }
 
-/// Serves one session. `cut_off` counts the failed transfers since anything was last sampled.
-async fn serve(
+/// Serves one session. `failed_transfers` counts the failed transfers since anything was last sampled.
+async fn serve_session(
     session: Session,
     options: &Options,
     cache: &RelayCache,
     engines: &mut impl EngineSource,
     stop: &Stop,
-    cut_off: &mut u32,
-) -> Result<End, WorkerError> {
-    let (ended, sampled) = match Serving::start(session, options, cache, engines).await {
-        Ok(serving) => (serving.until_end(stop).await, serving.vitals.tokens.load(Ordering::Relaxed) > 0),
-        Err(error) => (Err(error), false),
+    failed_transfers: &mut u32,
+) -> Result<SessionEnd, WorkerError> {
+    let ended = match Serving::start(session, options, cache, engines).await {
+        Ok(serving) => {
+            let ended = serving.serve_until_end(stop).await;
+            if serving.vitals.tokens.load(Ordering::Relaxed) > 0 {
+                *failed_transfers = 0;
+            }
+            ended
+        }
+        Err(error) => Err(error),
     };
-    if sampled {
-        *cut_off = 0;
-    }
+
     match ended {
-        Err(WorkerError::Client(error)) if error.is_fenced() => Ok(End::Rejoin(error.to_string())),
+        Err(WorkerError::Client(error)) if error.is_fenced() => Ok(SessionEnd::Rejoin(error.to_string())),
         // A transfer times out long before the coordinator is considered lost. The next join shows whether it is.
-        Err(WorkerError::Client(error)) if is_cut_off_transfer(&error) && *cut_off < CUT_OFF => {
-            *cut_off += 1;
+        Err(WorkerError::Client(error)) if is_cut_off_transfer(&error) && *failed_transfers < MAX_FAILED_TRANSFERS => {
+            *failed_transfers += 1;
             tracing::warn!("{error}");
-            Ok(End::Rejoin("a transfer was given up".into()))
+            Ok(SessionEnd::Rejoin("a transfer was given up".into()))
         }
         other => other,
     }

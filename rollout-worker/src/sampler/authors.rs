@@ -1,54 +1,66 @@
 //! Maps the weight labels that a server reports to the versions that sampled a response's tokens.
 
-use super::dialect::{Labelled, Wrong};
+use super::dialect::{Labelled, ServerError};
 use quorum_core::config::MOST_LAG;
 use quorum_core::types::Span;
-use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// Number and label of the versions most recently sent to a server.
+/// The versions most recently sent to a server.
 #[derive(Default)]
-pub(super) struct Handed(Mutex<VecDeque<(u64, String)>>);
+pub(super) struct SentVersions(Mutex<Vec<SentVersion>>);
 
-impl Handed {
+struct SentVersion {
+    version: u64,
+    label: String,
+}
+
+impl SentVersions {
     /// Records a version, and forgets those that no step can still be sampled with.
     pub fn add(&self, version: u64, label: &str) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|(known, _)| *known != version && known.abs_diff(version) <= 2 * u64::from(MOST_LAG));
-        all.push_back((version, label.to_owned()));
+        all.retain(|sent| sent.version != version && sent.version.abs_diff(version) <= 2 * u64::from(MOST_LAG));
+        all.push(SentVersion { version, label: label.to_owned() });
     }
 
     /// Returns the first version after `version` with this label. Identical weights share a label.
-    fn after(&self, version: u64, label: &str) -> Option<u64> {
+    fn find_after(&self, version: u64, label: &str) -> Option<u64> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.iter().filter(|(known, its)| *known > version && its == label).map(|(known, _)| *known).min()
+        let matching = all.iter().filter(|sent| sent.version > version && sent.label == label);
+        matching.map(|sent| sent.version).min()
     }
 }
 
 /// The weights that may answer a prompt.
 #[derive(Clone, Copy)]
-pub(super) struct Authors<'a> {
+pub(super) struct AllowedVersions<'a> {
     pub version: u64,
     pub label: &'a str,
     /// Later versions that may take over mid-response.
-    pub later: Option<&'a Handed>,
+    pub later: Option<&'a SentVersions>,
 }
 
-impl Authors<'_> {
+impl AllowedVersions<'_> {
     /// Returns the spans of a response that later versions sampled.
-    pub fn spans(&self, reported: &[Labelled]) -> Result<Vec<Span>, Wrong> {
+    pub fn resolve_spans(&self, reported: &[Labelled]) -> Result<Vec<Span>, ServerError> {
         if reported.is_empty() {
-            return Err(Wrong::Server("a response does not say by which weights it was sampled: it is too old".into()));
+            return Err(ServerError::Unusable(
+                "a response does not say by which weights it was sampled: it is too old".into(),
+            ));
         }
+
         let mut spans = Vec::new();
-        let mut before = (self.version, self.label);
+        let mut current_version = self.version;
+        let mut current_label = self.label;
         for Labelled { version: label, start } in reported {
-            if label != before.1 {
-                let foreign = || Wrong::Passing("its weights are no longer ours: does another run use it?".into());
-                let version = self.later.and_then(|handed| handed.after(before.0, label)).ok_or_else(foreign)?;
-                spans.push(Span { start: *start, version });
-                before = (version, label);
+            if label == current_label {
+                continue;
             }
+            let Some(version) = self.later.and_then(|sent| sent.find_after(current_version, label)) else {
+                return Err(ServerError::Transient("its weights are no longer ours: does another run use it?".into()));
+            };
+            spans.push(Span { start: *start, version });
+            current_version = version;
+            current_label = label;
         }
         Ok(spans)
     }
@@ -60,21 +72,24 @@ mod tests {
 
     #[test]
     fn labels_become_rising_versions_where_later_ones_may_answer() {
-        let handed = Handed::default();
+        let sent_versions = SentVersions::default();
         for (version, label) in [(3, "c"), (4, "d"), (5, "e"), (6, "d")] {
-            handed.add(version, label);
+            sent_versions.add(version, label);
         }
-        let of = |later, reported: &[(&str, u32)]| {
+        let resolve = |later, reported: &[(&str, u32)]| {
             let reported: Vec<_> =
                 reported.iter().map(|&(label, start)| Labelled { version: label.into(), start }).collect();
-            let spans = Authors { version: 4, label: "d", later }.spans(&reported)?;
+            let spans = AllowedVersions { version: 4, label: "d", later }.resolve_spans(&reported)?;
             Ok(spans.into_iter().map(|span| (span.start, span.version)).collect::<Vec<_>>())
         };
-        assert_eq!(of(Some(&handed), &[("d", 0), ("e", 7), ("d", 9)]), Ok(vec![(7, 5), (9, 6)]));
-        assert_eq!((of(Some(&handed), &[("e", 0)]), of(None, &[("d", 0)])), (Ok(vec![(0, 5)]), Ok(vec![])));
-        for (later, label) in [(None, "e"), (Some(&handed), "c"), (Some(&handed), "default")] {
-            assert!(matches!(of(later, &[("d", 0), (label, 1)]), Err(Wrong::Passing(_))), "{label}");
+        assert_eq!(resolve(Some(&sent_versions), &[("d", 0), ("e", 7), ("d", 9)]), Ok(vec![(7, 5), (9, 6)]));
+        assert_eq!(
+            (resolve(Some(&sent_versions), &[("e", 0)]), resolve(None, &[("d", 0)])),
+            (Ok(vec![(0, 5)]), Ok(vec![]))
+        );
+        for (later, label) in [(None, "e"), (Some(&sent_versions), "c"), (Some(&sent_versions), "default")] {
+            assert!(matches!(resolve(later, &[("d", 0), (label, 1)]), Err(ServerError::Transient(_))), "{label}");
         }
-        assert!(matches!(of(None, &[]), Err(Wrong::Server(_))));
+        assert!(matches!(resolve(None, &[]), Err(ServerError::Unusable(_))));
     }
 }

@@ -1,7 +1,7 @@
 //! What differs between kinds of servers: request and response formats, and weight loading.
 //! Validation is shared (`server.rs`).
 
-use super::copies::Copy;
+use super::copies::WeightsCopy;
 use super::http::{CallError, Http};
 use super::program::Needs;
 use super::{sglang, vllm};
@@ -15,21 +15,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for cheap requests.
-pub(super) const SHORT: Duration = Duration::from_secs(30);
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for loading weights and for generation.
-pub(super) const LONG: Duration = Duration::from_secs(3600);
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Why there are no samples.
+/// A failure of an inference server, classified by what the worker should do about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wrong {
+pub(super) enum ServerError {
     /// This prompt cannot be answered.
     Prompt(String),
     /// The server is unusable as configured.
-    Server(String),
+    Unusable(String),
     /// The server may hold a mix of two versions and must be restarted.
-    Invalid(String),
+    NeedsRestart(String),
     /// A transient failure; a retry may succeed.
-    Passing(String),
+    Transient(String),
 }
 
 /// The programs that can sample for a worker.
@@ -59,13 +59,13 @@ pub(super) trait Dialect: Sync {
     /// Returns the flags and values to start the server with, besides its address.
     fn flags(&self, needs: &Needs) -> Vec<(&'static str, String)>;
     /// Builds a generation request, using the named adapter if given.
-    fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value;
+    fn build_request(&self, request: &ServerRequest, adapters: Option<&str>) -> Value;
     /// Parses the reply to a generation request.
-    fn responses(&self, answer: Value) -> serde_json::Result<Vec<Response>>;
+    fn parse_responses(&self, answer: Value) -> serde_json::Result<Vec<Response>>;
     /// Whether running responses can continue with new weights.
-    fn goes_on(&self) -> bool;
+    fn supports_partial_rollouts(&self) -> bool;
     /// Groups of projections whose adapters the server only accepts together.
-    fn fused(&self) -> &'static [&'static [&'static str]] {
+    fn fused_projections(&self) -> &'static [&'static [&'static str]] {
         &[]
     }
     /// Whether, on a CPU, the server keeps the tied output head that it started with.
@@ -73,26 +73,31 @@ pub(super) trait Dialect: Sync {
         false
     }
     /// Loads a version into the server and clears what it cached for the previous one.
-    fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>>;
+    fn load<'a>(&self, http: &'a Http, update: &'a WeightUpdate) -> BoxFuture<'a, Result<(), ServerError>>;
 }
 
 /// A server kind's routes, flags and error hints.
 pub(super) struct DialectSpec {
     pub name: &'static str,
-    /// The generation route, and the hint to show if it is missing.
-    pub generate: (&'static str, &'static str),
-    /// The routes that load and unload an adapter, and the hint to show if they are missing.
-    pub adapters: (&'static str, &'static str, &'static str),
-    /// The flag that limits prompt plus response length, and how many of those tokens the server reserves.
-    pub length: (&'static str, usize),
+    pub generate_route: &'static str,
+    /// The hint to show if the generation route is missing.
+    pub generate_hint: &'static str,
+    pub load_adapter_route: &'static str,
+    pub unload_adapter_route: &'static str,
+    /// The hint to show if the adapter routes are missing.
+    pub adapter_hint: &'static str,
+    /// The flag that limits prompt plus response length.
+    pub length_flag: &'static str,
+    /// How many tokens of that limit the server keeps for itself.
+    pub reserved_tokens: usize,
     /// The flag that sizes images.
-    pub pixels: &'static str,
+    pub pixels_flag: &'static str,
     /// The hint to show if log-probs ignore the temperature.
-    pub raw: &'static str,
+    pub raw_logprobs_hint: &'static str,
 }
 
 /// A generation request for one prompt.
-pub(super) struct Ask {
+pub(super) struct ServerRequest {
     /// Token ids, with one placeholder per image.
     pub ids: Vec<u32>,
     /// `data:` URLs.
@@ -101,12 +106,12 @@ pub(super) struct Ask {
     pub sampling: Sampling,
     pub policy: PolicyDist,
     /// How many top log-probs to return as well.
-    pub likeliest: u32,
+    pub top_logprobs: u32,
 }
 
-impl Ask {
+impl ServerRequest {
     /// What is added to the logits of forbidden tokens.
-    pub fn bias(&self) -> BTreeMap<String, i32> {
+    pub fn logit_bias(&self) -> BTreeMap<String, i32> {
         self.policy.forbidden.iter().map(|id| (id.to_string(), -100)).collect()
     }
 }
@@ -119,7 +124,7 @@ pub(super) struct Response {
     pub tokens: Vec<u32>,
     pub logprobs: Vec<f32>,
     /// Log-probs of the likeliest first tokens.
-    pub likeliest: Vec<f32>,
+    pub top_logprobs: Vec<f32>,
     /// "stop", "length", "abort" or another word.
     pub finish: Option<String>,
     pub versions: Vec<Labelled>,
@@ -135,7 +140,7 @@ pub(super) struct Labelled {
 }
 
 /// Weights to load into a server.
-pub(super) struct Version {
+pub(super) struct WeightUpdate {
     pub label: String,
     /// Label of the server's previous weights, if known and different.
     pub before: Option<String>,
@@ -148,57 +153,64 @@ pub(super) struct Version {
 
 /// Where the server reads the weights from.
 pub(super) enum Source {
-    Model(Arc<Copy>),
-    Adapters(Arc<Copy>),
+    Model(Arc<WeightsCopy>),
+    Adapters(Arc<WeightsCopy>),
     #[cfg(feature = "nccl")]
     Nccl(super::transfer::Transfer),
 }
 
-impl Wrong {
-    pub fn reason(self) -> String {
-        let (Self::Prompt(reason) | Self::Server(reason) | Self::Invalid(reason) | Self::Passing(reason)) = self;
+impl ServerError {
+    pub fn into_reason(self) -> String {
+        let (Self::Prompt(reason) | Self::Unusable(reason) | Self::NeedsRestart(reason) | Self::Transient(reason)) =
+            self;
         reason
     }
 
-    /// Classifies the error of a call to `path`. `missing` is the hint to show if the route does not exist.
-    pub fn of(error: CallError, path: &str, missing: &str) -> Self {
+    /// Classifies the error of a call to `path`. `hint` is shown if the route does not exist.
+    pub fn from_call(error: CallError, path: &str, hint: &str) -> Self {
         match error {
-            CallError::Refused { status: 401, .. } => Self::Server(format!(
+            CallError::Refused { status: 401, .. } => Self::Unusable(format!(
                 "{path} needs a key (status 401): set QUORUM_ENGINE_KEY to the server's --api-key or --admin-api-key"
             )),
             CallError::Refused { status: 403..=405, reason } => {
-                Self::Server(format!("{path} is not served ({reason}): {missing}"))
+                Self::Unusable(format!("{path} is not served ({reason}): {hint}"))
             }
             CallError::Refused { status, reason } => Self::Prompt(format!("{path}: status {status}: {reason}")),
-            CallError::Failed(reason) => Self::Passing(reason),
+            CallError::Failed(reason) => Self::Transient(reason),
         }
     }
 
     /// Reclassifies the error of a weight update: after a 5xx, the model may be half loaded, and loading again may not
     /// repair it.
-    pub fn midway(self) -> Self {
+    pub fn during_update(self) -> Self {
         match self {
-            Self::Passing(reason) if reason.contains("status 5") => Self::Invalid(reason),
+            Self::Transient(reason) if reason.contains("status 5") => Self::NeedsRestart(reason),
             other => other,
         }
     }
 }
 
-/// Sends a POST request and classifies its error with [`Wrong::of`].
-pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, missing: &str) -> Result<Value, Wrong> {
-    http.post(path, &body, limit).await.map_err(|error| Wrong::of(error, path, missing))
+/// Sends a POST request and classifies its error with [`ServerError::from_call`].
+pub(super) async fn post(
+    http: &Http,
+    path: &str,
+    body: Value,
+    timeout: Duration,
+    hint: &str,
+) -> Result<Value, ServerError> {
+    http.post(path, &body, timeout).await.map_err(|error| ServerError::from_call(error, path, hint))
 }
 
 impl DialectSpec {
     /// Loads an adapter, replacing one of that name: the server would reread that one from its old files, which may be
     /// gone. vLLM's `load_inplace` is no substitute, because it makes every later batch reread the files.
-    pub async fn load_adapter(&self, http: &Http, name: &str, copy: &Copy) -> Result<(), Wrong> {
-        let (route, _, missing) = self.adapters;
+    pub async fn load_adapter(&self, http: &Http, name: &str, copy: &WeightsCopy) -> Result<(), ServerError> {
         let body = json!({"lora_name": name, "lora_path": copy.dir().to_string_lossy()});
-        match post(http, route, body.clone(), LONG, missing).await {
-            Err(Wrong::Prompt(reason)) if reason.contains("already") => {
+        let load = || post(http, self.load_adapter_route, body.clone(), LONG_TIMEOUT, self.adapter_hint);
+        match load().await {
+            Err(ServerError::Prompt(reason)) if reason.contains("already") => {
                 self.unload_adapter(http, name).await;
-                post(http, route, body, LONG, missing).await.map(drop)
+                load().await.map(drop)
             }
             other => other.map(drop),
         }
@@ -206,6 +218,6 @@ impl DialectSpec {
 
     /// Unloads an adapter if the server still has it.
     pub async fn unload_adapter(&self, http: &Http, name: &str) {
-        let _ = http.post(self.adapters.1, &json!({"lora_name": name}), SHORT).await;
+        let _ = http.post(self.unload_adapter_route, &json!({"lora_name": name}), SHORT_TIMEOUT).await;
     }
 }

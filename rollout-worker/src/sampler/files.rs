@@ -14,12 +14,17 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// The server keeps the tensors that this file lacks.
-const MODEL: &str = "model.safetensors";
+const MODEL_FILE: &str = "model.safetensors";
+const WEIGHTS_PER_WRITE: usize = 1 << 18;
 
 /// Makes a model directory without weights.
-pub(super) fn begin(dir: &Path, model: &Checkpoint) -> anyhow::Result<()> {
-    let side_files = |()| model.side_files().iter().try_for_each(|(name, bytes)| fs::write(dir.join(name), bytes));
-    fs::create_dir_all(dir).and_then(side_files).with_context(|| dir.display().to_string())
+pub(super) fn create_model_dir(dir: &Path, model: &Checkpoint) -> anyhow::Result<()> {
+    let context = || dir.display().to_string();
+    fs::create_dir_all(dir).with_context(context)?;
+    for (name, bytes) in model.side_files() {
+        fs::write(dir.join(name), bytes).with_context(context)?;
+    }
+    Ok(())
 }
 
 /// Writes `weights` to `dir`. `fused` lists the groups of projections whose adapters the server only takes together.
@@ -31,23 +36,35 @@ pub(super) fn write(
     fused: &[&[&str]],
 ) -> anyhow::Result<()> {
     if let Some(lora) = &parts.lora {
-        let is_target = |name: &&str| lora.targets.iter().any(|target| target == name);
-        let needed = fused.iter().copied().filter(|group| group.iter().any(is_target)).flatten();
-        let mut targets = lora.targets.clone();
-        targets.extend(needed.filter(|name| !is_target(name)).map(|name| (*name).to_owned()));
+        let targets = with_fused_targets(&lora.targets, fused);
         let lora = LoraSection { rank: lora.rank as u32, alpha: lora.alpha, targets, ..LoraSection::default() };
         return write_adapters(dir, model, parts, weights, lora);
     }
-    begin(dir, model)?;
-    write_safetensors(&dir.join(MODEL), &parts.trainable, weights, parts.precision)
+    create_model_dir(dir, model)?;
+    write_safetensors(&dir.join(MODEL_FILE), &parts.trainable, weights, parts.precision)
+}
+
+/// Returns `targets`, followed by the projections that are fused with one of them.
+fn with_fused_targets(targets: &[String], fused: &[&[&str]]) -> Vec<String> {
+    let is_target = |name: &str| targets.iter().any(|target| target == name);
+    let mut all = targets.to_vec();
+    for group in fused {
+        if group.iter().any(|name| is_target(name)) {
+            let missing = group.iter().copied().filter(|name| !is_target(name));
+            all.extend(missing.map(str::to_owned));
+        }
+    }
+    all
 }
 
 fn write_safetensors(path: &Path, layout: &Layout, weights: &[f32], precision: Precision) -> anyhow::Result<()> {
-    let fill = |mut file: File| {
-        file.write_all(&header(layout, |_| precision == Precision::Bf16))?;
-        weights.chunks(1 << 18).try_for_each(|part| file.write_all(&policy_to_le(part, precision)))
-    };
-    File::create(path).and_then(fill).with_context(|| path.display().to_string())
+    let context = || path.display().to_string();
+    let mut file = File::create(path).with_context(context)?;
+    file.write_all(&build_header(layout, |_| precision == Precision::Bf16)).with_context(context)?;
+    for part in weights.chunks(WEIGHTS_PER_WRITE) {
+        file.write_all(&policy_to_le(part, precision)).with_context(context)?;
+    }
+    Ok(())
 }
 
 /// Writes adapters for all targets of `lora`; those that the run does not train are zero.
@@ -66,24 +83,27 @@ fn write_adapters(
             values[entry.range.clone()].copy_from_slice(&weights[trained.range.clone()]);
         }
     }
+
     let (layout, mut config) = peft_format(model, &padded, "")?;
     // PEFT needs a pattern to spare the vision tower; SGLang takes names only.
     config["target_modules"] = train.lora.targets.into();
-    let written = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join("adapter_config.json"), config.to_string()));
-    written.with_context(|| dir.display().to_string())?;
+    let context = || dir.display().to_string();
+    fs::create_dir_all(dir).with_context(context)?;
+    fs::write(dir.join("adapter_config.json"), config.to_string()).with_context(context)?;
     write_safetensors(&dir.join("adapter_model.safetensors"), &layout, &values, parts.precision)
 }
 
 /// The safetensors header that describes a stream of weights: tensors in layout order, each in bf16 or f32.
-pub(super) fn header(layout: &Layout, bf16: impl Fn(&Entry) -> bool) -> Vec<u8> {
+pub(super) fn build_header(layout: &Layout, is_bf16: impl Fn(&Entry) -> bool) -> Vec<u8> {
     let mut tensors = json!({"__metadata__": {"format": "pt"}});
     let mut start = 0;
     for entry in layout.entries() {
-        let (dtype, size) = if bf16(entry) { ("BF16", 2) } else { ("F32", 4) };
+        let (dtype, size) = if is_bf16(entry) { ("BF16", 2) } else { ("F32", 4) };
         let end = start + entry.range.len() * size;
         tensors[&entry.name] = json!({"dtype": dtype, "shape": entry.shape, "data_offsets": [start, end]});
         start = end;
     }
+
     let mut text = tensors.to_string().into_bytes();
     text.resize(text.len().next_multiple_of(8), b' ');
     [&(text.len() as u64).to_le_bytes()[..], &text].concat()
@@ -99,16 +119,23 @@ pub(super) struct FileSink<'a> {
 
 impl<'a> FileSink<'a> {
     pub fn new(dir: &Path, header: &'a [u8]) -> Self {
-        Self { path: dir.join(MODEL), header, file: None }
+        Self { path: dir.join(MODEL_FILE), header, file: None }
     }
 
     /// Returns the stored write error, if any.
     pub fn finish(self) -> Result<(), WorkerError> {
-        self.file.transpose().map(drop).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", self.path.display())))
+        match self.file {
+            Some(Err(e)) => Err(WorkerError::EngineDir(format!("{}: {e}", self.path.display()))),
+            _ => Ok(()),
+        }
     }
 
     fn append(&mut self, bytes: &[u8]) {
-        self.file = self.file.take().map(|file| file.and_then(|mut file| file.write_all(bytes).map(|()| file)));
+        if let Some(Ok(file)) = &mut self.file
+            && let Err(error) = file.write_all(bytes)
+        {
+            self.file = Some(Err(error));
+        }
     }
 }
 

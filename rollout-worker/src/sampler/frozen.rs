@@ -1,8 +1,8 @@
 //! The frozen weights as a model directory. A server loads them before it samples: it may have been started with
 //! another model, or changed by an earlier run, and cannot tell us which weights it holds.
 
-use super::copies::{Copies, Copy};
-use super::dialect::Wrong;
+use super::copies::{Copies, WeightsCopy};
+use super::dialect::ServerError;
 use super::files::{self, FileSink};
 use super::server::Server;
 use crate::error::WorkerError;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct FrozenFiles {
     pub digest: String,
-    pub copy: Arc<Copy>,
+    pub copy: Arc<WeightsCopy>,
     /// Owns the parent directory, so it is dropped last.
     _copies: Arc<Copies>,
 }
@@ -31,10 +31,12 @@ impl FrozenFiles {
         copies: &Arc<Copies>,
     ) -> Result<Self, WorkerError> {
         let digest = session.reply.frozen_digest.clone();
-        let copy =
-            copies.of(&digest, |dir| files::begin(dir, model)).map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
+        let copy = copies
+            .get_or_write(&digest, |dir| files::create_model_dir(dir, model))
+            .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
+
         // The frozen stream has only its matrices in bf16.
-        let header = files::header(&parts.frozen, |entry| session.reply.frozen_bf16 && entry.shape.len() > 1);
+        let header = files::build_header(&parts.frozen, |entry| session.reply.frozen_bf16 && entry.shape.len() > 1);
         let fetch = || async {
             let mut sink = FileSink::new(copy.dir(), &header);
             fetch_frozen(session, &mut sink).await.map(|_| sink)
@@ -45,16 +47,23 @@ impl FrozenFiles {
 
     /// Refuses a server that would answer with another model's output head.
     /// Without a learner, no mismatch of log-probs would show it.
-    pub(super) async fn check_head(&self, server: &Server, model: &Checkpoint) -> Result<(), Wrong> {
-        let tied = model.layout.get(&model.config.head_name()).filter(|_| model.config.tie_word_embeddings);
-        let Some(head) = tied else { return Ok(()) };
-        let Some(root) = server.keeps_head_of().await? else { return Ok(()) };
-        let open = |dir: &Path| StoredWeights::open(dir, &model.layout, true).ok();
-        let both = open(self.copy.dir()).zip(open(Path::new(&root)));
-        if both.is_some_and(|(ours, its)| ours.raw(head).zip(its.raw(head)).is_some_and(|(a, b)| a.same_values(&b))) {
+    pub(super) async fn check_head(&self, server: &Server, model: &Checkpoint) -> Result<(), ServerError> {
+        if !model.config.tie_word_embeddings {
             return Ok(());
         }
-        Err(Wrong::Server(format!(
+        let Some(head) = model.layout.get(&model.config.head_name()) else { return Ok(()) };
+        let Some(root) = server.find_kept_head().await? else { return Ok(()) };
+
+        let open = |dir: &Path| StoredWeights::open(dir, &model.layout, true).ok();
+        if let Some(ours) = open(self.copy.dir())
+            && let Some(theirs) = open(Path::new(&root))
+            && let Some(our_head) = ours.raw(head)
+            && let Some(their_head) = theirs.raw(head)
+            && our_head.same_values(&their_head)
+        {
+            return Ok(());
+        }
+        Err(ServerError::Unusable(format!(
             "on a CPU it keeps the tied output head of {root}, which is not this model's or cannot be read here; \
              start it with the absolute path of this model (for a run, of `quorum export --dtype f32`), or leave out \
              --engine-url"

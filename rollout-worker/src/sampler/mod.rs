@@ -18,6 +18,7 @@ mod vllm;
 
 pub use crate::deprecated::sampler::*;
 pub use copies::Copies;
+pub(crate) use copies::WeightsCopy;
 pub use dialect::ServerKind;
 pub(crate) use frozen::FrozenFiles;
 pub use program::{Needs, Program};
@@ -44,10 +45,10 @@ pub enum Sampler {
 }
 
 /// A prompt and the samples requested for it.
-pub struct SampleRequest<'a> {
-    pub request: GenRequest<'a>,
+pub struct SampleRequest<'sample> {
+    pub request: GenRequest<'sample>,
     /// The images as the model sees them, for samplers that encode images themselves.
-    pub images: &'a [RgbImage],
+    pub images: &'sample [RgbImage],
 }
 
 /// The samples of one prompt, or why it has none.
@@ -103,14 +104,14 @@ impl Sampler {
     ) -> Result<Vec<Answer>, SampleError> {
         match self {
             Self::Own(engine) => {
-                let requests: Vec<GenRequest> = batch.into_iter().map(|a| a.request).collect();
-                Ok(engine.generate(&weights.slab, &requests, cancel)?.into_iter().map(Ok).collect())
+                let requests: Vec<GenRequest> = batch.into_iter().map(|sample| sample.request).collect();
+                let samples = engine.generate(&weights.slab, &requests, cancel)?;
+                Ok(samples.into_iter().map(Ok).collect())
             }
             Self::Served(served) => {
                 let mut answers = vec![Ok(Vec::new()); batch.len()];
-                served.each(WeightsSpec { weights, newest: None }, &batch, cancel, &mut |i, answer| {
-                    answers[i] = answer
-                })?;
+                let spec = WeightsSpec { weights, newest: None };
+                served.sample_each(spec, &batch, cancel, &mut |index, answer| answers[index] = answer)?;
                 Ok(answers)
             }
         }
@@ -142,9 +143,9 @@ mod tests {
 
     #[test]
     fn a_lost_device_is_no_fault_of_the_prompt() {
-        let of = |text: &str| Generated::from(&SampleError::from(EngineError::Device(text.into())).into());
-        assert!(matches!(of("DriverError(CUDA_ERROR_ILLEGAL_ADDRESS, …)"), Generated::Lost(_)));
-        assert!(matches!(of("DriverError(CUDA_ERROR_OUT_OF_MEMORY, …)"), Generated::Failure(_)));
+        let outcome = |text: &str| Generated::from(&SampleError::from(EngineError::Device(text.into())).into());
+        assert!(matches!(outcome("DriverError(CUDA_ERROR_ILLEGAL_ADDRESS, …)"), Generated::Lost(_)));
+        assert!(matches!(outcome("DriverError(CUDA_ERROR_OUT_OF_MEMORY, …)"), Generated::Failure(_)));
     }
 }
 

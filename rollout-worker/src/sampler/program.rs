@@ -11,17 +11,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The environment variable with the server's API key.
-const KEY: &str = "QUORUM_ENGINE_KEY";
+const KEY_VARIABLE: &str = "QUORUM_ENGINE_KEY";
 /// Timeout from launch to the first answer: large models are loaded, compiled and warmed up.
-const START: Duration = Duration::from_secs(3600);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a previous server may take to release the address.
-const FREE: Duration = Duration::from_secs(30);
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Launches allowed without a completed batch in between.
-const STARTS: u32 = 3;
+const MAX_STARTS: u32 = 3;
 
 /// A shell that leads the server's process group. When the worker's end of its standard input closes, for whatever
 /// reason, it sends SIGTERM to the group, and SIGKILL 10 s later.
-const KEEPER: &str = r#"exec 3<&0 </dev/null
+const SUPERVISOR_SCRIPT: &str = r#"exec 3<&0 </dev/null
 trap : TERM
 (eval "$1") 3<&- & server=$!
 (trap : TERM; read -r end <&3; kill -TERM 0; sleep 10; kill -KILL 0) &
@@ -31,10 +31,10 @@ wait $server"#;
 pub struct Program {
     command: String,
     key: String,
-    running: Mutex<Running>,
+    state: Mutex<ProcessState>,
 }
 
-struct Running {
+struct ProcessState {
     child: Option<Child>,
     since: Instant,
     /// Whether it has answered since this launch.
@@ -70,18 +70,25 @@ impl Needs {
         if self.untiled {
             return self.untiled_settings.clone().or_else(|| Some(serde_json::json!({"do_image_splitting": false})));
         }
-        let set = ["min_pixels", "max_pixels"].into_iter().zip(self.pixels).filter(|(_, pixels)| *pixels > 0);
-        (self.pixels != [0; 2]).then(|| set.collect())
+        if self.pixels == [0; 2] {
+            return None;
+        }
+        let limits = ["min_pixels", "max_pixels"].into_iter().zip(self.pixels);
+        Some(limits.filter(|&(_, pixels)| pixels > 0).collect())
     }
 }
 
-impl Running {
+impl ProcessState {
     fn new(child: Option<Child>, starts: u32) -> Self {
         Self { child, since: Instant::now(), answered: false, starts, given_up: None }
     }
 
-    fn starting(&self) -> Option<Duration> {
-        (!self.answered).then(|| START.saturating_sub(self.since.elapsed()))
+    /// The rest of the start-up timeout, or `None` once the server has answered.
+    fn startup_time_left(&self) -> Option<Duration> {
+        if self.answered {
+            return None;
+        }
+        Some(STARTUP_TIMEOUT.saturating_sub(self.since.elapsed()))
     }
 }
 
@@ -91,25 +98,21 @@ impl Program {
     /// # Errors
     /// It cannot be started, or the address stays in use.
     pub async fn start(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
-        let command = completed(kind, command, n, url, needs);
-        let address = url.trim_start_matches("http://").to_owned();
-        let began = Instant::now();
-        while TcpStream::connect(&address).is_ok() {
-            if began.elapsed() > FREE {
-                let reason =
-                    format!("something answers at {url} already: leave out --engine-launch, or name another port");
-                return Err(std::io::Error::new(std::io::ErrorKind::AddrInUse, reason));
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        let key = Self::given_key().map_or_else(random_key, Ok)?;
-        let running = Running::new((!needs.colocated).then(|| spawn(&command, &key)).transpose()?, 1);
-        Ok(Self { command, key, running: Mutex::new(running) })
+        let command = complete_command(kind, command, n, url, needs);
+        wait_until_free(url).await?;
+
+        let key = match Self::given_key() {
+            Some(key) => key,
+            None => random_key()?,
+        };
+        let child = if needs.colocated { None } else { Some(spawn(&command, &key)?) };
+        let state = ProcessState::new(child, 1);
+        Ok(Self { command, key, state: Mutex::new(state) })
     }
 
     /// The key in this process's environment.
     pub fn given_key() -> Option<String> {
-        std::env::var(KEY).ok().map(|key| key.trim().to_owned()).filter(|key| !key.is_empty())
+        std::env::var(KEY_VARIABLE).ok().map(|key| key.trim().to_owned()).filter(|key| !key.is_empty())
     }
 
     /// The key that it was started with: the given one, or a random one.
@@ -117,23 +120,23 @@ impl Program {
         &self.key
     }
 
-    fn running(&self) -> MutexGuard<'_, Running> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, ProcessState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that the server has answered.
     pub fn answered(&self) {
-        self.running().answered = true;
+        self.state().answered = true;
     }
 
     /// Records that the server has completed a batch.
     pub fn worked(&self) {
-        self.running().starts = 0;
+        self.state().starts = 0;
     }
 
     /// Kills the server; `tend` restarts it.
     pub fn end(&self) {
-        if let Some(child) = &self.running().child {
+        if let Some(child) = &self.state().child {
             child.kill();
         }
     }
@@ -143,64 +146,82 @@ impl Program {
     /// # Errors
     /// It exited before its first answer, or repeatedly, so a restart would not help.
     pub fn tend(&self) -> Result<Option<Duration>, String> {
-        let mut running = self.running();
-        if running.child.is_none() && running.given_up.is_none() {
+        let mut state = self.state();
+        if state.child.is_none() && state.given_up.is_none() {
             let child =
                 spawn(&self.command, &self.key).map_err(|e| format!("`{}` cannot be started: {e}", self.command))?;
-            *running = Running::new(Some(child), 1);
+            *state = ProcessState::new(Some(child), 1);
         }
-        if let Some(status) = running.child.as_mut().and_then(ended) {
-            running.child = None;
-            match self.again(&running, status) {
-                Ok(child) => *running = Running::new(Some(child), running.starts + 1),
-                Err(reason) => running.given_up = Some(reason),
+        if let Some(status) = state.child.as_mut().and_then(reap_if_exited) {
+            state.child = None;
+            match self.restart(&state, status) {
+                Ok(child) => *state = ProcessState::new(Some(child), state.starts + 1),
+                Err(reason) => state.given_up = Some(reason),
             }
         }
-        running.given_up.clone().map_or(Ok(running.starting()), Err)
+
+        match &state.given_up {
+            Some(reason) => Err(reason.clone()),
+            None => Ok(state.startup_time_left()),
+        }
     }
 
     /// Whether it runs now. Nothing is started.
-    pub(super) fn runs(&self) -> bool {
-        self.running().child.as_ref().is_some_and(|child| !is_over(child))
+    pub(super) fn is_running(&self) -> bool {
+        self.state().child.as_ref().is_some_and(|child| !clean_up_if_exited(child))
     }
 
     /// Whether it may still be silent because it is starting.
     pub(super) fn is_starting(&self) -> bool {
-        self.running().starting().is_some_and(|left| !left.is_zero())
+        self.state().startup_time_left().is_some_and(|left| !left.is_zero())
     }
 
-    fn again(&self, running: &Running, status: ExitStatus) -> Result<Child, String> {
+    /// Restarts a server that exited with `status`, or says why that would not help.
+    fn restart(&self, state: &ProcessState, status: ExitStatus) -> Result<Child, String> {
         let command = &self.command;
-        let why = match (running.answered, running.starts) {
-            (false, _) => "before it answered",
-            (true, STARTS..) => "again and again",
-            _ => {
-                tracing::warn!(command, %status, "the engine has ended and is started again");
-                return spawn(command, &self.key).map_err(|e| format!("`{command}` cannot be started again: {e}"));
-            }
-        };
+        if state.answered && state.starts < MAX_STARTS {
+            tracing::warn!(command, %status, "the engine has ended and is started again");
+            return spawn(command, &self.key).map_err(|e| format!("`{command}` cannot be started again: {e}"));
+        }
+        let why = if state.answered { "again and again" } else { "before it answered" };
         Err(format!("`{command}` ended with {status} {why}; the log above says why"))
     }
 }
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // `KEEPER` stops the server gracefully once its standard input is closed.
-        self.running().child.take().into_iter().for_each(Child::detach);
+        // `SUPERVISOR_SCRIPT` stops the server gracefully once its standard input is closed.
+        if let Some(child) = self.state().child.take() {
+            child.detach();
+        }
     }
 }
 
-fn ended(child: &mut Child) -> Option<ExitStatus> {
-    is_over(child).then(|| child.status())?
+/// Waits until nothing listens at `url`.
+async fn wait_until_free(url: &str) -> std::io::Result<()> {
+    let address = url.trim_start_matches("http://");
+    let began = Instant::now();
+    while TcpStream::connect(address).is_ok() {
+        if began.elapsed() > ADDRESS_TIMEOUT {
+            let reason = format!("something answers at {url} already: leave out --engine-launch, or name another port");
+            return Err(std::io::Error::new(std::io::ErrorKind::AddrInUse, reason));
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+fn reap_if_exited(child: &mut Child) -> Option<ExitStatus> {
+    if clean_up_if_exited(child) { child.status() } else { None }
 }
 
 /// Whether the server has exited. If so, the rest of its group is killed, which is only safe before it is reaped.
-fn is_over(child: &Child) -> bool {
-    let over = child.has_exited();
-    if over {
+fn clean_up_if_exited(child: &Child) -> bool {
+    let exited = child.has_exited();
+    if exited {
         child.kill();
     }
-    over
+    exited
 }
 
 fn random_key() -> std::io::Result<String> {
@@ -211,31 +232,36 @@ fn random_key() -> std::io::Result<String> {
 
 fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
     let mut shell = Command::new("sh");
-    shell.args(["-c", KEEPER, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
+    shell.args(["-c", SUPERVISOR_SCRIPT, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
     shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
-    // Not among its arguments, which anybody on the machine can read.
-    shell.envs([(KEY, key), ("SGLANG_ADMIN_API_KEY", key)]);
+    // The key goes in the environment, because anybody on the machine can read the arguments.
+    shell.envs([(KEY_VARIABLE, key), ("SGLANG_ADMIN_API_KEY", key)]);
     tracing::info!(command, "starting the engine");
     Child::spawn_group(&mut shell)
 }
 
 /// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what
 /// docs/gpu.md asks for and the command leaves out.
-fn completed(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
+fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));
     let mut command = command.replace("{n}", &n.to_string()).replace("{port}", port);
     if !command.split_whitespace().any(|word| matches!(word, "serve" | "sglang.launch_server")) {
         return command;
     }
-    let address = [("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())];
+
     // Flags are written with dashes or underscores, with or without an equals sign.
     let given = command.replace('_', "-");
     let given: Vec<&str> = given.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
     let on_cpu =
         command.contains("VLLM_TARGET_DEVICE=cpu") || std::env::var("VLLM_TARGET_DEVICE").is_ok_and(|d| d == "cpu");
-    let on_gpu = (kind == ServerKind::Vllm && !on_cpu).then(|| vllm::gpu_flags(needs, &given));
-    for (flag, value) in address.into_iter().chain(kind.dialect().flags(needs)).chain(on_gpu.into_iter().flatten()) {
+
+    let mut flags = vec![("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())];
+    flags.extend(kind.dialect().flags(needs));
+    if kind == ServerKind::Vllm && !on_cpu {
+        flags.extend(vllm::gpu_flags(needs, &given));
+    }
+    for (flag, value) in flags {
         if !given.contains(&flag) {
             command.extend([" ", flag, " ", &value]);
         }
@@ -250,7 +276,7 @@ mod tests {
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {
         let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], nccl: true, ..Needs::default() };
-        let full = completed(
+        let full = complete_command(
             ServerKind::Vllm,
             "CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9",
             1,
@@ -263,7 +289,7 @@ mod tests {
              processed_logprobs --enable-lora  --max-lora-rank 16 --mm-processor-kwargs '{\"max_pixels\":50176}'"
         );
         assert_eq!(
-            completed(
+            complete_command(
                 ServerKind::Sglang,
                 "python -m sglang.launch_server --lora_target_modules all",
                 0,
@@ -273,16 +299,26 @@ mod tests {
             "python -m sglang.launch_server --lora_target_modules all --host a --port 1 --enable-lora  \
              --max-lora-rank 12 --mm-process-config '{\"image\":{\"max_pixels\":50176}}'"
         );
-        let whole =
-            completed(ServerKind::Vllm, "vllm serve d", 0, "http://a:1", &Needs { nccl: true, ..Needs::default() });
+        let whole = complete_command(
+            ServerKind::Vllm,
+            "vllm serve d",
+            0,
+            "http://a:1",
+            &Needs { nccl: true, ..Needs::default() },
+        );
         assert!(whole.ends_with(r#"--weight-transfer-config '{"backend":"nccl"}'"#), "{whole}");
-        let untiled =
-            completed(ServerKind::Vllm, "vllm serve d", 0, "http://a:1", &Needs { untiled: true, ..Needs::default() });
+        let untiled = complete_command(
+            ServerKind::Vllm,
+            "vllm serve d",
+            0,
+            "http://a:1",
+            &Needs { untiled: true, ..Needs::default() },
+        );
         assert!(untiled.ends_with(r#"--mm-processor-kwargs '{"do_image_splitting":false}'"#), "{untiled}");
-        let own = completed(ServerKind::Vllm, "./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
+        let own = complete_command(ServerKind::Vllm, "./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
         assert_eq!(own, "./mine.sh 8001");
         assert!(
-            completed(ServerKind::Vllm, "vllm serve d", 0, "http://[::1]:8001", &Needs::default())
+            complete_command(ServerKind::Vllm, "vllm serve d", 0, "http://[::1]:8001", &Needs::default())
                 .contains("--host ::1 --port 8001")
         );
     }
@@ -291,7 +327,7 @@ mod tests {
     fn vllm_on_a_gpu_leaves_room_for_the_learner_and_takes_all_sequences() {
         let added = |command: &str, colocated, sequences| {
             let needs = Needs { colocated, sequences, ..Needs::default() };
-            let whole = completed(ServerKind::Vllm, command, 0, "http://a:1", &needs);
+            let whole = complete_command(ServerKind::Vllm, command, 0, "http://a:1", &needs);
             whole.split_once("processed_logprobs").unwrap().1.split_whitespace().collect::<Vec<_>>().join(" ")
         };
         assert_eq!(
@@ -310,7 +346,7 @@ mod tests {
     async fn it_is_started_again_only_after_it_has_answered() {
         const URL: &str = "http://127.0.0.1:1";
         let ended = |program: &Program| {
-            let pid = program.running().child.as_ref().unwrap().id();
+            let pid = program.state().child.as_ref().unwrap().id();
             while std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|s| !s.contains(") Z ")) {
                 std::thread::sleep(Duration::from_millis(10));
             }
@@ -323,17 +359,17 @@ mod tests {
         assert_eq!(program.tend(), Err(error), "another batch must not wait for it");
 
         let program = Program::start(ServerKind::Vllm, "X=1 true", 0, URL, &Needs::default()).await.unwrap();
-        for _ in 0..=STARTS {
+        for _ in 0..=MAX_STARTS {
             program.answered();
             program.worked();
             ended(&program);
             program.tend().expect("one that works between its ends is not given up");
         }
-        for _ in 1..STARTS {
+        for _ in 1..MAX_STARTS {
             program.answered();
             let first = ended(&program);
-            assert!(program.tend().unwrap().is_some_and(|left| left > START / 2), "it is starting");
-            assert_ne!(program.running().child.as_ref().unwrap().id(), first);
+            assert!(program.tend().unwrap().is_some_and(|left| left > STARTUP_TIMEOUT / 2), "it is starting");
+            assert_ne!(program.state().child.as_ref().unwrap().id(), first);
         }
         program.answered();
         ended(&program);
@@ -348,18 +384,21 @@ mod tests {
         let command = format!("(trap '' TERM; sh -c 'echo $PPID > {0}; exec sleep 600') & sleep 600", file.display());
         let program =
             Program::start(ServerKind::Vllm, &command, 0, "http://127.0.0.1:1", &Needs::default()).await.unwrap();
-        let leader = program.running().child.as_ref().unwrap().id();
+        let leader = program.state().child.as_ref().unwrap().id();
         while !file.exists() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        drop(program);
         let left = || {
             let group = format!(" {leader} ");
-            let of =
+            let is_in_group =
                 |stat: String| stat.rsplit_once(')').is_some_and(|(_, s)| s.contains(&group) && !s.starts_with(" Z"));
             let all = std::fs::read_dir("/proc").unwrap().flatten();
-            all.filter_map(|e| std::fs::read_to_string(e.path().join("stat")).ok()).filter(|s| of(s.clone())).count()
+            all.filter_map(|e| std::fs::read_to_string(e.path().join("stat")).ok())
+                .filter(|s| is_in_group(s.clone()))
+                .count()
         };
+        assert!(left() > 0, "the group is found while it runs");
+        drop(program);
         let began = Instant::now();
         while left() > 0 {
             assert!(began.elapsed() < Duration::from_secs(30), "{} are left", left());

@@ -1,6 +1,6 @@
 //! Tests against scripted servers and servers that never reply.
 
-use super::dialect::{Source, Version, Wrong};
+use super::dialect::{ServerError, Source, WeightUpdate};
 use super::*;
 use crate::tests::{model, version};
 use ServerKind::{Sglang, Vllm};
@@ -26,24 +26,25 @@ async fn scripted(
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let calls = Calls::default();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let heard = calls.clone();
+    let recorded = calls.clone();
     let app = axum::Router::new().fallback(move |uri: Uri, body: String| {
         let body = serde_json::from_str(&body).unwrap_or_default();
         let longest = (kind == Sglang).then_some(9);
-        let little = json!({"choices": [], "meta_info": {"weight_version": ""}, "data": [{"max_model_len": longest}]});
-        let (status, reply) = if uri.path() == route { (status, answer(&body)) } else { (200, little) };
-        heard.lock().unwrap().push((uri.path().into(), body));
+        let minimal_reply =
+            json!({"choices": [], "meta_info": {"weight_version": ""}, "data": [{"max_model_len": longest}]});
+        let (status, reply) = if uri.path() == route { (status, answer(&body)) } else { (200, minimal_reply) };
+        recorded.lock().unwrap().push((uri.path().into(), body));
         std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(reply)))
     });
     tokio::spawn(async move { axum::serve(listener, app).await });
     (Server::new(kind, &url, None, adapters), calls)
 }
 
-async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
+async fn load(server: &Server, adapters: bool) -> Result<(), ServerError> {
     let root = tempfile::tempdir().unwrap();
-    let copy = Copies::new(root.path()).of("v7", |_| Ok(())).unwrap();
+    let copy = Copies::new(root.path()).get_or_write("v7", |_| Ok(())).unwrap();
     let source = if adapters { Source::Adapters(copy) } else { Source::Model(copy) };
-    server.load(&[Version { label: "v7".into(), before: None, fresh: true, midway: false, source }]).await
+    server.load(&[WeightUpdate { label: "v7".into(), before: None, fresh: true, midway: false, source }]).await
 }
 
 fn sample_request(prompt: &EncodedPrompt, max_new_tokens: u32) -> SampleRequest<'_> {
@@ -56,15 +57,15 @@ fn sample_request(prompt: &EncodedPrompt, max_new_tokens: u32) -> SampleRequest<
 #[tokio::test]
 async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
     for (kind, route, message, expected, names_files) in [
-        ((Vllm, false), ("/collective_rpc", 500), "", "Err(Invalid", true),
-        ((Vllm, false), ("/collective_rpc", 300), "", "Err(Passing", false),
-        ((Vllm, false), ("/resume", 500), "", "Err(Passing", true),
-        ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Err(Server", true),
-        ((Vllm, true), ("/v1/load_lora_adapter", 400), "rank too high", "Err(Server", true),
-        ((Vllm, true), (GENERATE, 404), "no model v7", "Err(Passing", false),
-        ((Vllm, true), (GENERATE, 404), "no route", "Err(Server", false),
-        ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(Invalid", true),
-        ((Sglang, false), ("/update_weights_from_disk", 400), "no such path", "Err(Server", true),
+        ((Vllm, false), ("/collective_rpc", 500), "", "Err(NeedsRestart", true),
+        ((Vllm, false), ("/collective_rpc", 300), "", "Err(Transient", false),
+        ((Vllm, false), ("/resume", 500), "", "Err(Transient", true),
+        ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Err(Unusable", true),
+        ((Vllm, true), ("/v1/load_lora_adapter", 400), "rank too high", "Err(Unusable", true),
+        ((Vllm, true), (GENERATE, 404), "no model v7", "Err(Transient", false),
+        ((Vllm, true), (GENERATE, 404), "no route", "Err(Unusable", false),
+        ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(NeedsRestart", true),
+        ((Sglang, false), ("/update_weights_from_disk", 400), "no such path", "Err(Unusable", true),
     ] {
         let (server, _) = scripted(kind, route, move |_| json!({"error": message})).await;
         let outcome = format!("{:?}", load(&server, kind.1).await);
@@ -72,7 +73,7 @@ async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
             outcome.starts_with(expected) && outcome.contains("--engine-dir") == names_files,
             "{route:?}: {outcome}"
         );
-        assert!(server.is_well().await);
+        assert!(server.is_healthy().await);
     }
 }
 
@@ -102,16 +103,9 @@ async fn what_differs_in_an_answer_is_named() {
             move |_: &Value| json!({"prompt_token_ids": ids, "output_ids": [7], "meta_info": {"weight_version": "v7"}});
         let (server, _) = scripted((Sglang, false), ("/generate", 200), answer).await;
         load(&server, false).await.unwrap();
-        let outcome = format!(
-            "{:?}",
-            server
-                .sample(
-                    &sample_request(&prompt, tokens),
-                    prompt.ids.clone(),
-                    super::authors::Authors { version: 7, label: "v7", later: None }
-                )
-                .await
-        );
+        let allowed = super::authors::AllowedVersions { version: 7, label: "v7", later: None };
+        let result = server.sample(&sample_request(&prompt, tokens), prompt.ids.clone(), allowed).await;
+        let outcome = format!("{result:?}");
         assert!(outcome.contains(message), "{outcome}");
     }
 }
@@ -166,7 +160,7 @@ async fn adapters_replace_each_other_and_each_image_has_one_mark() {
 async fn silence_is_borne_for_five_minutes_and_an_hour_more_from_one_that_starts() {
     let server = || Server::new(Vllm, NOWHERE, None, true);
     let began = Instant::now();
-    server().until_sick().await;
+    server().wait_until_unhealthy().await;
     assert!((90..=180).contains(&began.elapsed().as_secs()), "three looks at its health");
     let starting = Program::start(Vllm, "sleep 600", 0, NOWHERE, &Needs::default()).await.unwrap();
     for (program, seconds) in [(Some(starting), 3900), (None, 300)] {
@@ -201,8 +195,9 @@ async fn a_program_waits_for_its_port_has_a_key_of_its_own_and_can_be_ended() {
 fn each_copy_has_a_place_of_its_own_and_outlasts_the_making_of_another() {
     let root = tempfile::tempdir().unwrap();
     let copies = [(); 2].map(|()| Copies::new(root.path()));
-    let [_first, a, b] = [(0, "a"), (1, "a"), (1, "b")].map(|(n, digest)| copies[n].of(digest, |_| Ok(())).unwrap());
+    let [_first, a, b] =
+        [(0, "a"), (1, "a"), (1, "b")].map(|(n, digest)| copies[n].get_or_write(digest, |_| Ok(())).unwrap());
     assert!(b.dir().to_str().unwrap().ends_with("-1/1/b"), "{}", b.dir().display());
-    assert_eq!(copies[1].of("a", |_| panic!("it is there")).unwrap().dir(), a.dir());
-    assert!(Copies::new("/proc".as_ref()).of("a", |_| Ok(())).is_err());
+    assert_eq!(copies[1].get_or_write("a", |_| panic!("it is there")).unwrap().dir(), a.dir());
+    assert!(Copies::new("/proc".as_ref()).get_or_write("a", |_| Ok(())).is_err());
 }

@@ -1,14 +1,14 @@
 //! Drives an external inference server: loads each weight version into it and requests samples.
 
 mod sleep;
+mod updates;
 
-use super::authors::{Authors, Handed};
-use super::copies::{Copies, Copy};
-use super::dialect::{Source, Version, Wrong};
+use super::authors::{AllowedVersions, SentVersions};
+use super::copies::{Copies, WeightsCopy};
+use super::dialect::ServerError;
 use super::program::Program;
 use super::server::Server;
-use super::{Answer, FrozenFiles, SampleError, SampleRequest, VersionFiles, files};
-use anyhow::Context;
+use super::{Answer, FrozenFiles, SampleError, SampleRequest, VersionFiles};
 use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
@@ -18,7 +18,7 @@ use quorum_model::{Checkpoint, Partition};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
@@ -29,7 +29,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 /// Pause between retries.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Interval between cancellation checks.
-const GLANCE: Duration = Duration::from_millis(100);
+const CANCEL_POLL: Duration = Duration::from_millis(100);
 
 /// A server with the weights of a run.
 pub struct Served {
@@ -43,25 +43,25 @@ pub struct Served {
     /// Where versions are fetched to, if not into memory.
     pub(crate) versions: Option<Arc<VersionFiles>>,
     /// Files of the most recently loaded version.
-    copy: Mutex<Option<Arc<Copy>>>,
+    copy: Mutex<Option<Arc<WeightsCopy>>>,
     /// Dropped after the copies, whose parent directory it owns.
     way: Way,
     /// The server's last known version. Requests that need exactly this version hold the read lock; weight updates take
     /// the write lock.
-    held: Arc<RwLock<Held>>,
-    /// Read-locked instead of `held` by requests that may continue with newer weights.
+    loaded: Arc<RwLock<Option<LoadedWeights>>>,
+    /// Read-locked instead of `loaded` by requests that may continue with newer weights.
     /// Any other weight update waits for them.
-    partial: RwLock<()>,
+    partial_rollouts: RwLock<()>,
     /// Signals those requests to give up, because a failed weight update may have left the server paused.
-    stranded: watch::Sender<()>,
-    handed: Handed,
+    update_failed: watch::Sender<()>,
+    sent_versions: SentVersions,
     /// Set by any error since the last weight update: the server may have restarted with other weights.
-    doubted: AtomicBool,
+    may_have_restarted: AtomicBool,
     /// Whether the server may be asleep.
     asleep: AtomicBool,
-    /// Held while waiting for `held`. Otherwise a writer queued behind another with the same version would wait for all
-    /// its responses.
-    turn: tokio::sync::Mutex<()>,
+    /// Held while waiting for `loaded`. Otherwise a writer queued behind another with the same version would wait for
+    /// all its responses.
+    claim_queue: tokio::sync::Mutex<()>,
 }
 
 /// How versions reach a server.
@@ -73,10 +73,8 @@ pub enum Way {
     Nccl(usize),
 }
 
-type Held = Option<Known>;
-
 /// Weights that a server has.
-struct Known {
+struct LoadedWeights {
     version: u64,
     digest: String,
     /// Alive while these weights are this session's policy at `version`.
@@ -93,14 +91,18 @@ pub(crate) struct WeightsSpec<'a> {
 }
 
 impl WeightsSpec<'_> {
-    fn takes(&self, known: &Known) -> bool {
-        let newer = |newest| (self.weights.version..=newest).contains(&known.version);
-        known.digest == self.weights.digest || known.policy.strong_count() > 0 && self.newest.is_some_and(newer)
+    fn accepts(&self, known: &LoadedWeights) -> bool {
+        if known.digest == self.weights.digest {
+            return true;
+        }
+        let Some(newest) = self.newest else { return false };
+        let is_policy = known.policy.strong_count() > 0;
+        is_policy && (self.weights.version..=newest).contains(&known.version)
     }
 }
 
 /// A guard that keeps the server's weights valid for running responses.
-type Claim<'a> = Either<OwnedRwLockReadGuard<Held>, RwLockReadGuard<'a, ()>>;
+type Claim<'a> = Either<OwnedRwLockReadGuard<Option<LoadedWeights>>, RwLockReadGuard<'a, ()>>;
 
 impl Served {
     /// Does not contact the server yet.
@@ -111,34 +113,23 @@ impl Served {
         checkpoint: Arc<Checkpoint>,
         parts: Partition,
     ) -> Self {
-        let runtime = Handle::current();
-        let server = Arc::new(server);
-        let program = program.map(Arc::new);
-        let frozen = Default::default();
-        let copy = Default::default();
-        let held = Default::default();
-        let partial = Default::default();
-        let stranded = Default::default();
-        let handed = Default::default();
-        let doubted = Default::default();
-        let turn = Default::default();
         Self {
-            runtime,
-            server,
-            program,
+            runtime: Handle::current(),
+            server: Arc::new(server),
+            program: program.map(Arc::new),
             checkpoint,
             parts,
-            frozen,
+            frozen: None,
             versions: None,
-            copy,
+            copy: Mutex::default(),
             way,
-            held,
-            partial,
-            stranded,
-            handed,
-            doubted,
+            loaded: Arc::default(),
+            partial_rollouts: RwLock::default(),
+            update_failed: watch::Sender::default(),
+            sent_versions: SentVersions::default(),
+            may_have_restarted: AtomicBool::new(false),
             asleep: AtomicBool::new(false),
-            turn,
+            claim_queue: tokio::sync::Mutex::default(),
         }
     }
 
@@ -153,194 +144,193 @@ impl Served {
     }
 
     /// Whether running responses can continue with new weights.
-    pub(crate) fn goes_on(&self) -> bool {
-        self.server.goes_on()
+    pub(crate) fn supports_partial_rollouts(&self) -> bool {
+        self.server.supports_partial_rollouts()
     }
 
     /// Unloads the run's last adapter, whose files are about to be removed.
     pub(crate) async fn release(&self) {
         let unload = async {
-            if let Some(known) = self.held.write().await.take() {
+            if let Some(known) = self.loaded.write().await.take() {
                 self.server.unload(&known.digest).await;
             }
         };
         let _ = tokio::time::timeout(PAUSE, unload).await;
     }
 
-    /// Calls `done` with each prompt's index and answer as it completes. Blocks.
-    pub(crate) fn each(
+    /// Calls `on_answer` with each prompt's index and answer as it completes. Blocks.
+    pub(crate) fn sample_each(
         &self,
         spec: WeightsSpec<'_>,
         requests: &[SampleRequest<'_>],
         cancel: &dyn Fn() -> bool,
-        done: &mut dyn FnMut(usize, Answer),
+        on_answer: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
         let unwanted = async {
             while !cancel() {
-                tokio::time::sleep(GLANCE).await;
+                tokio::time::sleep(CANCEL_POLL).await;
             }
         };
         self.runtime.block_on(async {
             tokio::select! {
                 // Dropping the requests also cancels them on the server.
                 () = unwanted => Err(EngineError::Cancelled.into()),
-                answers = self.answers(spec, requests, done) => answers,
+                answers = self.sample_with_retries(spec, requests, on_answer) => answers,
             }
         })
     }
 
-    async fn answers(
+    async fn sample_with_retries(
         &self,
         spec: WeightsSpec<'_>,
         requests: &[SampleRequest<'_>],
-        done: &mut dyn FnMut(usize, Answer),
+        on_answer: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
-        let mut open: BTreeSet<usize> = (0..requests.len()).collect();
-        let mut failing: Option<Instant> = None;
+        let mut unanswered: BTreeSet<usize> = (0..requests.len()).collect();
+        let mut failing_since: Option<Instant> = None;
         loop {
-            let reason = match self.once(spec, requests, &mut open, done).await {
+            let reason = match self.attempt(spec, requests, &mut unanswered, on_answer).await {
                 Ok(()) => {
-                    self.program.iter().for_each(|program| program.worked());
+                    if let Some(program) = &self.program {
+                        program.worked();
+                    }
                     return Ok(());
                 }
-                Err(Wrong::Prompt(reason)) => return Err(EngineError::Request(reason).into()),
-                Err(Wrong::Server(reason)) => return Err(self.useless(reason)),
-                Err(Wrong::Invalid(reason)) => match &self.program {
+                Err(ServerError::Prompt(reason)) => return Err(EngineError::Request(reason).into()),
+                Err(ServerError::Unusable(reason)) => return Err(self.fatal_error(reason)),
+                Err(ServerError::NeedsRestart(reason)) => match &self.program {
                     Some(program) => {
                         program.end();
                         reason
                     }
-                    None => return Err(self.useless(format!("{reason}; start it again"))),
+                    None => return Err(self.fatal_error(format!("{reason}; start it again"))),
                 },
-                Err(Wrong::Passing(reason)) => reason,
+                Err(ServerError::Transient(reason)) => reason,
             };
-            match self.starting().await? {
-                Some(left) if !left.is_zero() => {
-                    failing = None;
-                    tracing::debug!(engine = self.server.url(), reason, "it is starting");
-                }
-                _ if failing.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT => {
-                    return Err(self.useless(format!("{reason}; it was asked again for {} s", RETRY_TIMEOUT.as_secs())));
-                }
-                _ => tracing::warn!(engine = self.server.url(), reason, "asking again"),
+
+            let is_starting = self.tend_program().await?.is_some_and(|left| !left.is_zero());
+            if is_starting {
+                failing_since = None;
+                tracing::debug!(engine = self.server.url(), reason, "it is starting");
+            } else if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                return Err(self.fatal_error(format!("{reason}; it was asked again for {} s", RETRY_TIMEOUT.as_secs())));
+            } else {
+                tracing::warn!(engine = self.server.url(), reason, "asking again");
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    /// Returns the remaining startup time, if this worker launched the server and it is still starting.
-    async fn starting(&self) -> Result<Option<Duration>, SampleError> {
+    /// Restarts a launched server that has exited. Returns its remaining startup time, if it is still starting.
+    async fn tend_program(&self) -> Result<Option<Duration>, SampleError> {
         let Some(program) = &self.program else { return Ok(None) };
-        if self.server.is_well().await {
+        if self.server.is_healthy().await {
             program.answered();
         }
-        program.tend().map_err(|reason| self.useless(reason))
+        program.tend().map_err(|reason| self.fatal_error(reason))
     }
 
-    fn useless(&self, reason: String) -> SampleError {
+    fn fatal_error(&self, reason: String) -> SampleError {
         SampleError::Server { url: self.server.url().to_owned(), reason }
     }
 
     /// Makes one attempt at every unanswered request. A transient failure of one does not hold up the others.
-    async fn once(
+    async fn attempt(
         &self,
         spec: WeightsSpec<'_>,
         requests: &[SampleRequest<'_>],
-        open: &mut BTreeSet<usize>,
-        done: &mut dyn FnMut(usize, Answer),
-    ) -> Result<(), Wrong> {
-        let _claim = self.holding(spec).await?;
+        unanswered: &mut BTreeSet<usize>,
+        on_answer: &mut dyn FnMut(usize, Answer),
+    ) -> Result<(), ServerError> {
+        let _claim = self.claim_weights(spec).await?;
         let WeightsSpec { weights, newest } = spec;
-        let mut stranded = self.stranded.subscribe();
-        let authors =
-            Authors { version: weights.version, label: &weights.digest, later: newest.and(Some(&self.handed)) };
-        let ask = |i: usize| async move { (i, self.ask(&requests[i], authors).await) };
-        let mut running: FuturesUnordered<_> = open.iter().copied().map(ask).collect();
-        let mut sick = pin!(self.server.until_sick());
-        let mut passing = Ok(());
-        let ended = loop {
+        let mut update_failed = self.update_failed.subscribe();
+        let later = if newest.is_some() { Some(&self.sent_versions) } else { None };
+        let allowed = AllowedVersions { version: weights.version, label: &weights.digest, later };
+        let sample_one = |index: usize| async move { (index, self.sample_one(&requests[index], allowed).await) };
+        let mut running: FuturesUnordered<_> = unanswered.iter().copied().map(sample_one).collect();
+
+        let mut unhealthy = pin!(self.server.wait_until_unhealthy());
+        let mut transient_error = Ok(());
+        let result = loop {
             tokio::select! {
-                sick = &mut sick => break Err(sick),
-                _ = stranded.changed() => break Err(Wrong::Passing("new weights did not reach it".into())),
+                error = &mut unhealthy => break Err(error),
+                _ = update_failed.changed() => {
+                    break Err(ServerError::Transient("new weights did not reach it".into()));
+                }
                 next = running.next() => match next {
-                    None => break passing,
-                    Some((i, Ok(answer))) => {
-                        open.remove(&i);
-                        done(i, answer);
+                    None => break transient_error,
+                    Some((index, Ok(answer))) => {
+                        unanswered.remove(&index);
+                        on_answer(index, answer);
                     }
-                    Some((_, Err(wrong @ Wrong::Passing(_)))) => passing = Err(wrong),
-                    Some((_, Err(wrong))) => break Err(wrong),
+                    Some((_, Err(error @ ServerError::Transient(_)))) => transient_error = Err(error),
+                    Some((_, Err(error))) => break Err(error),
                 },
             }
         };
-        ended.inspect_err(|_| self.doubted.store(true, Ordering::Relaxed))
+        if result.is_err() {
+            self.may_have_restarted.store(true, Ordering::Relaxed);
+        }
+        result
     }
 
-    async fn ask(&self, request: &SampleRequest<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
-        match self
-            .server
-            .sample(request, self.checkpoint.processor.unexpanded_ids(request.request.prompt), authors)
-            .await
-        {
-            Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
+    /// An error that concerns only this prompt becomes its answer.
+    async fn sample_one(
+        &self,
+        request: &SampleRequest<'_>,
+        allowed: AllowedVersions<'_>,
+    ) -> Result<Answer, ServerError> {
+        let ids = self.checkpoint.processor.unexpanded_ids(request.request.prompt);
+        match self.server.sample(request, ids, allowed).await {
+            Err(ServerError::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),
         }
     }
 
     /// Ensures that the server has acceptable weights for as long as the returned claim is held.
-    async fn holding(&self, spec: WeightsSpec<'_>) -> Result<Claim<'_>, Wrong> {
-        let _turn = self.turn.lock().await;
-        let mut held = self.held.clone().read_owned().await;
-        let known = held.as_ref().filter(|_| !self.doubted.load(Ordering::Relaxed));
-        if self.asleep.load(Ordering::Relaxed) || !known.is_some_and(|known| spec.takes(known)) {
+    async fn claim_weights(&self, spec: WeightsSpec<'_>) -> Result<Claim<'_>, ServerError> {
+        let _turn = self.claim_queue.lock().await;
+        let mut loaded = self.loaded.clone().read_owned().await;
+        let known = if self.may_have_restarted.load(Ordering::Relaxed) { None } else { loaded.as_ref() };
+        if self.asleep.load(Ordering::Relaxed) || !known.is_some_and(|known| spec.accepts(known)) {
             let midway = spec.newest.is_some() && known.is_some_and(|known| known.version < spec.weights.version);
-            drop(held);
-            let changing = self.held.clone().write_owned().await;
-            if changing.is_none() {
-                self.stranded.send_replace(());
+            drop(loaded);
+
+            let exclusive = self.loaded.clone().write_owned().await;
+            if exclusive.is_none() {
+                self.update_failed.send_replace(());
             }
             if !midway {
-                drop(self.partial.write().await);
+                // Wait for the running partial rollouts, which cannot continue with these weights.
+                drop(self.partial_rollouts.write().await);
             }
-            held = self.hand_over(spec, changing, midway).await?.downgrade();
+            loaded = self.update_weights(spec, exclusive, midway).await?.downgrade();
         }
-        Ok(if spec.newest.is_some() { Either::Right(self.partial.read().await) } else { Either::Left(held) })
+        Ok(if spec.newest.is_some() { Either::Right(self.partial_rollouts.read().await) } else { Either::Left(loaded) })
     }
 
-    async fn hand_over(
+    /// Loads weights into the server. With `midway`, running responses continue with them.
+    async fn update_weights(
         &self,
         WeightsSpec { weights, newest }: WeightsSpec<'_>,
-        mut held: OwnedRwLockWriteGuard<Held>,
+        mut loaded: OwnedRwLockWriteGuard<Option<LoadedWeights>>,
         midway: bool,
-    ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {
+    ) -> Result<OwnedRwLockWriteGuard<Option<LoadedWeights>>, ServerError> {
         let began = Instant::now();
         let version = weights.version;
         let label = weights.digest.clone();
         // The server's weights are unknown until it confirms the update.
-        let before = held.take().map(|known| known.digest);
-        let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
+        let before = loaded.take().map(|known| known.digest);
+        let fresh = self.may_have_restarted.swap(false, Ordering::Relaxed) || before.is_none();
         let before = before.filter(|before| *before != label);
         let mut policy = Weak::new();
         if newest.is_some() {
-            self.handed.add(version, &label);
+            self.sent_versions.add(version, &label);
             policy = Arc::downgrade(weights);
         }
-        let unable = |e| Wrong::Server(format!("cannot hand weights over: {e:#}"));
-        if fresh && self.checkpoint.layout.entries().iter().any(|entry| entry.name.contains(".experts.")) {
-            self.server.check_experts().await?;
-        }
-        let mut versions = Vec::new();
-        if let Some(frozen) = self.frozen.as_ref().filter(|_| fresh) {
-            if self.parts.trainable.total() == 0 {
-                frozen.check_head(&self.server, &self.checkpoint).await?;
-            }
-            let source = self.frozen_source(frozen).map_err(unable)?;
-            versions.push(Version { label: frozen.digest.clone(), before: None, fresh, midway, source });
-        }
-        if self.parts.trainable.total() > 0 {
-            let source = self.source(weights).map_err(unable)?;
-            versions.push(Version { label: label.clone(), before, fresh, midway, source });
-        }
+        let updates = self.prepare_updates(weights, before, fresh, midway).await?;
+
         let server = self.server.clone();
         let program = self.program.clone();
         let asleep = self.asleep.load(Ordering::Relaxed);
@@ -348,61 +338,20 @@ impl Served {
             if asleep {
                 super::vllm::wake(&server.http).await?;
             }
-            server.load(&versions).await?;
-            program.iter().for_each(|program| program.answered());
-            *held = Some(Known { version, digest: label, policy });
-            Ok(held)
+            server.load(&updates).await?;
+            if let Some(program) = &program {
+                program.answered();
+            }
+            *loaded = Some(LoadedWeights { version, digest: label, policy });
+            Ok(loaded)
         };
-        let ended = |_| Wrong::Server("handing weights over ended abnormally".into());
-        let held = tokio::spawn(load).await.map_err(ended)??;
+        let task_error = |_| ServerError::Unusable("handing weights over ended abnormally".into());
+        // A task of its own finishes the update even if this request is cancelled.
+        let loaded = tokio::spawn(load).await.map_err(task_error)??;
+
         self.asleep.store(false, Ordering::Relaxed);
         let seconds = began.elapsed().as_secs_f64();
         tracing::info!(engine = self.server.url(), version, midway, seconds, "weights handed over");
-        Ok(held)
-    }
-
-    fn frozen_source(&self, frozen: &FrozenFiles) -> anyhow::Result<Source> {
-        match self.way {
-            Way::Files(_) => Ok(Source::Model(frozen.copy.clone())),
-            #[cfg(feature = "nccl")]
-            Way::Nccl(device) => {
-                let layout = self.parts.frozen.clone();
-                let precision = self.parts.precision;
-                let params = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
-                let weights = Arc::new(PolicyVersion { version: 0, slab: params, digest: frozen.digest.clone() });
-                Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
-            }
-        }
-    }
-
-    fn source(&self, weights: &Arc<PolicyVersion>) -> anyhow::Result<Source> {
-        if let Some(copy) = self.versions.as_ref().and_then(|versions| versions.of(weights)) {
-            return Ok(Source::Model(copy));
-        }
-        match &self.way {
-            Way::Files(copies) if self.parts.lora.is_some() => self.copy_of(copies, weights).map(Source::Adapters),
-            Way::Files(copies) => self.copy_of(copies, weights).map(Source::Model),
-            #[cfg(feature = "nccl")]
-            &Way::Nccl(device) => {
-                let weights = weights.clone();
-                let layout = self.parts.trainable.clone();
-                let precision = self.parts.precision;
-                Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
-            }
-        }
-    }
-
-    /// Returns the version's files. The previous version's are released first, because they are large and no longer
-    /// read.
-    fn copy_of(&self, copies: &Copies, weights: &PolicyVersion) -> anyhow::Result<Arc<Copy>> {
-        let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
-        copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));
-        if copy.is_none() {
-            let model = &self.checkpoint;
-            let parts = &self.parts;
-            let fused = self.server.fused();
-            *copy = Some(copies.of(&weights.digest, |dir| files::write(dir, model, parts, &weights.slab, fused))?);
-        }
-        copy.clone().context("it is gone")
+        Ok(loaded)
     }
 }

@@ -2,7 +2,7 @@
 //! server's ranks, formed for each version so that either side may restart. The order of calls follows
 //! `vllm/distributed/weight_transfer/nccl_engine.py`.
 
-use super::dialect::{LONG, SHORT, Wrong, post};
+use super::dialect::{LONG_TIMEOUT, SHORT_TIMEOUT, ServerError, post};
 use super::http::Http;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -36,12 +36,14 @@ pub(super) struct Transfer {
 
 impl Transfer {
     /// Sends the version to a paused server.
-    pub async fn to(&self, http: &Http) -> Result<(), Wrong> {
+    pub async fn to(&self, http: &Http) -> Result<(), ServerError> {
         const WORLD: &str = "/get_world_size";
         let _turn = TURN.lock().await;
-        let ranks = http.get(WORLD, SHORT).await.map_err(|e| Wrong::of(e, WORLD, SETUP))?["world_size"].as_u64();
-        let world = 1 + ranks.ok_or_else(|| Wrong::Server(format!("{WORLD} names no number")))? as usize;
-        let id = new_id().map_err(|e| Wrong::Server(format!("NCCL: {e}")))?;
+        let ranks =
+            http.get(WORLD, SHORT_TIMEOUT).await.map_err(|e| ServerError::from_call(e, WORLD, SETUP))?["world_size"]
+                .as_u64();
+        let world = 1 + ranks.ok_or_else(|| ServerError::Unusable(format!("{WORLD} names no number")))? as usize;
+        let id = new_id().map_err(|e| ServerError::Unusable(format!("NCCL: {e}")))?;
         let over = CancellationToken::new();
         let _ends_the_sender = over.clone().drop_guard();
         let transfer = self.clone();
@@ -53,16 +55,18 @@ impl Transfer {
         });
         tokio::select! {
             taken = self.have_taken(http, &id, world) => taken,
-            Ok(Err(error)) = sender => Err(Wrong::Invalid(format!("NCCL: {error}; {SETUP}"))),
+            Ok(Err(error)) = sender => Err(ServerError::NeedsRestart(format!("NCCL: {error}; {SETUP}"))),
         }
     }
 
     /// Drives the server's side of the transfer.
-    async fn have_taken(&self, http: &Http, id: &[u8], world: usize) -> Result<(), Wrong> {
+    async fn have_taken(&self, http: &Http, id: &[u8], world: usize) -> Result<(), ServerError> {
         let group = json!({"nccl_unique_id_b64": STANDARD.encode(id), "rank_offset": 1, "world_size": world});
-        let formed = post(http, "/init_weight_transfer_engine", json!({"init_info": group}), LONG, SETUP).await;
-        formed.map_err(|wrong| match wrong.midway() {
-            Wrong::Invalid(reason) | Wrong::Prompt(reason) => Wrong::Server(format!("{reason}: {SETUP}")),
+        let formed = post(http, "/init_weight_transfer_engine", json!({"init_info": group}), LONG_TIMEOUT, SETUP).await;
+        formed.map_err(|wrong| match wrong.during_update() {
+            ServerError::NeedsRestart(reason) | ServerError::Prompt(reason) => {
+                ServerError::Unusable(format!("{reason}: {SETUP}"))
+            }
             other => other,
         })?;
         let (names, shapes): (Vec<_>, Vec<_>) = self.layout.entries().iter().map(|e| (&e.name, &e.shape)).unzip();
@@ -74,8 +78,8 @@ impl Transfer {
             ("/shutdown_weight_transfer_engine", json!({})),
         ] {
             // Any failure here may leave the server waiting for a tensor, with a half-loaded model.
-            post(http, path, body, LONG, SETUP).await.map_err(|wrong| match wrong {
-                Wrong::Passing(reason) | Wrong::Prompt(reason) => Wrong::Invalid(reason),
+            post(http, path, body, LONG_TIMEOUT, SETUP).await.map_err(|wrong| match wrong {
+                ServerError::Transient(reason) | ServerError::Prompt(reason) => ServerError::NeedsRestart(reason),
                 other => other,
             })?;
         }

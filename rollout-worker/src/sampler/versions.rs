@@ -1,7 +1,7 @@
 //! Fetches versions straight into the servers' directory, bypassing this worker's memory.
 //! The learner's files are linked if they are accessible.
 
-use super::copies::{Copies, Copy};
+use super::copies::{Copies, WeightsCopy};
 use super::files::{self, FileSink};
 use crate::error::WorkerError;
 use crate::relay::RelayCache;
@@ -17,12 +17,16 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::time::Instant;
 
-type Held = Vec<(Weak<PolicyVersion>, Arc<Copy>)>;
+/// A fetched version and its files.
+struct StoredVersion {
+    weights: Weak<PolicyVersion>,
+    copy: Arc<WeightsCopy>,
+}
 
 /// The files of the versions in use, for all servers of a worker.
 pub(crate) struct VersionFiles {
-    held: Mutex<Held>,
-    fetched: AtomicU64,
+    held: Mutex<Vec<StoredVersion>>,
+    next_number: AtomicU64,
     model: Arc<Checkpoint>,
     header: Vec<u8>,
     bytes: u64,
@@ -34,18 +38,20 @@ pub(crate) struct VersionFiles {
 
 impl VersionFiles {
     pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, shared_filesystem: bool) -> Self {
-        let header = files::header(&parts.trainable, |_| parts.precision == Precision::Bf16);
+        let header = files::build_header(&parts.trainable, |_| parts.precision == Precision::Bf16);
         let bytes = (parts.trainable.total() * weight_size(parts.precision)) as u64;
-        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, shared_filesystem, copies }
+        Self { held: Mutex::default(), next_number: AtomicU64::new(0), model, header, bytes, shared_filesystem, copies }
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, Vec<StoredVersion>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The files of a version that `fetch` returned.
-    pub(super) fn of(&self, weights: &Arc<PolicyVersion>) -> Option<Arc<Copy>> {
-        self.held().iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(weights)).map(|(_, copy)| copy.clone())
+    pub(super) fn find(&self, weights: &Arc<PolicyVersion>) -> Option<Arc<WeightsCopy>> {
+        let held = self.held();
+        let stored = held.iter().find(|stored| stored.weights.as_ptr() == Arc::as_ptr(weights))?;
+        Some(stored.copy.clone())
     }
 
     /// Fetches a version to disk; the result's `slab` is empty.
@@ -58,17 +64,19 @@ impl VersionFiles {
         timeout: Duration,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
         let start = Instant::now();
-        let of_policy = matches!(stream, Stream::Whole(_));
-        self.held().retain(|(weights, _)| weights.strong_count() > 0);
-        let name = format!("weights-{}", self.fetched.fetch_add(1, Ordering::Relaxed));
+        let is_policy = matches!(stream, Stream::Whole(_));
+        self.held().retain(|stored| stored.weights.strong_count() > 0);
+        let name = format!("weights-{}", self.next_number.fetch_add(1, Ordering::Relaxed));
         let copy = self
             .copies
-            .of(&name, |dir| files::begin(dir, &self.model))
+            .get_or_write(&name, |dir| files::create_model_dir(dir, &self.model))
             .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
         let dir = copy.dir();
+
         let fetch = || async {
             let mut sink = FileSink::new(dir, &self.header);
-            let mut tee = cache.tee(!(of_policy && cache.listens()));
+            let is_relayed = is_policy && cache.listens();
+            let mut tee = cache.tee(!is_relayed);
             let link = |from: &Path| {
                 self.link(from, dir).inspect_err(|error| tracing::debug!(%error, "weights are copied")).is_ok()
             };
@@ -77,13 +85,14 @@ impl VersionFiles {
         };
         let (fetched, sink, tee) = session.retry("FetchWeights", timeout, fetch).await?;
         sink.finish()?;
+
         let shards =
             Shards::open(dir, self.bytes).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", dir.display())))?;
         tee.finish_in_files(&fetched.weights, shards);
-        if of_policy {
+        if is_policy {
             fetched.report(session, start.elapsed().as_secs_f64()).await;
         }
-        self.held().push((Arc::downgrade(&fetched.weights), copy));
+        self.held().push(StoredVersion { weights: Arc::downgrade(&fetched.weights), copy });
         Ok(fetched.weights)
     }
 
@@ -95,6 +104,11 @@ impl VersionFiles {
             linked => linked,
         };
         let linked = names.iter().try_for_each(link).and_then(|()| Shards::open(to, self.bytes));
-        linked.map(drop).inspect_err(|_| names.iter().for_each(|name| drop(fs::remove_file(to.join(name)))))
+        if linked.is_err() {
+            for name in &names {
+                let _ = fs::remove_file(to.join(name));
+            }
+        }
+        linked.map(drop)
     }
 }

@@ -1,7 +1,7 @@
 //! A vLLM server that shares its GPUs with the learner. It wakes when it is handed the weights of its next lease.
 
 use super::{PAUSE, RETRY_TIMEOUT, Served};
-use crate::sampler::dialect::Wrong;
+use crate::sampler::dialect::ServerError;
 use crate::sampler::{SampleError, vllm};
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
@@ -9,24 +9,25 @@ use tokio::time::Instant;
 impl Served {
     /// Returns once the server holds no GPU memory.
     pub(crate) async fn sleep(&self) -> Result<(), SampleError> {
-        let _nobody_samples = self.held.write().await;
+        let _nobody_samples = self.loaded.write().await;
         self.asleep.store(true, Ordering::Relaxed);
         // An externally started server outlives the run, so it keeps its weights even if the next version replaces them
         // all.
         let discard = self.program.is_some() && self.parts.frozen.total() == 0;
-        let mut since = Instant::now();
-        while self.program.as_ref().is_none_or(|program| program.runs()) {
+
+        let mut failing_since = Instant::now();
+        while self.program.as_ref().is_none_or(|program| program.is_running()) {
             match vllm::sleep(&self.server.http, discard).await {
                 Ok(()) => break,
-                Err(Wrong::Passing(_)) if self.program.as_ref().is_some_and(|p| p.is_starting()) => {
-                    since = Instant::now()
+                Err(ServerError::Transient(_)) if self.program.as_ref().is_some_and(|p| p.is_starting()) => {
+                    failing_since = Instant::now()
                 }
-                Err(Wrong::Passing(reason)) if since.elapsed() < RETRY_TIMEOUT => {
+                Err(ServerError::Transient(reason)) if failing_since.elapsed() < RETRY_TIMEOUT => {
                     tracing::warn!(engine = self.server.url(), reason, "asking it again to sleep")
                 }
-                Err(wrong) => return Err(self.useless(format!("it does not go to sleep: {}", wrong.reason()))),
+                Err(error) => return Err(self.fatal_error(format!("it does not go to sleep: {}", error.into_reason()))),
             }
-            self.doubted.store(true, Ordering::Relaxed);
+            self.may_have_restarted.store(true, Ordering::Relaxed);
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())

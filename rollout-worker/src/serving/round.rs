@@ -1,0 +1,244 @@
+//! One engine's round: it samples a set of leases, is topped up as responses end, and has its answers submitted.
+
+use super::{POLL, Serving};
+use crate::capacity::{Capacity, Share};
+use crate::engine_actor::{Batching, EngineHandle, Job, Task};
+use crate::error::WorkerError;
+use crate::generator::{Generated, LeasedPrompt};
+use crate::metrics;
+use crate::submit::submit;
+use futures::future::OptionFuture;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
+use quorum_cluster::logging::about_step;
+use quorum_cluster::member::ClientError;
+use quorum_core::{TaskKind, metric};
+use quorum_proto::{SUBMISSIONS, v1, wire};
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Top-ups stop once a lease has used this fraction of its deadline, because long responses decode faster in a
+/// shrinking batch.
+const TOP_UP_WINDOW: f64 = 1.0 / 3.0;
+/// Lease polls per heartbeat interval for a partial-rollout engine that got no prompts.
+/// They come with the learner's next version.
+const POLLS_PER_HEARTBEAT: f64 = 4.0;
+
+/// More leases for a running engine, and the pause before its next request (`None` = stop requesting).
+#[derive(Default)]
+struct TopUp {
+    leases: Vec<v1::LeaseGrant>,
+    next_pause: Option<Duration>,
+}
+
+impl Serving {
+    /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run
+    /// together. An engine that got a full batch is topped up until `closing`. Topping up one that got less would hold
+    /// up the others.
+    pub(super) async fn run_round(
+        &self,
+        engine: &EngineHandle,
+        mut leases: Vec<v1::LeaseGrant>,
+        closing: &CancellationToken,
+    ) -> Result<(), WorkerError> {
+        let received = Instant::now();
+        let is_full = leases.len() as u32 >= self.prompts_per_engine();
+        self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
+        if let Some(first) = leases.first() {
+            about_step(first.step);
+        }
+
+        leases.sort_by_key(|lease| lease.version);
+        let is_partial = |lease: &v1::LeaseGrant| {
+            engine.batching == Batching::Partial && wire::task_kind(lease.purpose).is_ok_and(TaskKind::is_of_step)
+        };
+        let mut parts = leases.chunk_by(|a, b| a.version == b.version || (is_partial(a) && is_partial(b))).peekable();
+        while let Some(part) = parts.next() {
+            let is_last = parts.peek().is_none();
+            let topped_up = is_full && is_last && engine.batching != Batching::Whole;
+            self.run_batches(engine, part, received, topped_up.then_some(closing)).await?;
+        }
+        Ok(())
+    }
+
+    /// Samples leases, oldest version first. With `closing`, also leases more as capacity frees up, until it is
+    /// cancelled.
+    async fn run_batches(
+        &self,
+        engine: &EngineHandle,
+        first: &[v1::LeaseGrant],
+        received: Instant,
+        closing: Option<&CancellationToken>,
+    ) -> Result<(), WorkerError> {
+        let Some(mut version) = first.last().map(|lease| lease.version) else { return Ok(()) };
+        let deadline_seconds = first.iter().map(|lease| lease.deadline_seconds).fold(f64::INFINITY, f64::min);
+        let capacity = Capacity::new(self.prompts_per_engine());
+        let start_batch = |leases: &[v1::LeaseGrant], received: Instant| {
+            let with_shares = leases.iter().map(|lease| (lease.clone(), capacity.take())).collect();
+            self.run_batch(engine, with_shares, received).map_ok(move |()| received)
+        };
+        let partial = engine.batching == Batching::Partial;
+        let request_top_up =
+            |version, pause| closing.map(|closing| Box::pin(self.top_up(&capacity, version, partial, pause, closing)));
+
+        let versions = first.chunk_by(|a, b| a.version == b.version);
+        let mut batches: FuturesUnordered<_> = versions.map(|part| start_batch(part, received)).collect();
+        // When each running batch was leased, oldest first.
+        let mut leased_at = vec![received; batches.len()];
+        let mut top_up_call = request_top_up(version, Duration::ZERO);
+        loop {
+            tokio::select! {
+                biased;
+                Some(done) = batches.next() => {
+                    let received = done?;
+                    let position = leased_at.partition_point(|&time| time < received);
+                    leased_at.remove(position);
+                }
+                Some(leased) = OptionFuture::from(top_up_call.as_mut()) => {
+                    let TopUp { leases, next_pause } = leased?;
+                    let now = Instant::now();
+                    self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
+                    for part in leases.chunk_by(|a, b| a.version == b.version) {
+                        version = version.max(part[0].version);
+                        batches.push(start_batch(part, now));
+                        leased_at.push(now);
+                    }
+
+                    let oldest_age = leased_at.first().map(|&time| (now - time).as_secs_f64());
+                    let has_time = oldest_age.is_some_and(|age| age < TOP_UP_WINDOW * deadline_seconds);
+                    top_up_call = match next_pause {
+                        Some(pause) if has_time => request_top_up(version, pause),
+                        _ => None,
+                    };
+                }
+                else => return Ok(()),
+            }
+        }
+    }
+
+    /// After `pause`, leases prompts for the capacity freed by finished responses.
+    /// An empty engine leases as an idle one instead.
+    async fn top_up(
+        &self,
+        capacity: &Capacity,
+        version: u64,
+        partial: bool,
+        pause: Duration,
+        closing: &CancellationToken,
+    ) -> Result<TopUp, ClientError> {
+        if !pause.is_zero() {
+            let _ = tokio::time::timeout(pause, capacity.emptied()).await;
+        }
+        let credit = capacity.credit().await;
+        if closing.is_cancelled() || credit == self.prompts_per_engine() {
+            return Ok(TopUp::default());
+        }
+
+        let leases = self.lease(credit, Some(version), partial).await?.leases;
+        let next_pause = if leases.len() as u32 == credit {
+            Some(Duration::ZERO)
+        } else if partial {
+            Duration::try_from_secs_f64(self.session.config.cluster.heartbeat_seconds / POLLS_PER_HEARTBEAT).ok()
+        } else {
+            None
+        };
+        Ok(TopUp { leases, next_pause })
+    }
+
+    /// Sends leases of one version to the engine, and submits each answer as it arrives.
+    async fn run_batch(
+        &self,
+        engine: &EngineHandle,
+        leases: Vec<(v1::LeaseGrant, Share)>,
+        received: Instant,
+    ) -> Result<(), WorkerError> {
+        let Some((first, _)) = leases.first() else { return Ok(()) };
+        let Some(weights) = self.fetch_weights(first).await? else {
+            self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
+            return Ok(());
+        };
+
+        let mut tasks = Vec::with_capacity(leases.len());
+        let answers = FuturesUnordered::new();
+        for (grant, share) in leases {
+            let hashes = grant.prompt.as_ref().map_or(&[][..], |p| &p.images);
+            match self.images.lock().await.fetch(&self.session, hashes).await? {
+                Ok(images) => {
+                    let leased = LeasedPrompt { grant: grant.clone(), images };
+                    let (task, answer) = Task::new(leased, share, self.heartbeat.cancellations());
+                    tasks.push(task);
+                    answers.push(answer.map_ok(|answer| (grant, answer)));
+                }
+                Err(error) => self.submit(vec![(grant, Generated::Failure(error.to_string()))], received, 0.0),
+            }
+        }
+
+        let start = Instant::now();
+        engine.send(Job { weights, tasks }).await?;
+        let mut answers = answers.ready_chunks(SUBMISSIONS);
+        while let Some(ready) = answers.next().await {
+            let ready = ready.into_iter().collect::<Result<Vec<_>, _>>().map_err(|_| WorkerError::EngineGone)?;
+            let lost = ready.iter().find_map(|(_, answer)| match answer {
+                Generated::Lost(reason) => Some(reason.clone()),
+                _ => None,
+            });
+            self.submit(ready, received, start.elapsed().as_secs_f64());
+            if let Some(reason) = lost {
+                return Err(WorkerError::Lost(reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends answers in the background, so that the next lease need not wait for them.
+    /// Their leases count as held until then.
+    fn submit(&self, answers: Vec<(v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
+        let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
+        let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);
+        let held = answers.len() as u32;
+        let requests =
+            answers.into_iter().filter_map(|(grant, answer)| self.build_submission(&grant, answer, seconds)).collect();
+
+        let session = self.session.clone();
+        let vitals = self.vitals.clone();
+        let mut submissions = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
+        // Forget the submissions that have finished.
+        while submissions.try_join_next().is_some() {}
+        submissions.spawn(async move {
+            submit(&session, requests, deadline).await;
+            vitals.leases.fetch_sub(held, Ordering::Relaxed);
+        });
+    }
+
+    /// Records an answer in the metrics, and returns its submission unless it was cancelled or lost.
+    fn build_submission(&self, grant: &v1::LeaseGrant, answer: Generated, seconds: f64) -> Option<v1::SubmitRequest> {
+        let (group, failure) = match answer {
+            Generated::Group(group) => {
+                metrics::group(&group);
+                metric::ROLLOUT_GROUP_DURATION_SECONDS.with([]).record(seconds);
+                let tokens: usize = group.completions.iter().map(|c| c.tokens.len()).sum();
+                self.vitals.tokens.fetch_add(tokens as u64, Ordering::Relaxed);
+                (Some(group), String::new())
+            }
+            Generated::Failure(reason) => {
+                metrics::lost("error", grant.samples.len());
+                (None, reason)
+            }
+            Generated::Cancelled | Generated::Lost(_) => {
+                metrics::lost("cancelled", grant.samples.len());
+                return None;
+            }
+        };
+        Some(v1::SubmitRequest {
+            caller: Some(self.session.caller(format!("{}-{}", grant.lease_id, grant.fence))),
+            lease_id: grant.lease_id,
+            fence: grant.fence,
+            group,
+            generate_seconds: seconds,
+            failure,
+        })
+    }
+}
