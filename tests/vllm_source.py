@@ -83,7 +83,7 @@ def expectations(source):
     yield "sampling parameters", sampling, source.fields("sampling_params.py", "SamplingParams")
     generate = "entrypoints/scale_out/token_in_token_out/"
     yield "the request", keys(request) - sampling, source.fields(generate, "GenerateRequest")
-    yield "the reply", struct("Answer"), source.fields(generate, "GenerateResponse", "GenerateTokensResponse")
+    yield "the reply", struct("VllmReply"), source.fields(generate, "GenerateResponse", "GenerateTokensResponse")
     yield "a choice", struct("Choice"), source.fields(generate, "GenerateResponseChoice", "GenerateTokensChoice")
     tokens = source.fields("entrypoints/", "GenerateLogProbsContent") or source.fields(
         "entrypoints/", "ChatCompletionLogProbsContent"
