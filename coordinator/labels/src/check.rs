@@ -1,6 +1,8 @@
 //! Validates a submitted group against its lease, recounts its vote and computes its rewards. Pure.
 
-use crate::evaluate::Graded;
+pub use crate::checked::Checked;
+use crate::checked::keep_response;
+use crate::evaluate::{Graded, count_tokens};
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::objects;
 use crate::reward::{Due, group_rewards, teacher_rewards};
@@ -9,24 +11,25 @@ use crate::scores::Scores;
 use crate::speller::Candidates;
 use crate::teacher_answer::{Response, TeacherAnswer};
 use crate::vocabulary::{Impossible, Vocabulary};
+use quorum_core::RunConfig;
 use quorum_core::Task;
 use quorum_core::group::Group;
 use quorum_core::reward::RewardSource;
 use quorum_core::seed::Stream;
 use quorum_core::task::TaskKind;
-use quorum_core::types::{Completion, Finish, Span};
+use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::{self, VoteRecord};
 use quorum_proto::v1;
 use quorum_proto::wire::WireError;
 
 /// Upper bound on the decoded bytes of one token. A longer text cannot have come from the response's tokens.
-const BYTES_A_TOKEN: usize = 256;
+const MOST_BYTES_PER_TOKEN: usize = 256;
 /// How far above 0 rounding may push a log-prob.
 const LOGPROB_SLACK: f32 = 1e-3;
 /// No sampler draws a token with probability e^-1000, and lower log-probs would corrupt sums.
 const LEAST_LOGPROB: f32 = -1e3;
 
-/// (step, prompt index, row, version) of a group.
+/// (step, prompt index, row, version) of a group, as [`Wrong::Address`] reports it.
 type Address = (u64, u32, u64, u64);
 
 /// Why a group is invalid. Reported to its worker, the log and the user.
@@ -61,23 +64,13 @@ pub enum Wrong {
     Token(#[from] Impossible),
 }
 
-/// A validated group, ready to be recorded.
-#[derive(Debug, Clone)]
-pub enum Checked {
-    /// A training group with its rewards.
-    Train(Group),
-    Eval(Graded),
-    /// A teacher answer, or the vote of a spelling, blind or anchor task, with the number of response tokens.
-    Taught(TeacherAnswer, u64),
-}
-
 /// Validates `group` against its lease (INV-2), checks its vote, and returns the answers extracted from its texts.
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
 pub fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
     let record = inputs.record(task)?;
-    shape(inputs, task, version, record.row, group)?;
+    check_shape(inputs, task, version, record.row, group)?;
     let rule = &inputs.config.vote;
     let answers = vote::answers(&group.completions, rule, task.purpose.truncated(&inputs.config));
     let recount = vote::vote(&answers, rule);
@@ -103,67 +96,62 @@ pub fn voted(
 ///
 /// # Errors
 /// There is no such task.
-pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
+pub fn settle(
+    inputs: &RunInputs,
+    task: Task,
+    mut group: Group,
+    mut answers: Vec<Option<String>>,
+) -> Result<Checked, Wrong> {
     let record = inputs.record(task)?;
-    if let Some(schema) = inputs.schema().filter(|_| record.field.is_none()) {
+    if let Some(schema) = inputs.schema()
+        && record.field.is_none()
+    {
         return Ok(objects::settle(inputs, schema, task, record, group, &answers));
     }
-    let grader = inputs.grader(Some(record));
-    let answers = match inputs.sample_only.is_some_and(SampleOnly::votes) {
+
+    if inputs.sample_only.is_some_and(SampleOnly::votes) {
         // A response that was cut off must not become a label.
-        true => vote::counted(&group.completions, answers, vote::Truncated::Punish),
-        false => answers,
-    };
-    let group = Group { vote: vote::vote_with(&answers, &inputs.config.vote, &grader), ..group };
+        answers = vote::counted(&group.completions, answers, vote::Truncated::Punish);
+    }
+    let grader = inputs.grader(Some(record));
+    group.vote = vote::vote_with(&answers, &inputs.config.vote, &grader);
+
     let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
-    let due = |vote, teacher_vote| Due {
+    let due = Due {
         step: task.step,
         row: record.row,
         responses: &group.completions,
-        vote,
-        taught: teacher_vote,
+        vote: &group.vote,
+        taught: None,
         label: label.as_deref(),
     };
+    let tokens = count_tokens(&group);
     match task.purpose {
-        TaskKind::Train => {}
+        TaskKind::Train => {
+            let teacher_answer = inputs.teacher.get(task.step, record.row);
+            let taught = teacher_answer.as_ref().map(|answer| &answer.vote);
+            let rewards = group_rewards(&inputs.config, &Due { taught, ..due });
+            Ok(Checked::Train(Group { rewards, ..group }))
+        }
         TaskKind::Spell => {
-            let response = group.completions.first().map(|c| Response::of(c, false));
-            return Ok(Checked::Taught(TeacherAnswer { response, ..TeacherAnswer::of(group.vote) }, 0));
+            let response = group.completions.first().map(|first| Response::from_completion(first, false));
+            Ok(Checked::Taught(TeacherAnswer { response, ..TeacherAnswer::from_vote(group.vote) }, 0))
+        }
+        TaskKind::Teach if inputs.config.imitates() => {
+            let rewards = teacher_rewards(&inputs.config, &due);
+            let is_random = inputs.config.rollout.reward == RewardSource::Random;
+            let answer = TeacherAnswer::with_response(group.vote, &group.completions, &rewards, is_random);
+            Ok(Checked::Taught(answer, tokens))
         }
         TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor => {
-            let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
-            if task.purpose != TaskKind::Teach || !inputs.config.imitates() {
-                return Ok(Checked::Taught(TeacherAnswer::of(group.vote), tokens));
-            }
-            let rewards = teacher_rewards(&inputs.config, &due(&group.vote, None));
-            let reward = inputs.config.rollout.reward;
-            let teacher_answer =
-                TeacherAnswer::with_response(group.vote, &group.completions, &rewards, reward == RewardSource::Random);
-            return Ok(Checked::Taught(teacher_answer, tokens));
+            Ok(Checked::Taught(TeacherAnswer::from_vote(group.vote), tokens))
         }
         TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let graded = Graded::by(&grader, &group, answers, label);
-            return Ok(Checked::Eval(keep_response(inputs, task, &group, graded)));
+            Ok(Checked::Eval(keep_response(inputs, task, &group, graded)))
         }
     }
-    let teacher_vote = inputs.teacher.of(task.step, record.row);
-    let rewards = group_rewards(
-        &inputs.config,
-        &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)),
-    );
-    Ok(Checked::Train(Group { rewards, ..group }))
-}
-
-/// Adds the greedy response where it is needed: all of it for a table of answers, and its end for a judge.
-pub(crate) fn keep_response(inputs: &RunInputs, task: Task, group: &Group, graded: Graded) -> Graded {
-    if task.purpose != TaskKind::EvalGreedy {
-        return graded;
-    }
-    if inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
-        return Graded { tail: group.completions.first().map(|c| c.text.clone()), ..graded };
-    }
-    if inputs.config.run.steps == 0 { graded.with_tail(group) } else { graded }
 }
 
 /// Turns the scores of a question's choices into a task result. An evaluation draws its responses from the scores.
@@ -179,30 +167,42 @@ pub fn scored(
 ) -> Result<Checked, Wrong> {
     let config = &inputs.config;
     let record = inputs.record(task)?;
-    same(task, group.version, record.row, &group)?;
-    let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
+    check_address(task, group.version, record.row, &group)?;
+    let scores = Scores::from_logprobs(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
     if task.purpose == TaskKind::Teach {
-        let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &inputs.grader(Some(record)));
-        return Ok(Checked::Taught(TeacherAnswer { scores: Some(scores), ..TeacherAnswer::of(vote) }, 0));
+        let vote = scores.vote(scores.likeliest(), &config.vote, &inputs.grader(Some(record)));
+        return Ok(Checked::Taught(TeacherAnswer { scores: Some(scores), ..TeacherAnswer::from_vote(vote) }, 0));
     }
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         let scores = (task.purpose == TaskKind::EvalGreedy).then(|| scores.without_negligible());
         return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
     }
-    let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, record.row]);
+
     let mut answers = Vec::new();
     group.completions.clear();
-    for (sample, _) in task.purpose.samples(config) {
-        let name = scores.draw(task.purpose.sampling(config).temperature, stream.uniform(sample.into()));
+    for (sample, name) in draw_choices(config, task, record.row, &scores) {
         let Response { text, tokens, .. } = inputs.spelled_response(name)?;
         group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
         answers.push(Some(name.to_owned()));
     }
-    let shown = task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
-    Ok(match settle(inputs, task, group, answers)? {
-        Checked::Eval(graded) if shown => Checked::Eval(Graded { scores: Some(scores), ..graded }),
-        other => other,
-    })
+
+    let mut checked = settle(inputs, task, group, answers)?;
+    let is_shown = task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
+    if is_shown && let Checked::Eval(graded) = &mut checked {
+        graded.scores = Some(scores);
+    }
+    Ok(checked)
+}
+
+/// Draws a choice for each sample of a task. Returns the samples' indices and the choices' names.
+fn draw_choices<'a>(config: &RunConfig, task: Task, row: u64, scores: &'a Scores) -> Vec<(u32, &'a str)> {
+    let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, row]);
+    let temperature = task.purpose.sampling(config).temperature;
+    let mut drawn = Vec::new();
+    for (sample, _) in task.purpose.samples(config) {
+        drawn.push((sample, scores.draw(temperature, stream.uniform(sample.into()))));
+    }
+    drawn
 }
 
 /// Checks that the learner can train on a group that the ledger holds for the open step.
@@ -214,10 +214,11 @@ pub fn stored(inputs: &RunInputs, task: Task, message: v1::GroupMsg) -> Result<(
     let group = Group::try_from(message)?;
     let row = inputs.record(task)?.row;
     let version = inputs.config.sampled_by(task.step);
-    if given_up { same(task, version, row, &group) } else { shape(inputs, task, version, row, &group) }
+    if given_up { check_address(task, version, row, &group) } else { check_shape(inputs, task, version, row, &group) }
 }
 
-fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+/// Checks that the group names the step, slot, row and version of its lease.
+fn check_address(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
     let named = (group.step, group.slot, group.prompt, group.version);
     let leased = (task.step, task.slot, row, version);
     if named != leased {
@@ -226,50 +227,68 @@ fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> 
     Ok(())
 }
 
-fn shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
-    same(task, version, row, group)?;
+/// Checks that the group has the responses that its lease asks for, and that the model can have sampled them.
+fn check_shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+    check_address(task, version, row, group)?;
     let expected = task.purpose.samples(&inputs.config);
     let given: Vec<(u32, u32)> = group.completions.iter().map(|c| (c.sample, c.view)).collect();
     if given != expected {
         return Err(Wrong::Samples { given, wanted: expected });
     }
-    let most = task.purpose.sampling(&inputs.config).max_new_tokens as usize;
-    let max_judged = inputs.config.rollout.reward.rule().judged.unwrap_or(0.0);
-    if let Some(c) = group.completions.iter().find(|c| c.judged.is_some_and(|judged| judged > max_judged)) {
-        return Err(Wrong::Judged { sample: c.sample, most: max_judged });
+
+    let most_judged = inputs.config.rollout.reward.rule().judged.unwrap_or(0.0);
+    for response in &group.completions {
+        if response.judged.is_some_and(|judged| judged > most_judged) {
+            return Err(Wrong::Judged { sample: response.sample, most: most_judged });
+        }
     }
+
     let newest = if inputs.config.is_partial(task.purpose) { task.step } else { version };
-    if let Some(c) = group.completions.iter().find(|c| !spans_fit(c, version, newest)) {
-        return Err(Wrong::Spans { sample: c.sample, version, newest });
+    for response in &group.completions {
+        if !spans_fit(response, version, newest) {
+            return Err(Wrong::Spans { sample: response.sample, version, newest });
+        }
     }
-    group.completions.iter().try_for_each(|c| response(inputs.vocabulary(), most, c))
+
+    let most_tokens = task.purpose.sampling(&inputs.config).max_new_tokens as usize;
+    for response in &group.completions {
+        check_response(inputs.vocabulary(), most_tokens, response)?;
+    }
+    Ok(())
 }
 
 /// Whether every token was sampled by a version from `oldest` to `newest` (INV-3), and no span is empty.
-fn spans_fit(c: &Completion, oldest: u64, newest: u64) -> bool {
-    let within =
-        |span: &Span| oldest < span.version && span.version <= newest && (span.start as usize) < c.tokens.len();
-    c.spans.iter().all(within) && c.spans.is_sorted_by(|a, b| a.start < b.start && a.version < b.version)
+fn spans_fit(response: &Completion, oldest: u64, newest: u64) -> bool {
+    let spans = &response.spans;
+    let versions_fit = spans.iter().all(|span| oldest < span.version && span.version <= newest);
+    let starts_fit = spans.iter().all(|span| (span.start as usize) < response.tokens.len());
+    versions_fit && starts_fit && spans.is_sorted_by(|a, b| a.start < b.start && a.version < b.version)
 }
 
-fn response(vocabulary: Option<&Vocabulary>, most: usize, c: &Completion) -> Result<(), Wrong> {
-    let n = c.tokens.len();
-    if n == 0 || n > most || (c.finish == Finish::Length && n != most) {
-        return Err(Wrong::Length { sample: c.sample, tokens: n, finish: c.finish, most });
+fn check_response(vocabulary: Option<&Vocabulary>, most_tokens: usize, response: &Completion) -> Result<(), Wrong> {
+    let sample = response.sample;
+    let tokens = response.tokens.len();
+    let is_cut_early = response.finish == Finish::Length && tokens < most_tokens;
+    if tokens == 0 || tokens > most_tokens || is_cut_early {
+        return Err(Wrong::Length { sample, tokens, finish: response.finish, most: most_tokens });
     }
     let possible = LEAST_LOGPROB..=LOGPROB_SLACK;
-    if c.logprobs.len() != n || !c.logprobs.iter().all(|l| possible.contains(l)) {
-        return Err(Wrong::LogProbs { sample: c.sample, tokens: n });
+    if response.logprobs.len() != tokens || !response.logprobs.iter().all(|logprob| possible.contains(logprob)) {
+        return Err(Wrong::LogProbs { sample, tokens });
     }
-    if c.text.len() > n * BYTES_A_TOKEN {
-        return Err(Wrong::Text { sample: c.sample });
+    if response.text.len() > tokens * MOST_BYTES_PER_TOKEN {
+        return Err(Wrong::Text { sample });
     }
-    vocabulary.map_or(Ok(()), |v| v.takes(c)).map_err(Wrong::from)
+    if let Some(vocabulary) = vocabulary {
+        vocabulary.check(response)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorum_core::types::Span;
 
     #[test]
     fn spans_rise_from_the_leased_version_to_the_trained_one() {
@@ -289,7 +308,7 @@ mod tests {
             let logprobs = vec![logprob; tokens.len()];
             let text = String::new();
             let tokens = tokens.to_vec();
-            response(Some(&vocabulary), 4, &Completion { tokens, logprobs, finish, text, ..Completion::blank(5) })
+            check_response(Some(&vocabulary), 4, &Completion { tokens, logprobs, finish, text, ..Completion::blank(5) })
         };
         check(&[99, 2], -0.5, Finish::Stop).unwrap();
         check(&[1, 1, 1, 3], 0.0, Finish::Stop).unwrap();

@@ -1,9 +1,17 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
-use crate::evaluate::{EvalMetrics, Evaluation};
-use quorum_core::{Group, TaskKind};
-use quorum_data::SkippedRow;
+use crate::comparison::Judgement;
+use crate::evaluate::{EvalMetrics, Evaluation, Gain, Gains, Graded};
+use crate::inputs::RunInputs;
+use crate::scores::Candidates;
+use crate::teacher_answer::{Ballot, Response, TeacherAnswer};
+use quorum_core::vote::VoteRecord;
+use quorum_core::{Group, RunConfig, TaskKind};
+use quorum_data::{Record, SkippedRow};
+use quorum_model::{ModelError, Processor};
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
 
 /// Renamed to [`crate::teacher_answer`].
 pub mod lesson {
@@ -50,9 +58,17 @@ pub mod evaluate {
 
     #[deprecated = "renamed to `EvalMetrics`"]
     pub type Figures = crate::evaluate::EvalMetrics;
+    #[deprecated = "renamed to `QuestionResults`"]
+    pub type Question = crate::evaluate::QuestionResults;
     quorum_core::renamed! {
-        fn figures_by_version(all: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> = metrics_by_version;
+        fn figures_by_version(all: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value>
+            = metrics_by_version;
     }
+}
+
+pub mod forgetting {
+    #[deprecated = "renamed to `ForgettingLevel`"]
+    pub type Level = crate::forgetting::ForgettingLevel;
 }
 
 impl Evaluation {
@@ -62,17 +78,19 @@ impl Evaluation {
     }
 }
 
-impl crate::teacher_answer::TeacherAnswer {
+impl TeacherAnswer {
     quorum_core::renamed! {
         fn pays(self: &Self) -> bool = Self::is_trained_on;
+        fn of(vote: VoteRecord) -> Self = Self::from_vote;
     }
 }
 
-impl crate::inputs::RunInputs {
+impl RunInputs {
     quorum_core::renamed! {
         fn lessons(self: &Self) -> BTreeMap<u64, u32> = Self::questions_by_teacher;
         fn set_aside(self: &Self) -> impl Iterator<Item = (&'static str, &SkippedRow)> = Self::skipped_rows;
-        fn set_aside_by_kind(self: &Self) -> impl Iterator<Item = (&'static str, &'static str, u64)> = Self::skipped_by_kind;
+        fn set_aside_by_kind(self: &Self) -> impl Iterator<Item = (&'static str, &'static str, u64)>
+            = Self::skipped_by_kind;
         fn set_aside_counts(self: &Self) -> (u64, u64) = Self::skipped_counts;
         fn slab_bytes(self: &Self) -> u64 = Self::weights_bytes;
     }
@@ -80,12 +98,80 @@ impl crate::inputs::RunInputs {
 
 impl crate::reward_program::RewardProgram {
     quorum_core::renamed! {
-        fn pay(self: &Self, group: &Group, question: &str) -> impl Future<Output = Result<Vec<f32>, String>> = Self::rewards;
+        fn pay(self: &Self, group: &Group, question: &str) -> impl Future<Output = Result<Vec<f32>, String>>
+            = Self::rewards;
+        fn of(config: &RunConfig, logs: &Path) -> Option<Self> = Self::from_config;
     }
 }
 
 impl crate::sample_only::SampleOnly {
     quorum_core::renamed! {
         fn purposes(self: Self) -> &'static [TaskKind] = Self::task_kinds;
+    }
+}
+
+impl Ballot {
+    quorum_core::renamed! {
+        fn of(inputs: &RunInputs, record: &Record, raw_answers: impl IntoIterator<Item = (String, f32)>) -> Self
+            = Self::from_answers;
+        fn of_response(inputs: &RunInputs, record: &Record, text: &str) -> Self = Self::from_response;
+        fn of_run(inputs: &RunInputs, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self
+            = Self::from_run;
+    }
+}
+
+impl<'a> crate::ballot::Proposals<'a> {
+    quorum_core::renamed! {
+        fn of(inputs: &RunInputs, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self = Self::from_ballots;
+    }
+}
+
+impl crate::comparison::Tally {
+    quorum_core::renamed! {
+        fn of(rows: usize, differing: usize, sample: impl IntoIterator<Item = Judgement>) -> Self = Self::from_sample;
+    }
+}
+
+impl crate::outcome::Level {
+    quorum_core::renamed! {
+        fn of(gain: Gain) -> Self = Self::from_gain;
+    }
+}
+
+impl crate::outcome::Outcome {
+    quorum_core::renamed! {
+        fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self = Self::from_gains;
+        fn of_newest(evaluations: &serde_json::Value) -> Self = Self::from_newest;
+    }
+}
+
+impl crate::reader::Reader {
+    quorum_core::renamed! {
+        fn of(config: &RunConfig, logs: &Path) -> Option<Self> = Self::from_config;
+    }
+}
+
+impl crate::scores::Scores {
+    quorum_core::renamed! {
+        fn of(candidates: &Candidates, logprobs: &[f32]) -> Option<Self> = Self::from_logprobs;
+    }
+}
+
+impl Candidates {
+    quorum_core::renamed! {
+        fn of_captions(lists: &[Vec<String>], lettered: bool, template: &str, processor: &Processor)
+            -> Result<Self, ModelError> = Self::from_captions;
+    }
+}
+
+impl crate::speller::Speller {
+    quorum_core::renamed! {
+        fn of(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self = Self::infer;
+    }
+}
+
+impl crate::teacher::Votes {
+    quorum_core::renamed! {
+        fn of(self: &Self, step: u64, row: u64) -> Option<Arc<TeacherAnswer>> = Self::get;
     }
 }

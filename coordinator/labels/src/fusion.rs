@@ -41,39 +41,56 @@ pub struct Weighed {
 impl Fusion {
     /// The attribution for outputs that contain these labels.
     pub fn credit(&self) -> String {
-        let known = Some(self.known_labels as u64).filter(|rows| *rows > 0);
-        let noun = if self.questions.iter().any(|weighed| weighed.field.is_some()) { "cell" } else { "row" };
-        let known = known.map(|rows| format!(", guided by a person's labels of {}", count(rows, noun)));
-        format!("model-labelled by {}{}", self.voters.join(", "), known.unwrap_or_default())
+        let mut credit = format!("model-labelled by {}", self.voters.join(", "));
+        if self.known_labels > 0 {
+            let has_schema = self.questions.iter().any(|weighed| weighed.field.is_some());
+            let noun = if has_schema { "cell" } else { "row" };
+            credit += &format!(", guided by a person's labels of {}", count(self.known_labels as u64, noun));
+        }
+        credit
     }
 
     /// The header and rows of the voter table for one question.
     pub fn table(&self, weighed: &Weighed) -> Vec<Vec<String>> {
-        let w = &weighed.weighing;
-        let voters = 0..self.voters.len();
-        let head = ["voter", "weight", "consistency", "answered"].map(str::to_owned);
-        let head = head.into_iter().chain(voters.clone().map(|v| format!("agrees with {}", v + 1)));
-        let weights = weighed.known_weights.as_ref().unwrap_or(&w.weights);
-        let row = |v: usize| {
-            let own = [
-                format!("{} {}", v + 1, self.voters[v]),
-                format!("{:.2}{}", weights[v], if self.by_hand[v] { " (by hand)" } else { "" }),
-                w.consistency.as_ref().map_or("–".into(), |all| format!("{:.2}", all[v])),
-                w.answered[v].to_string(),
-            ];
-            let agrees = |other: usize| w.agreement[v][other].filter(|_| other != v);
-            let agrees = voters
-                .clone()
-                .map(|other| agrees(other).map_or("–".into(), |share| format!("{:.0} %", 100.0 * share)));
-            own.into_iter().chain(agrees).collect()
+        let mut header = Vec::from(["voter", "weight", "consistency", "answered"].map(str::to_owned));
+        header.extend((1..=self.voters.len()).map(|number| format!("agrees with {number}")));
+        let mut table = vec![header];
+        table.extend((0..self.voters.len()).map(|voter| self.make_table_row(weighed, voter)));
+        table
+    }
+
+    fn make_table_row(&self, weighed: &Weighed, voter: usize) -> Vec<String> {
+        let weighing = &weighed.weighing;
+        let weights = weighed.known_weights.as_ref().unwrap_or(&weighing.weights);
+        let remark = if self.by_hand[voter] { " (by hand)" } else { "" };
+        let consistency = match &weighing.consistency {
+            Some(by_voter) => format!("{:.2}", by_voter[voter]),
+            None => "–".into(),
         };
-        std::iter::once(head.collect()).chain(voters.clone().map(row)).collect()
+
+        let mut cells = vec![
+            format!("{} {}", voter + 1, self.voters[voter]),
+            format!("{:.2}{remark}", weights[voter]),
+            consistency,
+            weighing.answered[voter].to_string(),
+        ];
+        for other in 0..self.voters.len() {
+            cells.push(match weighing.agreement[voter][other] {
+                Some(share) if other != voter => format!("{:.0} %", 100.0 * share),
+                _ => "–".into(),
+            });
+        }
+        cells
     }
 
     /// A sentence on each voter that is constant, partial, coarse or like a copy.
     pub fn describe_suspects(&self, weighed: &Weighed) -> Vec<String> {
+        weighed.suspects.iter().map(|suspect| self.describe_suspect(weighed, suspect)).collect()
+    }
+
+    fn describe_suspect(&self, weighed: &Weighed, suspect: &Suspect<String>) -> String {
         let name = |voter: &usize| &self.voters[*voter];
-        let describe = |suspect: &Suspect<String>| match suspect {
+        match suspect {
             Suspect::Constant { voter, answer } => format!(
                 "{} gave every row the same answer, `{answer}`; unless that is right, check that it sees the images",
                 name(voter)
@@ -90,17 +107,19 @@ impl Fusion {
                 name(first),
                 name(second)
             ),
-            Suspect::Coarse { voter, finer, merged, into, overruled } => format!(
-                "{} looks coarse: it says `{into}` where {} says `{merged}`; {}",
-                name(voter),
-                name(finer),
-                match overruled {
-                    true => "similar images bear out the finer answers, so those decide",
-                    false => "if the finer answers are right, leave it out",
-                }
-            ),
-        };
-        weighed.suspects.iter().map(describe).collect()
+            Suspect::Coarse { voter, finer, merged, into, overruled } => {
+                let advice = if *overruled {
+                    "similar images bear out the finer answers, so those decide"
+                } else {
+                    "if the finer answers are right, leave it out"
+                };
+                format!(
+                    "{} looks coarse: it says `{into}` where {} says `{merged}`; {advice}",
+                    name(voter),
+                    name(finer)
+                )
+            }
+        }
     }
 
     /// A warning with advice if the evidence does not show which voter to trust.
@@ -130,26 +149,33 @@ impl Weighed {
     /// Describes the rows and the evidence behind their weights.
     pub fn heading(&self) -> String {
         let rows = count(self.rows as u64, "row");
-        let of = self.question.as_ref().map_or("whose questions do not recur".into(), |q| format!("that ask “{q}”"));
-        let of = self.field.as_ref().map_or(of, |field| format!("for the field `{field}`"));
-        let by = match self.weighing.evidence {
+        let which = match (&self.field, &self.question) {
+            (Some(field), _) => format!("for the field `{field}`"),
+            (None, Some(question)) => format!("that ask “{question}”"),
+            (None, None) => "whose questions do not recur".into(),
+        };
+        let evidence = match self.weighing.evidence {
             Evidence::None if self.known_weights.is_some() => ", weighed by the known labels",
             _ if self.known_weights.is_some() => ", weighed by their answers and the known labels",
             Evidence::Consistency => ", weighed by their consistency on similar images",
             Evidence::Agreement => ", weighed by their agreement",
             Evidence::None => "",
         };
-        format!("voters on {rows} {of}{by}")
+        format!("voters on {rows} {which}{evidence}")
     }
 
     /// How often the voters differ, and where.
     pub fn differences(&self) -> String {
-        let example = |(row, answers): &(u64, Vec<Option<String>>)| {
+        let mut examples = Vec::new();
+        for (row, answers) in &self.examples {
             let answers = Vec::from_iter(answers.iter().map(|answer| answer.as_deref().unwrap_or("–")));
-            format!("row {row} ({})", answers.join(" / "))
-        };
-        let such = Vec::from_iter(self.examples.iter().map(example)).join(", ");
-        let such = if such.is_empty() { such } else { format!(", such as {such}") };
-        format!("they differ on {}{such}", count(self.weighing.differing as u64, "row"))
+            examples.push(format!("row {row} ({})", answers.join(" / ")));
+        }
+
+        let mut text = format!("they differ on {}", count(self.weighing.differing as u64, "row"));
+        if !examples.is_empty() {
+            text += &format!(", such as {}", examples.join(", "));
+        }
+        text
     }
 }

@@ -8,7 +8,8 @@ use quorum_data::Record;
 impl RunInputs {
     /// Compares the answers to a question by the run's rules; without choices if the data is not at hand.
     pub fn grader(&self, record: Option<&Record>) -> Grader {
-        self.config.vote.grader().with_choices(record.map(|record| self.choices(record)).unwrap_or_default())
+        let choices = record.map(|record| self.choices(record)).unwrap_or_default();
+        self.config.vote.grader().with_choices(choices)
     }
 
     /// The label of a training question, if it has one.

@@ -1,10 +1,11 @@
 //! A run's inputs: questions, images, labels and the model's side files.
 //! Maps tasks to rows as a pure function of configuration and data.
 
-use crate::choices::Scoring;
-use crate::known::{EarlierRow, KnownLabel};
+use crate::known::{AnswersInUse, EarlierRow, KnownLabel, ListedNames};
+use crate::prompt_order::{OrderCache, count_refill_prompts, list_anchors, list_teacher_questions};
 use crate::replay::Replay;
 use crate::sample_only::SampleOnly;
+use crate::scoring::Scoring;
 use crate::teacher::Votes;
 use crate::vocabulary::Vocabulary;
 use quorum_core::Task;
@@ -15,13 +16,9 @@ use quorum_data::schema::Schema;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SkippedRow};
 use quorum_model::{FrozenSource, Processor};
 use quorum_proto::v1;
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::Range;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-
-/// Number of steps whose prompt order is cached, so that a lease does not reshuffle the data set.
-const CACHED_ORDERS: usize = 4;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The parts of the model that the coordinator needs.
 #[derive(Default)]
@@ -63,7 +60,7 @@ pub struct RunInputs {
     model_files: Vec<v1::SideFile>,
     /// Images and side files by BLAKE3.
     pub(super) blobs: HashMap<String, ImageBytes>,
-    orders: Mutex<Vec<(u64, Arc<[usize]>)>>,
+    orders: OrderCache,
     /// Training-data indices of the questions that the teacher answers, by teacher version.
     questions_by_teacher: BTreeMap<u64, Vec<usize>>,
     /// The teacher's votes so far.
@@ -78,49 +75,10 @@ pub struct RunInputs {
     /// Grey images served so far, by BLAKE3. There is one per size.
     greys: Mutex<HashMap<String, ImageBytes>>,
     pub(super) scoring: Scoring,
+    /// `data.choices` as people write them, built on first use.
+    pub(super) listed_names: OnceLock<ListedNames>,
+    pub(super) answers_in_use: OnceLock<AnswersInUse>,
     pub(super) replay: Replay,
-}
-
-/// A step's refill prompts come from this many following steps. It needs at most one step's worth, and as many again
-/// can be skipped for being the step's own or for being duplicates.
-const AHEAD: u64 = 3;
-
-/// Maximum number of extra prompts per step that replace groups without a reward signal.
-fn refill(config: &RunConfig, train: usize) -> usize {
-    let rollout = &config.rollout;
-    let sampled = config.objective.kind.samples();
-    let per_step = rollout.prompts_per_step as usize;
-    if sampled { (rollout.refill as usize).min(per_step).min(train.saturating_sub(per_step)) } else { 0 }
-}
-
-/// Training-data indices of the refill prompts of `step`.
-fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
-    let rollout = &config.rollout;
-    let count = refill(config, train);
-    if count == 0 {
-        return Vec::new();
-    }
-    let per_step = rollout.prompts_per_step as usize;
-    quorum_data::prompts_after_step(config.run.seed, step, per_step, train, rollout.repeats, count)
-}
-
-/// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill
-/// prompts. With a schema, they are the cells of those prompts.
-fn questions_by_teacher(config: &RunConfig, data: &Dataset) -> BTreeMap<u64, Vec<usize>> {
-    let rollout = &config.rollout;
-    let train = data.input_rows().len();
-    let cells = data.schema().map_or(1, |schema| schema.questions.len());
-    let of = |steps: Range<u64>| {
-        let version = steps.start;
-        let per_step = rollout.prompts_per_step as usize;
-        let mut rows = quorum_data::prompts_of_steps(config.run.seed, steps.clone(), per_step, train, rollout.repeats);
-        let last = steps.end.saturating_sub(AHEAD).max(steps.start)..steps.end;
-        rows.extend(last.flat_map(|step| further(config, train, step)));
-        let mut seen = HashSet::new();
-        rows.retain(|row| seen.insert(*row));
-        (version, rows.into_iter().flat_map(|row| row * cells..(row + 1) * cells).collect())
-    };
-    config.teacher_rounds().into_iter().map(of).collect()
 }
 
 /// The requested task does not exist, which is the caller's error.
@@ -149,39 +107,32 @@ impl RunInputs {
             blobs.insert(hash.clone(), ImageBytes::new(bytes.as_slice(), None));
             model_files.push(v1::SideFile { name: name.clone(), hash, bytes: bytes.len() as u64 });
         }
-        let config_digest = quorum_core::config::digest(&config);
-        let prompts = train.input_rows().len();
-        let teacher_questions = questions_by_teacher(&config, &train);
-        let anchors = Anchors::of(&config, prompts);
-        // Anchors are the rows that are trained on last, if at all.
-        let anchor_indices = match anchors.all as usize {
-            0 => Vec::new(),
-            all => quorum_data::order(config.run.seed, 0, prompts).into_iter().rev().take(all).collect(),
-        };
-        let orders = Default::default();
-        let teacher = Default::default();
-        let greys = Default::default();
+
+        let train_len = train.input_rows().len();
+        let anchors = Anchors::of(&config, train_len);
         Self {
+            config_digest: quorum_core::config::digest(&config),
+            questions_by_teacher: list_teacher_questions(&config, &train),
+            anchor_indices: list_anchors(&config, train_len, anchors.all as usize),
             scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
             schema: Schema::from_section(&config.data),
             config,
             config_toml,
-            config_digest,
-            sample_only: None,
-            within: None,
             train,
             test,
             model,
             model_files,
             blobs,
-            orders,
-            questions_by_teacher: teacher_questions,
-            teacher,
+            anchors,
+            sample_only: None,
+            within: None,
+            orders: OrderCache::default(),
+            teacher: Votes::default(),
             known_labels: Vec::new(),
             earlier_rows: Vec::new(),
-            anchors,
-            anchor_indices,
-            greys,
+            greys: Mutex::default(),
+            listed_names: OnceLock::new(),
+            answers_in_use: OnceLock::new(),
             replay: Replay::default(),
         }
     }
@@ -201,13 +152,16 @@ impl RunInputs {
     /// # Errors
     /// The image's file has changed or vanished.
     pub fn read_blob(&self, hash: &str) -> Result<Option<Arc<[u8]>>, DataError> {
-        let greys = || self.greys.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned();
-        self.blobs.get(hash).cloned().or_else(greys).map(|blob| blob.load()).transpose()
+        let blob = match self.blobs.get(hash) {
+            Some(blob) => Some(blob.clone()),
+            None => self.greys.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned(),
+        };
+        blob.map(|blob| blob.load()).transpose()
     }
 
     /// Registers a grey image of the same size and returns its hash.
     /// An unreadable image keeps its own hash, so its worker reports the error.
-    fn grey(&self, image: &ImageBytes) -> String {
+    fn register_grey(&self, image: &ImageBytes) -> String {
         let Ok(grey) = quorum_data::blank(image, &Limits::from(&self.config.data)) else { return image.hash() };
         let hash = grey.hash();
         self.greys.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), grey);
@@ -263,17 +217,26 @@ impl RunInputs {
         self.train.shown_digest()
     }
 
+    /// The data sets, each with the name of its split.
+    fn splits(&self) -> impl Iterator<Item = (&'static str, &Dataset)> {
+        let test = self.test.as_ref().map(|test| ("test", test));
+        std::iter::once(("train", &self.train)).chain(test)
+    }
+
     /// The skipped rows, each with the name of its split.
     pub fn skipped_rows(&self) -> impl Iterator<Item = (&'static str, &SkippedRow)> {
-        let train = self.train.skipped_rows().iter().map(|s| ("train", s));
-        train.chain(self.test.iter().flat_map(|t| t.skipped_rows()).map(|s| ("test", s)))
+        self.splits().flat_map(|(split, data)| data.skipped_rows().iter().map(move |row| (split, row)))
     }
 
     /// Counts of skipped rows, as (split, kind of reason, count).
     pub fn skipped_by_kind(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        let of = |set, data: &Dataset| data.skipped_by_kind().iter().map(move |(&kind, &n)| (set, kind, n)).collect();
-        let train: Vec<_> = of("train", &self.train);
-        train.into_iter().chain(self.test.iter().flat_map(move |test| of("test", test)))
+        let mut counts = Vec::new();
+        for (split, data) in self.splits() {
+            for (&kind, &count) in data.skipped_by_kind() {
+                counts.push((split, kind, count));
+            }
+        }
+        counts.into_iter()
     }
 
     /// Numbers of skipped training and test rows.
@@ -311,35 +274,19 @@ impl RunInputs {
 
     /// Maximum number of extra prompts per step that replace groups without a reward signal.
     pub fn refill(&self) -> u32 {
-        u32::try_from(refill(&self.config, self.train_len())).unwrap_or(u32::MAX)
+        u32::try_from(count_refill_prompts(&self.config, self.train_len())).unwrap_or(u32::MAX)
     }
 
     /// How many of a step's first prompts are also sampled without their images.
     pub fn blind(&self) -> u32 {
         let rollout = &self.config.rollout;
-        if self.supervised() || rollout.blind_share <= 0.0 || self.train.records().iter().all(|r| r.images.is_empty()) {
+        if self.supervised() || rollout.blind_share <= 0.0 {
+            return 0;
+        }
+        if self.train.records().iter().all(|record| record.images.is_empty()) {
             return 0;
         }
         self.config.prompts_of_share(rollout.blind_share).min(rollout.prompts_per_step)
-    }
-
-    /// Training-data indices of the prompts of `step`, in order, followed by its refill prompts.
-    fn order(&self, step: u64) -> Arc<[usize]> {
-        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, order)) = orders.iter().find(|(s, _)| *s == step) {
-            return order.clone();
-        }
-        let seed = self.config.run.seed;
-        let rollout = &self.config.rollout;
-        let per_step = rollout.prompts_per_step as usize;
-        let mut order = quorum_data::prompts_of_step(seed, step, per_step, self.train_len(), rollout.repeats);
-        order.extend(further(&self.config, self.train_len(), step));
-        let order: Arc<[usize]> = order.into();
-        if orders.len() >= CACHED_ORDERS {
-            orders.remove(0);
-        }
-        orders.push((step, order.clone()));
-        order
     }
 
     /// The record for a task.
@@ -347,24 +294,40 @@ impl RunInputs {
     /// # Errors
     /// There is no such task.
     pub fn record(&self, task: Task) -> Result<&Record, NoSuchTask> {
-        let index = task.slot as usize;
+        let Task { purpose, step, slot } = task;
+        self.find_record(task)
+            .ok_or_else(|| NoSuchTask(format!("there is no slot {slot} in step {step} for {purpose:?}")))
+    }
+
+    fn find_record(&self, task: Task) -> Option<&Record> {
+        let slot = task.slot as usize;
         let prompts = self.train.input_rows();
-        let found = match task.purpose {
-            TaskKind::Train | TaskKind::Blind => self.order(task.step).get(index).and_then(|&i| prompts.get(i)),
+        match task.purpose {
+            TaskKind::Train | TaskKind::Blind => {
+                let order = self.orders.get(&self.config, self.train_len(), task.step);
+                prompts.get(*order.get(slot)?)
+            }
             TaskKind::Anchor => {
-                let anchor = self.anchors.at_index(task.step, task.slot);
-                anchor.and_then(|anchor| prompts.get(*self.anchor_indices.get(anchor)?))
+                let anchor = self.anchors.at_index(task.step, task.slot)?;
+                prompts.get(*self.anchor_indices.get(anchor)?)
             }
             TaskKind::Teach => {
-                self.questions_by_teacher.get(&task.step).and_then(|l| l.get(index)).and_then(|&i| self.train.get(i))
+                let questions = self.questions_by_teacher.get(&task.step)?;
+                self.train.get(*questions.get(slot)?)
             }
-            TaskKind::Spell => self.spelled_record(index),
+            TaskKind::Spell => self.spelling_record(task.slot),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
-                self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(index))
+                if task.slot >= self.questions() {
+                    return None;
+                }
+                self.test()?.get(slot)
             }
-        };
-        found
-            .ok_or_else(|| NoSuchTask(format!("there is no slot {index} in step {} for {:?}", task.step, task.purpose)))
+        }
+    }
+
+    /// One of the questions that show how the model spells its answers.
+    pub(super) fn spelling_record(&self, slot: u32) -> Option<&Record> {
+        self.scoring.spelling_rows.get(slot as usize)?.look_up(&self.train, self.test())
     }
 
     /// A training question by row number, as the ledger identifies it.
@@ -389,21 +352,21 @@ impl RunInputs {
     pub fn prompt(&self, task: Task) -> Result<v1::PromptSpec, NoSuchTask> {
         let record = self.record(task)?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let image = |image: &ImageBytes| if task.purpose == TaskKind::Blind { self.grey(image) } else { image.hash() };
-        Ok(v1::PromptSpec {
-            row: record.row,
-            text,
-            system: record.system.clone(),
-            images: record.images.iter().map(image).collect(),
-        })
+        let images = if task.purpose == TaskKind::Blind {
+            record.images.iter().map(|image| self.register_grey(image)).collect()
+        } else {
+            record.images.iter().map(ImageBytes::hash).collect()
+        };
+        Ok(v1::PromptSpec { row: record.row, text, system: record.system.clone(), images })
     }
 
     /// The configuration as shown to viewers of the run.
     pub fn published_toml(&self) -> String {
-        match self.config.published() {
-            config if config == self.config => self.config_toml.clone(),
-            config => quorum_core::config::to_toml(&config).unwrap_or_default(),
+        let published = self.config.published();
+        if published == self.config {
+            return self.config_toml.clone();
         }
+        quorum_core::config::to_toml(&published).unwrap_or_default()
     }
 
     /// Whether groups are sampled by older versions than the newest.

@@ -3,9 +3,9 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod aliases;
 pub mod ballot;
 pub mod check;
+mod checked;
 pub mod choices;
 pub mod comparison;
 mod deprecated;
@@ -16,13 +16,15 @@ pub mod fusion;
 pub mod general;
 mod grading;
 pub mod inputs;
-pub(crate) mod inquiry;
 pub mod interval;
 pub mod known;
 mod objects;
 pub mod outcome;
 pub mod pool;
 pub mod program;
+mod program_client;
+mod prompt_order;
+mod question_key;
 pub mod reader;
 pub mod replay;
 pub mod reply;
@@ -32,6 +34,7 @@ pub mod reward_program;
 mod reward_properties;
 pub mod sample_only;
 pub mod scores;
+mod scoring;
 pub mod speller;
 mod stages;
 mod supervised;

@@ -23,7 +23,7 @@ pub enum Level {
 
 impl Level {
     /// Classifies a gain by whether its interval is above, below or around zero.
-    pub fn of(gain: Gain) -> Self {
+    pub fn from_gain(gain: Gain) -> Self {
         match gain.interval {
             [low, _] if low > 0.0 => Self::Improved,
             [_, high] if high < 0.0 => Self::Worse,
@@ -68,16 +68,18 @@ impl Default for Outcome {
 
 impl Outcome {
     /// The outcome after `steps` steps, given the gains on `n` questions.
-    pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
+    pub fn from_gains(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
         let Some((gains, n)) = gains.zip(n) else { return Self::default() };
         let greedy = gains.greedy;
         let steps = count(steps, "step");
         let questions = count(n, "held-out question");
-        let mut outcome =
-            Self::measured(greedy, &questions, &format!("{:.0} more labelled questions", shortfall(greedy, n).0));
+        let Shortfall { questions: more, change } = Shortfall::estimate(greedy, n);
+
+        let mut outcome = Self::measured(greedy, &questions, &format!("{more:.0} more labelled questions"));
         outcome.line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
         if outcome.level == Level::CannotTell {
-            outcome.line += &format!("; {}", more_labels(greedy, n));
+            outcome.line +=
+                &format!("; about {more:.0} more labels would show a change of {:.1} points", 100.0 * change);
         }
         if let Some(format) = describe_format(&gains) {
             outcome.line += &format!("; {format}");
@@ -89,8 +91,9 @@ impl Outcome {
     /// A trained model's `gain` on these `questions`, without a line.
     /// `more` is the data that would settle an unclear result.
     pub fn measured(gain: Gain, questions: &str, more: &str) -> Self {
-        let level = Level::of(gain);
-        let [change, low, high] = [gain.change, gain.interval[0], gain.interval[1]].map(|x| 100.0 * x);
+        let level = Level::from_gain(gain);
+        let change = 100.0 * gain.change;
+        let [low, high] = gain.interval.map(|end| 100.0 * end);
         let (finding, next) = match level {
             Level::Improved => (
                 format!("accuracy is {change:.1} points higher than the start model's"),
@@ -145,29 +148,30 @@ impl Outcome {
     /// Mentions an earlier one that disagrees, so remeasuring hides nothing.
     pub fn followed_by(self, later: &[Self]) -> Self {
         let Some((last, between)) = later.split_last() else { return self };
-        let earlier_with =
-            |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
-        match earlier_with(Level::Worse).or_else(|| earlier_with(Level::Improved)) {
-            Some(other) => Self {
-                line: format!("{}. An earlier measurement said {other}", last.line),
-                evidence: format!("{}. An earlier measurement said {}", last.evidence, other.level),
-                ..last.clone()
-            },
-            None => last.clone(),
+        let mut disagreeing = Vec::from_iter(std::iter::once(&self).chain(between));
+        disagreeing.retain(|earlier| earlier.level != last.level);
+        let find_latest = |level| disagreeing.iter().rfind(|earlier| earlier.level == level);
+
+        let mut outcome = last.clone();
+        if let Some(earlier) = find_latest(Level::Worse).or_else(|| find_latest(Level::Improved)) {
+            outcome.line += &format!(". An earlier measurement said {earlier}");
+            outcome.evidence += &format!(". An earlier measurement said {}", earlier.level);
         }
+        outcome
     }
 
     /// The outcome of the newest evaluation in the output of
-    /// [`metrics_by_version`](super::evaluate::figures_by_version).
-    pub fn of_newest(evaluations: &Value) -> Self {
-        let of = |(version, metrics): (&String, &Value)| {
-            Some(Self::of(
-                version.parse().ok()?,
-                serde_json::from_value(metrics.get("gain")?.clone()).ok(),
-                metrics["n"].as_u64(),
-            ))
-        };
-        evaluations.as_object().into_iter().flatten().find_map(of).unwrap_or_default()
+    /// [`metrics_by_version`](super::evaluate::metrics_by_version).
+    pub fn from_newest(evaluations: &Value) -> Self {
+        let Some(by_version) = evaluations.as_object() else { return Self::default() };
+        for (version, metrics) in by_version {
+            // Only the newest evaluation has a gain.
+            let Some(gains) = metrics.get("gain") else { continue };
+            let Ok(steps) = version.parse() else { continue };
+            let gains = serde_json::from_value(gains.clone()).ok();
+            return Self::from_gains(steps, gains, metrics["n"].as_u64());
+        }
+        Self::default()
     }
 }
 
@@ -181,19 +185,24 @@ fn describe_format(gains: &Gains) -> Option<String> {
     Some(format!("the share of valid JSON changed by {:+.1} points, and {content}", 100.0 * valid.change))
 }
 
-fn more_labels(gain: Gain, n: u64) -> String {
-    let (more, size) = shortfall(gain, n);
-    format!("about {more:.0} more labels would show a change of {:.1} points", 100.0 * size)
+/// What it would take to detect a change with 80 % power.
+pub(super) struct Shortfall {
+    /// The further questions, rounded up to tens.
+    pub questions: f64,
+    /// The size of that change: the observed one, or half the current margin if that is zero.
+    pub change: f64,
 }
 
-/// Returns how many questions beyond `n` (rounded up to tens) would detect a change with 80 % power, and the size of
-/// that change: the observed one, or half the current margin if it is zero.
-pub(super) fn shortfall(Gain { change, interval: [low, high] }: Gain, n: u64) -> (f64, f64) {
-    let margin = (high - low) / 2.0;
-    let size = if change == 0.0 { margin / 2.0 } else { change.abs() };
-    // The margin shrinks with √n. 80 % power needs twice the n at which the margin equals the change.
-    let more = (n as f64 * (2.0 * (margin / size).powi(2) - 1.0)).max(1.0);
-    ((more / 10.0).ceil() * 10.0, size)
+impl Shortfall {
+    /// `gain` was measured on `n` questions.
+    pub fn estimate(gain: Gain, n: u64) -> Self {
+        let [low, high] = gain.interval;
+        let margin = (high - low) / 2.0;
+        let change = if gain.change == 0.0 { margin / 2.0 } else { gain.change.abs() };
+        // The margin shrinks with √n. 80 % power needs twice the n at which the margin equals the change.
+        let more = (n as f64 * (2.0 * (margin / change).powi(2) - 1.0)).max(1.0);
+        Self { questions: (more / 10.0).ceil() * 10.0, change }
+    }
 }
 
 impl fmt::Display for Level {
@@ -220,7 +229,7 @@ mod tests {
     use quorum_core::TaskKind;
 
     /// The outcome of evaluations after 0, 1, … steps, with the first `right` of 100 questions correct in each.
-    fn of(right: &[u32]) -> Outcome {
+    fn measure(right: &[u32]) -> Outcome {
         let evaluation = |&right: &u32| {
             let mut evaluation = Evaluation::default();
             for (index, kind) in (0..100).flat_map(|index| TaskKind::EVALUATION.map(|kind| (index, kind))) {
@@ -228,16 +237,14 @@ mod tests {
             }
             evaluation
         };
-        Outcome::of_newest(&serde_json::json!(metrics_by_version(
-            &(0..).zip(right.iter().map(evaluation)).collect(),
-            100
-        )))
+        let evaluations = (0..).zip(right.iter().map(evaluation)).collect();
+        Outcome::from_newest(&serde_json::json!(metrics_by_version(&evaluations, 100)))
     }
 
     #[test]
     fn a_later_measurement_leads_but_hides_no_loss() {
-        let worse = of(&[73, 60]);
-        let unclear = of(&[73, 73]);
+        let worse = measure(&[73, 60]);
+        let unclear = measure(&[73, 73]);
         assert_eq!(Outcome::default().followed_by(&[unclear.clone(), worse.clone()]), worse);
         let both = worse.clone().followed_by(&[unclear]);
         assert!(both.level == Level::CannotTell && both.line.ends_with(&worse.to_string()), "{both}");
@@ -245,11 +252,11 @@ mod tests {
 
     #[test]
     fn the_newest_evaluation_is_held_against_the_start() {
-        assert_eq!([of(&[]), of(&[73])].map(|outcome| outcome.level), [Level::NotMeasured; 2]);
-        assert_eq!(of(&[73, 90, 64]).level, Level::Worse);
-        assert_eq!(of(&[73, 90, 82]).level, Level::Improved);
-        assert_eq!(of(&[73, 73]).level, Level::CannotTell);
-        let unclear = of(&[73, 76]).to_string();
+        assert_eq!([measure(&[]), measure(&[73])].map(|outcome| outcome.level), [Level::NotMeasured; 2]);
+        assert_eq!(measure(&[73, 90, 64]).level, Level::Worse);
+        assert_eq!(measure(&[73, 90, 82]).level, Level::Improved);
+        assert_eq!(measure(&[73, 73]).level, Level::CannotTell);
+        let unclear = measure(&[73, 76]).to_string();
         assert!(unclear.starts_with("cannot tell: greedy accuracy changed by +3.0 [-2.1, 7.8]"), "{unclear}");
         assert!(unclear.contains("about 450 more labels"), "{unclear}");
     }
@@ -261,8 +268,8 @@ mod tests {
             "evidence: on 100 held-out questions, the 95 % interval is -2.1 to +7.8 points",
             "next: about 450 more labelled questions would show whether it is real",
         ];
-        assert_eq!(of(&[73, 76]).lines(), expected);
-        assert!(of(&[73, 90]).in_run("my run".as_ref()).lines()[2].ends_with("quorum export 'my run' --to DIR"));
+        assert_eq!(measure(&[73, 76]).lines(), expected);
+        assert!(measure(&[73, 90]).in_run("my run".as_ref()).lines()[2].ends_with("quorum export 'my run' --to DIR"));
         let stored: Outcome = serde_json::from_str(r#"{"level": "worse", "line": "so"}"#).unwrap();
         assert_eq!(stored.lines(), ["worse: so"]);
     }

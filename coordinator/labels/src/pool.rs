@@ -43,6 +43,7 @@ pub fn pooled(
 
 /// The pool stage's output for one generation.
 pub struct Labelled {
+    /// Each row's number and label, in row order.
     pub lessons: Vec<(u64, TeacherAnswer)>,
     /// In a run with voters.
     pub fusion: Option<Fusion>,
@@ -63,11 +64,13 @@ pub fn pooled_and_fused(
 ) -> Result<Labelled, NoSuchTask> {
     let threads = cores();
     let mut table = Table::new(inputs, config, answered)?;
-    let mut fusion = config.teacher.has_voters().then(|| fuse_ballots(&mut table, threads)).transpose()?;
+    let mut fusion = if config.teacher.has_voters() { Some(fuse_ballots(&mut table, threads)?) } else { None };
     apply_pool_steps(&mut table, threads);
     let notes = describe_changes(&table, fusion.as_ref());
+
     let has_known_labels = !inputs.known_labels.is_empty() || !inputs.earlier_rows.is_empty();
     let mut known = has_known_labels.then(|| apply_known_labels(&mut table, fusion.as_mut()));
+
     let lessons = to_teacher_answers(&table)?;
     if let Some(known) = &mut known {
         let by_person = lessons.iter().map(|(_, label)| label).filter(|label| label.is_by_person());

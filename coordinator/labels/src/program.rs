@@ -23,7 +23,7 @@ const TAIL: i64 = 4096;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Silent {
+pub(super) enum NoAnswer {
     #[error("cannot be started: {0}")]
     Start(io::Error),
     #[error("ended without an answer, twice ({0})")]
@@ -35,7 +35,7 @@ pub(super) enum Silent {
 }
 
 /// The copies of a program.
-pub(super) struct Programs {
+pub(super) struct ProgramPool {
     command: String,
     deadline: Duration,
     /// Where its standard error goes.
@@ -44,7 +44,7 @@ pub(super) struct Programs {
     idle: Mutex<Vec<Program>>,
 }
 
-impl Programs {
+impl ProgramPool {
     /// Nothing is started before the first line.
     pub fn new(command: &str, deadline: Duration, log: &Path) -> Self {
         let permits = Semaphore::new(COPIES);
@@ -54,32 +54,37 @@ impl Programs {
 
     /// The answer to `line`, without the newline.
     /// Cancelling the call kills the copy, since its late answer would be mistaken for the next one.
-    pub async fn ask(&self, line: &str) -> Result<String, Silent> {
+    pub async fn ask(&self, line: &str) -> Result<String, NoAnswer> {
         // Fails only if the semaphore is closed, which never happens.
         let _permit = self.permits.acquire().await;
         let mut failed = 0;
         loop {
-            let waiting = self.idle().pop();
-            let fresh = waiting.is_none();
-            let mut program = waiting.map_or_else(|| self.start(), Ok).map_err(Silent::Start)?;
-            let silent = match timeout(self.deadline, program.answer(line)).await {
+            let waiting = self.lock_idle().pop();
+            let is_new = waiting.is_none();
+            let mut program = match waiting {
+                Some(program) => program,
+                None => self.start().map_err(NoAnswer::Start)?,
+            };
+            let failure = match timeout(self.deadline, program.answer(line)).await {
                 Ok(Ok(answer)) => {
-                    self.idle().push(program);
+                    self.lock_idle().push(program);
                     return Ok(answer);
                 }
-                Ok(Err(Silent::Ended(why))) => {
+                Ok(Err(NoAnswer::Ended(why))) => {
                     // A copy that exited while idle is replaced without counting as a failure.
-                    failed += u32::from(fresh);
-                    Silent::Ended(why)
+                    if is_new {
+                        failed += 1;
+                    }
+                    NoAnswer::Ended(why)
                 }
                 Ok(Err(other)) => return Err(other),
                 Err(_) => {
                     failed += 1;
-                    Silent::Late(self.deadline.as_secs_f64())
+                    NoAnswer::Late(self.deadline.as_secs_f64())
                 }
             };
             if failed >= TRIES {
-                return Err(silent);
+                return Err(failure);
             }
         }
     }
@@ -89,7 +94,7 @@ impl Programs {
         last_line(&self.log)
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Program>> {
+    fn lock_idle(&self) -> MutexGuard<'_, Vec<Program>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -108,16 +113,18 @@ impl Programs {
 
 /// The last non-blank line of a log, or an empty string.
 pub fn last_line(log: &Path) -> String {
-    let tail = || -> io::Result<String> {
-        let mut file = std::fs::File::open(log)?;
-        let length = i64::try_from(file.metadata()?.len()).unwrap_or(TAIL);
-        file.seek(SeekFrom::End(-length.min(TAIL)))?;
-        let mut bytes = Vec::new();
-        file.take(TAIL.unsigned_abs()).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    let tail = tail().unwrap_or_default();
-    tail.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default().to_owned()
+    let tail = read_tail(log).unwrap_or_default();
+    let last = tail.lines().map(str::trim).rfind(|line| !line.is_empty());
+    last.unwrap_or_default().to_owned()
+}
+
+fn read_tail(log: &Path) -> io::Result<String> {
+    let mut file = std::fs::File::open(log)?;
+    let length = i64::try_from(file.metadata()?.len()).unwrap_or(TAIL);
+    file.seek(SeekFrom::End(-length.min(TAIL)))?;
+    let mut bytes = Vec::new();
+    file.take(TAIL.unsigned_abs()).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// One copy.
@@ -128,26 +135,29 @@ struct Program {
 }
 
 impl Program {
-    async fn answer(&mut self, line: &str) -> Result<String, Silent> {
-        let ended = || Silent::Ended(io::ErrorKind::UnexpectedEof.into());
+    async fn answer(&mut self, line: &str) -> Result<String, NoAnswer> {
+        let ended = || NoAnswer::Ended(io::ErrorKind::UnexpectedEof.into());
         // Output before the question is an error. This check does not block.
         if let Ok(early) = timeout(Duration::ZERO, self.output.fill_buf()).await {
-            return Err(if early.map_err(Silent::Ended)?.is_empty() { ended() } else { Silent::Unasked });
+            let early = early.map_err(NoAnswer::Ended)?;
+            return Err(if early.is_empty() { ended() } else { NoAnswer::Unasked });
         }
-        let written = async {
-            self.input.write_all(line.as_bytes()).await?;
-            self.input.write_all(b"\n").await?;
-            self.input.flush().await
-        };
+
         // A program that exits after answering need not have read the whole line.
-        let written = written.await;
+        let written = self.write_line(line).await;
         let mut answer = Vec::new();
         let read = (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await;
         match (written, read) {
             (_, Ok(n)) if n > 0 => Ok(String::from_utf8_lossy(&answer).trim_end().to_owned()),
-            (Err(e), _) | (_, Err(e)) => Err(Silent::Ended(e)),
+            (Err(error), _) | (_, Err(error)) => Err(NoAnswer::Ended(error)),
             _ => Err(ended()),
         }
+    }
+
+    async fn write_line(&mut self, line: &str) -> io::Result<()> {
+        self.input.write_all(line.as_bytes()).await?;
+        self.input.write_all(b"\n").await?;
+        self.input.flush().await
     }
 }
 
@@ -155,8 +165,8 @@ impl Program {
 mod tests {
     use super::*;
 
-    fn programs(dir: &Path, command: &str, seconds: f64) -> Programs {
-        Programs::new(command, Duration::from_secs_f64(seconds), &dir.join("log"))
+    fn programs(dir: &Path, command: &str, seconds: f64) -> ProgramPool {
+        ProgramPool::new(command, Duration::from_secs_f64(seconds), &dir.join("log"))
     }
 
     #[tokio::test]
@@ -172,7 +182,7 @@ mod tests {
         let requests =
             many.iter().map(|line| async move { assert_eq!(echo.ask(line).await.unwrap(), format!("<{line}>")) });
         tokio::time::timeout(Duration::from_secs(20), all(requests.collect())).await.unwrap();
-        assert!(echo.idle().len() <= COPIES);
+        assert!(echo.lock_idle().len() <= COPIES);
     }
 
     /// Polls all of them in turn until each is done.
@@ -194,12 +204,12 @@ mod tests {
             assert_eq!(once.ask(line).await.unwrap(), format!("<{line}>"));
         }
         let broken = programs(dir.path(), "read -r line; echo 'no such module' >&2; exit 3", 20.0);
-        let e = broken.ask("a").await.unwrap_err().to_string();
-        assert!(e.contains("ended without an answer, twice"), "{e}");
+        let error = broken.ask("a").await.unwrap_err().to_string();
+        assert!(error.contains("ended without an answer, twice"), "{error}");
         assert_eq!(broken.last_log_line(), "no such module");
         let began = std::time::Instant::now();
-        let e = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
-        assert!(e.contains("within 0.2 s") && began.elapsed() < Duration::from_secs(20), "{e}");
+        let error = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
+        assert!(error.contains("within 0.2 s") && began.elapsed() < Duration::from_secs(20), "{error}");
     }
 
     #[tokio::test]
@@ -207,6 +217,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let chatty = programs(dir.path(), "while read -r line; do printf 'one\\ntwo\\n'; done", 20.0);
         assert_eq!(chatty.ask("a").await.unwrap(), "one");
-        assert!(matches!(chatty.ask("b").await, Err(Silent::Unasked)));
+        assert!(matches!(chatty.ask("b").await, Err(NoAnswer::Unasked)));
     }
 }

@@ -1,7 +1,7 @@
 //! `vote.extract_command`: the user's program extracts the answers, given the question and the response texts.
 //! Answer matching, voting and rewards work as usual.
 
-use crate::inquiry::{About, Inquiry, SHOWN};
+use crate::program_client::{ProgramClient, SHOWN, Subject};
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
@@ -14,16 +14,17 @@ const LOG: &str = "extract-command.log";
 
 /// Extracts answers with the user's program. Cheap to clone.
 #[derive(Clone)]
-pub struct Reader(Inquiry);
+pub struct Reader(ProgramClient);
 
 impl Reader {
     /// `None` if Quorum extracts the answers itself.
-    pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
-        let command = config.vote.extract_command.as_str();
-        config
-            .vote
-            .by_program()
-            .then(|| Self(Inquiry::new("vote.extract_command", command, config.rollout.reward_seconds, logs, LOG)))
+    pub fn from_config(config: &RunConfig, logs: &Path) -> Option<Self> {
+        if !config.vote.by_program() {
+            return None;
+        }
+        let command = &config.vote.extract_command;
+        let seconds = config.rollout.reward_seconds;
+        Some(Self(ProgramClient::new("vote.extract_command", command, seconds, logs, LOG)))
     }
 
     /// Returns each response's answer, in order. `row` is the question's row.
@@ -38,7 +39,7 @@ impl Reader {
         responses: &[Completion],
     ) -> Result<Vec<Option<String>>, String> {
         let line = request_json(question, responses).to_string();
-        self.0.ask(About { task, row }, line, |answer| read(answer, responses.len())).await
+        self.0.ask(Subject { task, row }, line, |reply| parse_answers(reply, responses.len())).await
     }
 }
 
@@ -49,13 +50,13 @@ fn request_json(question: &str, responses: &[Completion]) -> Value {
 }
 
 /// Parses the answers in the program's reply. Numbers become text, and a blank string is a missing answer.
-fn read(answer: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
+fn parse_answers(reply: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct AnswersReply {
         answers: Vec<Value>,
     }
-    let shown = || printable(answer, SHOWN);
-    let Ok(Answer { answers }) = serde_json::from_str(answer) else {
+    let shown = || printable(reply, SHOWN);
+    let Ok(AnswersReply { answers }) = serde_json::from_str(reply) else {
         return Err(format!(
             "answered `{}`, not {{\"answers\": [...]}} with a text or null for each response",
             shown()
@@ -64,13 +65,13 @@ fn read(answer: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
     if answers.len() != responses {
         return Err(format!("gave {} answers for {responses} responses", answers.len()));
     }
-    let one = |value: Value| match value {
+    let parse_one = |value: Value| match value {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text).filter(|text| !text.trim().is_empty())),
         Value::Number(number) => Ok(Some(number.to_string())),
         _ => Err(format!("answered `{}`, in which something is neither a text nor null", shown())),
     };
-    answers.into_iter().map(one).collect()
+    answers.into_iter().map(parse_one).collect()
 }
 
 #[cfg(test)]
@@ -86,8 +87,8 @@ mod tests {
     }
 
     fn reader(dir: &Path, command: &str) -> Reader {
-        Reader::of(&quorum_core::config::load(None, &[format!("vote.extract_command={command:?}")]).unwrap(), dir)
-            .unwrap()
+        let config = quorum_core::config::load(None, &[format!("vote.extract_command={command:?}")]).unwrap();
+        Reader::from_config(&config, dir).unwrap()
     }
 
     #[test]
@@ -118,9 +119,12 @@ mod tests {
             ("echo 'no colours.json here' >&2; exit 1", "extract-command.log ends with `no colours.json here`"),
         ];
         for (command, what) in wrong {
-            let e = reader(dir.path(), command).answers(TASK, 17, "What colour?", &responses()).await.unwrap_err();
-            assert!(e.contains("vote.extract_command") && e.contains("row 17") && e.contains("step 5"), "{e}");
-            assert!(e.contains(what), "{what}: {e}");
+            let error = reader(dir.path(), command).answers(TASK, 17, "What colour?", &responses()).await.unwrap_err();
+            assert!(
+                error.contains("vote.extract_command") && error.contains("row 17") && error.contains("step 5"),
+                "{error}"
+            );
+            assert!(error.contains(what), "{what}: {error}");
         }
     }
 }

@@ -25,9 +25,11 @@ pub struct Due<'a> {
 
 /// One reward per response. Empty, which drops the group, if the teacher's vote is required but missing or rejected.
 pub fn group_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
+    if !config.teacher.votes() {
+        return compute_rewards(config, due, due.vote);
+    }
     match due.taught {
-        _ if !config.teacher.votes() => amounts(config, due, due.vote),
-        Some(teacher_vote) if teacher_vote.outcome.has_winner() => amounts(config, due, teacher_vote),
+        Some(teacher_vote) if teacher_vote.outcome.has_winner() => compute_rewards(config, due, teacher_vote),
         _ => Vec::new(),
     }
 }
@@ -35,7 +37,7 @@ pub fn group_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
 /// One reward per teacher response; the best is trained on. Empty if gates apply and reject the vote.
 pub fn teacher_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     let dropped = config.gates() && !due.vote.outcome.has_winner();
-    if dropped { Vec::new() } else { amounts(config, due, due.vote) }
+    if dropped { Vec::new() } else { compute_rewards(config, due, due.vote) }
 }
 
 /// Reconstructs a vote's answers. Voting on them again gives the same clusters.
@@ -50,7 +52,8 @@ pub fn blanks(config: &RunConfig, kind: TaskKind, n: u32) -> Vec<Completion> {
     (0..n).map(|i| Completion { view: augmentation(i), ..Completion::blank(i) }).collect()
 }
 
-fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
+/// Rewards each response by `votes`, which is the group's own vote or the teacher's, less the length penalty.
+fn compute_rewards(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
     // The random-reward control is a function of (seed, step, row, sample).
     let mut coin = Stream::named("random reward", &[config.run.seed, due.step, due.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
@@ -60,14 +63,14 @@ fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
         return shaped;
     }
     for (shaped, response) in shaped.iter_mut().zip(due.responses) {
-        *shaped -= overlong(&config.rollout, response.tokens.len());
+        *shaped -= length_penalty(&config.rollout, response.tokens.len());
     }
     // A short response without an answer must not come out ahead of a long one with an answer.
     bounded(due.vote, shaped)
 }
 
 /// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
-fn overlong(rollout: &RolloutSection, tokens: usize) -> f32 {
+fn length_penalty(rollout: &RolloutSection, tokens: usize) -> f32 {
     let buffer = rollout.overlong_buffer as f32;
     let limit = rollout.max_new_tokens as f32;
     if buffer > 0.0 { ((tokens as f32 - (limit - buffer)) / buffer).clamp(0.0, 1.0) } else { 0.0 }
@@ -102,19 +105,24 @@ pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
         0 => rewards,
         n => rewards.get(..n).unwrap_or(rewards),
     };
-    if config.objective.kind == ObjectiveKind::Dpo {
-        // DPO pairs responses to the same augmentation, unless the reward compares augmentations.
-        let augmentations =
-            if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
-        let differs = |augmentation: usize| {
-            let mut same_augmentation = trained.iter().skip(augmentation).step_by(augmentations);
-            let first = same_augmentation.next();
-            same_augmentation.any(|reward| Some(reward) != first)
-        };
-        return if (0..augmentations).any(differs) { Use::Teaches } else { Use::Flat };
-    }
-    let rule = AdvantageRule::from(&config.objective);
-    if advantages(trained, &rule).iter().any(|a| *a != 0.0) { Use::Teaches } else { Use::Flat }
+    let has_signal = if config.objective.kind == ObjectiveKind::Dpo {
+        has_preference(config, trained)
+    } else {
+        let rule = AdvantageRule::from(&config.objective);
+        advantages(trained, &rule).iter().any(|advantage| *advantage != 0.0)
+    };
+    if has_signal { Use::Teaches } else { Use::Flat }
+}
+
+/// Whether DPO finds a pair with different rewards. It pairs responses to the same augmentation, unless the reward
+/// compares augmentations.
+fn has_preference(config: &RunConfig, rewards: &[f32]) -> bool {
+    let augmentations = if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
+    (0..augmentations).any(|augmentation| {
+        let mut comparable = rewards.iter().skip(augmentation).step_by(augmentations);
+        let first = comparable.next();
+        comparable.any(|reward| Some(reward) != first)
+    })
 }
 
 #[cfg(test)]
@@ -183,7 +191,7 @@ mod tests {
     fn long_responses_are_paid_less() {
         let config =
             config(&["data.train=d", "model.path=m", "rollout.max_new_tokens=100", "rollout.overlong_buffer=20"]);
-        let less = |tokens| overlong(&config.rollout, tokens);
+        let less = |tokens| length_penalty(&config.rollout, tokens);
         assert_eq!([1, 80, 85, 90, 100].map(less), [0.0, 0.0, 0.25, 0.5, 1.0]);
         let response = |sample, tokens: usize| Completion { tokens: vec![1; tokens], ..Completion::blank(sample) };
         let responses = [response(0, 10), response(1, 90), response(2, 100)];

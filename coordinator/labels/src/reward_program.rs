@@ -1,13 +1,13 @@
 //! `rollout.reward = "command"`: sends each group to the user's program and parses the rewards it returns.
 
-use crate::inquiry::{About, Inquiry, SHOWN};
+use crate::program_client::{ProgramClient, SHOWN, Subject};
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::reward::{RewardSource, bounded};
 use quorum_core::task::TaskKind;
-use quorum_core::types::{Completion, Finish};
+use quorum_core::types::Finish;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -17,16 +17,17 @@ const LOG: &str = "reward-command.log";
 
 /// Computes rewards with the user's program. Cheap to clone.
 #[derive(Clone)]
-pub struct RewardProgram(Inquiry);
+pub struct RewardProgram(ProgramClient);
 
 impl RewardProgram {
     /// `None` unless rewards come from a program.
-    pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
+    pub fn from_config(config: &RunConfig, logs: &Path) -> Option<Self> {
         let rollout = &config.rollout;
+        if rollout.reward != RewardSource::Command || !config.objective.kind.samples() {
+            return None;
+        }
         let command = &rollout.reward_command;
-        let seconds = rollout.reward_seconds;
-        (rollout.reward == RewardSource::Command && config.objective.kind.samples())
-            .then(|| Self(Inquiry::new("rollout.reward_command", command, seconds, logs, LOG)))
+        Some(Self(ProgramClient::new("rollout.reward_command", command, rollout.reward_seconds, logs, LOG)))
     }
 
     /// Returns one reward per response of a validated group.
@@ -35,42 +36,43 @@ impl RewardProgram {
     /// The program gave no valid rewards. This is fatal to the run, and the message gives the fix.
     pub async fn rewards(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
         let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
-        let about = About { task, row: group.prompt };
+        let subject = Subject { task, row: group.prompt };
         let line = request_json(group, question).to_string();
-        let rewards = self.0.ask(about, line, |answer| read(answer, group.completions.len())).await?;
+        let rewards = self.0.ask(subject, line, |reply| parse_rewards(reply, group.completions.len())).await?;
         Ok(bounded(&group.vote, rewards))
     }
 }
 
 /// The JSON request for a group, which depends on nothing else. Steps are counted from 1.
 fn request_json(group: &Group, question: &str) -> Value {
-    let response = |(c, answer): (&Completion, Option<&str>)| {
-        json!({
-            "text": c.text,
+    let mut responses = Vec::new();
+    for (response, answer) in group.completions.iter().zip(group.vote.answers()) {
+        responses.push(json!({
+            "text": response.text,
             "answer": answer,
-            "tokens": c.tokens.len(),
-            "mean_logprob": c.mean_logprob(),
-            "truncated": c.finish == Finish::Length,
-        })
-    };
+            "tokens": response.tokens.len(),
+            "mean_logprob": response.mean_logprob(),
+            "truncated": response.finish == Finish::Length,
+        }));
+    }
     let votes = group.vote.clusters.iter().map(|c| json!({"answer": c.example, "count": c.samples.len()}));
     json!({
         "question": question,
         "step": group.step + 1,
         "row": group.prompt,
-        "responses": group.completions.iter().zip(group.vote.answers()).map(response).collect::<Vec<_>>(),
+        "responses": responses,
         "vote": votes.collect::<Vec<_>>(),
     })
 }
 
 /// Parses the rewards in the program's reply.
-fn read(answer: &str, responses: usize) -> Result<Vec<f32>, String> {
+fn parse_rewards(reply: &str, responses: usize) -> Result<Vec<f32>, String> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct RewardsReply {
         rewards: Vec<f64>,
     }
-    let Ok(Answer { rewards }) = serde_json::from_str(answer) else {
-        let shown = printable(answer, SHOWN);
+    let Ok(RewardsReply { rewards }) = serde_json::from_str(reply) else {
+        let shown = printable(reply, SHOWN);
         return Err(format!("answered `{shown}`, not {{\"rewards\": [...]}} with a finite number for each response"));
     };
     if rewards.len() != responses {
@@ -86,6 +88,7 @@ fn read(answer: &str, responses: usize) -> Result<Vec<f32>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorum_core::types::Completion;
     use quorum_core::vote::{VoteRule, vote};
 
     fn group() -> Group {
@@ -116,7 +119,7 @@ mod tests {
     fn reward_program(dir: &Path, command: &str) -> RewardProgram {
         let command = format!("rollout.reward_command={command:?}");
         let set = ["preset=digits-grpo".to_owned(), "rollout.reward=command".to_owned(), command];
-        RewardProgram::of(&quorum_core::config::load(None, &set).unwrap(), dir).unwrap()
+        RewardProgram::from_config(&quorum_core::config::load(None, &set).unwrap(), dir).unwrap()
     }
 
     #[test]
@@ -157,9 +160,10 @@ mod tests {
             ("echo 'no judge.py here' >&2; exit 1", "ends with `no judge.py here`"),
         ];
         for (command, what) in wrong {
-            let e = reward_program(dir.path(), command).rewards(&group(), "How much?").await.unwrap_err();
-            let named = e.contains("rollout.reward_command") && e.contains("row 17") && e.contains("step 5");
-            assert!(named && e.contains(what), "{what}: {e}");
+            let error = reward_program(dir.path(), command).rewards(&group(), "How much?").await.unwrap_err();
+            let named =
+                error.contains("rollout.reward_command") && error.contains("row 17") && error.contains("step 5");
+            assert!(named && error.contains(what), "{what}: {error}");
         }
     }
 }

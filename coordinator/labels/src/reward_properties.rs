@@ -49,28 +49,31 @@ fn gates() -> impl Strategy<Value = RunConfig> {
     let truncated = prop::sample::select(&[Truncated::AsVoted, Truncated::Punish, Truncated::Mask][..]);
     let band = (0.0f32..0.6, 0.6f32..1.3, 0u32..4, 0.0f32..0.6);
     (band, any::<[bool; 3]>(), truncated).prop_map(|(band, [first, has_teacher, shaped], truncated)| {
-        let mut c = RunConfig::default();
-        (c.vote.band_low, c.vote.band_high, c.vote.min_votes, c.vote.min_answered) = band;
-        c.vote.tie = if first { TiePolicy::First } else { TiePolicy::Drop };
-        c.teacher.samples = if has_teacher { 4 } else { 0 };
-        c.rollout.max_new_tokens = 10;
-        c.rollout.overlong_buffer = if shaped { 5 } else { 0 };
-        c.rollout.truncated = truncated;
-        c
+        let mut config = RunConfig::default();
+        (config.vote.band_low, config.vote.band_high, config.vote.min_votes, config.vote.min_answered) = band;
+        config.vote.tie = if first { TiePolicy::First } else { TiePolicy::Drop };
+        config.teacher.samples = if has_teacher { 4 } else { 0 };
+        config.rollout.max_new_tokens = 10;
+        config.rollout.overlong_buffer = if shaped { 5 } else { 0 };
+        config.rollout.truncated = truncated;
+        config
     })
 }
 
-fn voted(c: &RunConfig, responses: &[Completion]) -> VoteRecord {
-    vote(&answers(responses, &c.vote, c.rollout.truncated), &c.vote)
+fn count_votes(config: &RunConfig, responses: &[Completion]) -> VoteRecord {
+    vote(&answers(responses, &config.vote, config.rollout.truncated), &config.vote)
 }
 
 /// Simulates a reward program that returns 1 per token.
-fn rewards_of(c: &RunConfig, responses: &[Completion], teacher_vote: &VoteRecord) -> Vec<f32> {
-    let vote = voted(c, responses);
-    if c.rollout.reward == RewardSource::Command {
+fn compute_rewards(config: &RunConfig, responses: &[Completion], teacher_vote: &VoteRecord) -> Vec<f32> {
+    let vote = count_votes(config, responses);
+    if config.rollout.reward == RewardSource::Command {
         return bounded(&vote, responses.iter().map(|r| r.tokens.len() as f32).collect());
     }
-    group_rewards(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") })
+    group_rewards(
+        config,
+        &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") },
+    )
 }
 
 proptest! {
@@ -80,29 +83,30 @@ proptest! {
     fn a_missing_answer_is_never_paid_and_order_decides_nothing(
         group in prop::collection::vec(response(), 2..12),
         teacher in prop::collection::vec(response(), 4),
-        mut c in gates(),
+        mut config in gates(),
         seed in any::<u64>(),
     ) {
         let order = Stream::named("test", &[seed]).permutation(group.len());
         let numbered = |(sample, i): (u32, usize)| Completion { sample, ..group[i].0.clone() };
         let given: Vec<_> = (0..).zip(0..group.len()).map(numbered).collect();
         let moved: Vec<_> = (0..).zip(order.iter().copied()).map(numbered).collect();
-        let teacher_vote = voted(&c, &teacher.into_iter().map(|(response, _)| response).collect::<Vec<_>>());
-        let punished = c.rollout.truncated == Truncated::Punish;
+        let teacher_vote = count_votes(&config, &teacher.into_iter().map(|(response, _)| response).collect::<Vec<_>>());
+        let punished = config.rollout.truncated == Truncated::Punish;
         let missing = |i: &usize| !group[*i].1 || (punished && group[*i].0.finish == Finish::Length);
-        prop_assert_eq!(voted(&c, &given).missing as usize, (0..group.len()).filter(missing).count());
+        prop_assert_eq!(count_votes(&config, &given).missing as usize, (0..group.len()).filter(missing).count());
         for &reward in RewardSource::ALL {
-            c.rollout.reward = reward;
-            let a = rewards_of(&c, &given, &teacher_vote);
-            let b = rewards_of(&c, &moved, &teacher_vote);
-            let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
-            let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
+            config.rollout.reward = reward;
+            let rewards = compute_rewards(&config, &given, &teacher_vote);
+            let moved_rewards = compute_rewards(&config, &moved, &teacher_vote);
+            let (none, some): (Vec<usize>, Vec<usize>) = (0..rewards.len()).partition(missing);
+            let least = some.iter().map(|i| rewards[*i]).fold(0.0, f32::min);
             // Length shaping must not favour a short response without an answer.
-            let most = if c.rollout.overlong_buffer > 0 { least } else { 0.0 };
-            prop_assert!(none.iter().all(|i| a[*i] <= most), "{:?}: {:?}", reward, a);
+            let most = if config.rollout.overlong_buffer > 0 { least } else { 0.0 };
+            prop_assert!(none.iter().all(|i| rewards[*i] <= most), "{:?}: {:?}", reward, rewards);
             // Random rewards depend on the sample index.
             if reward != RewardSource::Random {
-                prop_assert_eq!(order.iter().filter_map(|i| a.get(*i).copied()).collect::<Vec<_>>(), b, "{:?}", reward);
+                let expected = Vec::from_iter(order.iter().filter_map(|i| rewards.get(*i).copied()));
+                prop_assert_eq!(expected, moved_rewards, "{:?}", reward);
             }
         }
     }

@@ -50,27 +50,41 @@ pub struct Scores {
 
 impl Scores {
     /// Builds scores from the candidates' log-probs. `None` unless each candidate has a valid one.
-    pub fn of(candidates: &Candidates, logprobs: &[f32]) -> Option<Self> {
-        if logprobs.len() != candidates.prefixes.len() || !logprobs.iter().all(|l| (f32::MIN..=0.1).contains(l)) {
+    pub fn from_logprobs(candidates: &Candidates, logprobs: &[f32]) -> Option<Self> {
+        let is_valid = |logprob: &f32| (f32::MIN..=0.1).contains(logprob);
+        if logprobs.len() != candidates.prefixes.len() || !logprobs.iter().all(is_valid) {
             return None;
         }
-        let most = f64::from(logprobs.iter().copied().reduce(f32::max)?);
-        let mut sums = vec![0.0; candidates.names.len()];
-        for ((_, choice), &logprob) in candidates.prefixes.iter().zip(logprobs) {
-            let sum: f64 = sums[*choice];
-            let p = (f64::from(logprob) - most).exp();
-            sums[*choice] = if candidates.captions { sum.max(p) } else { sum + p };
+
+        // Weights are relative to the likeliest candidate, so that they cannot all underflow.
+        let highest = f64::from(logprobs.iter().copied().reduce(f32::max)?);
+        let mut weights = vec![0.0_f64; candidates.names.len()];
+        for (&(_, choice), &logprob) in candidates.prefixes.iter().zip(logprobs) {
+            let weight = (f64::from(logprob) - highest).exp();
+            if candidates.captions {
+                weights[choice] = weights[choice].max(weight);
+            } else {
+                weights[choice] += weight;
+            }
         }
-        let total: f64 = sums.iter().sum();
-        let mut answers = Vec::from_iter(candidates.names.iter().cloned().zip(sums.iter().map(|p| (p / total) as f32)));
-        answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+
+        let total: f64 = weights.iter().sum();
+        let probabilities = weights.iter().map(|weight| (weight / total) as f32);
+        let mut answers = Vec::from_iter(candidates.names.iter().cloned().zip(probabilities));
+        answers.sort_by(|(_, a), (_, b)| b.total_cmp(a));
         answers.truncate(MAX_STORED_CHOICES);
-        Some(Self { answers, coverage: (total * most.exp()).min(1.0) as f32 })
+        Some(Self { answers, coverage: (total * highest.exp()).min(1.0) as f32 })
+    }
+
+    /// The name of the likeliest choice.
+    pub(crate) fn likeliest(&self) -> &str {
+        self.answers.first().map_or("", |(name, _)| name)
     }
 
     /// Trims the scores for a voter's ballot.
     pub fn without_negligible(mut self) -> Self {
-        self.answers.truncate(self.answers.partition_point(|(_, p)| *p >= NEGLIGIBLE).clamp(1, ON_BALLOT));
+        let likely = self.answers.partition_point(|(_, probability)| *probability >= NEGLIGIBLE);
+        self.answers.truncate(likely.clamp(1, ON_BALLOT));
         self
     }
 
@@ -82,34 +96,51 @@ impl Scores {
         }
         let weight = |p: &f32| f64::from(p / most).powf(1.0 / f64::from(temperature));
         let mut left = uniform * self.answers.iter().map(|(_, p)| weight(p)).sum::<f64>();
-        let passes = |(_, p): &&(String, f32)| {
-            left -= weight(p);
-            left < 0.0
-        };
-        self.answers.iter().find(passes).map_or(first, |(name, _)| name)
+        for (name, probability) in &self.answers {
+            left -= weight(probability);
+            if left < 0.0 {
+                return name;
+            }
+        }
+        first
     }
 
     /// A vote of one response that gives `name`.
     /// Its agreement is the likeliest choice's probability, to which the band of `rule` applies.
     pub fn vote(&self, name: &str, rule: &VoteRule, grader: &Grader) -> VoteRecord {
-        let one = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
-        let p = |rank: usize| self.answers.get(rank).map_or(0.0, |(_, p)| *p);
-        let outcome = match p(0) {
-            _ if !one.outcome.has_winner() => one.outcome,
-            p if p < rule.band_low => Outcome::BelowThreshold,
-            p if p > rule.band_high => Outcome::AboveBand,
-            _ => Outcome::Used,
-        };
-        let terms = self.answers.iter().map(|(_, p)| f64::from(*p)).filter(|&p| p > 0.0).map(|p| -p * p.ln());
-        VoteRecord {
-            majority: one.majority.clone().filter(|_| outcome.has_winner()),
-            agreement: p(0),
-            margin: p(0) - p(1),
-            entropy_nats: (terms.sum::<f64>() as f32).max(0.0),
-            outcome,
-            ..one
+        let mut vote = vote_alone(name, grader);
+        vote.agreement = self.probability_at(0);
+        vote.margin = self.probability_at(0) - self.probability_at(1);
+        vote.entropy_nats = self.entropy();
+        if vote.outcome.has_winner() {
+            vote.outcome = if vote.agreement < rule.band_low {
+                Outcome::BelowThreshold
+            } else if vote.agreement > rule.band_high {
+                Outcome::AboveBand
+            } else {
+                Outcome::Used
+            };
         }
+        if !vote.outcome.has_winner() {
+            vote.majority = None;
+        }
+        vote
     }
+
+    fn probability_at(&self, rank: usize) -> f32 {
+        self.answers.get(rank).map_or(0.0, |(_, probability)| *probability)
+    }
+
+    fn entropy(&self) -> f32 {
+        let probabilities = self.answers.iter().map(|(_, p)| f64::from(*p));
+        let nats: f64 = probabilities.filter(|&p| p > 0.0).map(|p| -p * p.ln()).sum();
+        (nats as f32).max(0.0)
+    }
+}
+
+/// The vote of a single response that gives this answer.
+pub(crate) fn vote_alone(answer: &str, grader: &Grader) -> VoteRecord {
+    vote_with(&[Some(answer.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader)
 }
 
 #[cfg(test)]
@@ -118,7 +149,10 @@ mod tests {
 
     fn scores(logprobs: &[f32]) -> Option<Scores> {
         let prefixes = vec![(vec![1], 0), (vec![2], 1), (vec![3], 1)];
-        Scores::of(&Candidates { names: vec!["cat".into(), "dog".into()], prefixes, captions: false }, logprobs)
+        Scores::from_logprobs(
+            &Candidates { names: vec!["cat".into(), "dog".into()], prefixes, captions: false },
+            logprobs,
+        )
     }
 
     #[test]

@@ -11,15 +11,51 @@ use quorum_model::{ModelError, Processor};
 /// Number of questions that the start model answers freely.
 pub const SPELLED: usize = 16;
 
+/// How a listed name is written for a model.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameStyle {
+    /// In natural words: `red_apple` becomes `red apple`.
+    Natural,
+    AsListed,
+}
+
+impl NameStyle {
+    /// The style that a run's `data.rules` ask for.
+    pub fn from_section(data: &DataSection) -> Self {
+        if data.speaks_choices() { Self::Natural } else { Self::AsListed }
+    }
+
+    pub fn apply(self, name: &str) -> String {
+        match self {
+            Self::Natural => natural(name),
+            Self::AsListed => name.to_owned(),
+        }
+    }
+}
+
 /// How a model spells its answers and ends its responses.
 pub struct Speller {
     spelling: Spelling,
     /// The token that ends most responses.
     stop: Option<u32>,
-    /// Whether names are given in natural words.
-    natural: bool,
+    style: NameStyle,
     /// How the free responses relate to the choices.
     pub fit: Fit,
+}
+
+/// One way in which the model may write a choice.
+struct ChoiceSpelling {
+    text: String,
+    choice: usize,
+    /// The index of its name among those of the choice.
+    synonym: usize,
+    /// The index of its form, such as the plural, among those of the name.
+    variant: usize,
+}
+
+/// Puts an answer in the place of `{}` in `template` (`teacher.caption`).
+pub fn fill_caption(template: &str, answer: &str) -> String {
+    template.replace("{}", answer)
 }
 
 /// The tokens of the caption that `template` (`teacher.caption`) gives an answer.
@@ -27,7 +63,7 @@ pub struct Speller {
 /// # Errors
 /// The caption is too long for the model.
 pub fn caption(template: &str, answer: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
-    processor.encode_caption(&template.replace("{}", answer))
+    processor.encode_caption(&fill_caption(template, answer))
 }
 
 impl Candidates {
@@ -35,7 +71,7 @@ impl Candidates {
     ///
     /// # Errors
     /// A caption is too long for the model.
-    pub fn of_captions(
+    pub fn from_captions(
         lists: &[Vec<String>],
         lettered: bool,
         template: &str,
@@ -44,7 +80,8 @@ impl Candidates {
         let mut prefixes = Vec::new();
         for (choice, names) in lists.iter().enumerate() {
             // An option's letter describes no image.
-            for name in &names[usize::from(lettered && names.len() > 1)..] {
+            let captioned = if lettered && names.len() > 1 { &names[1..] } else { &names[..] };
+            for name in captioned {
                 prefixes.push((caption(template, name, processor)?, choice));
             }
         }
@@ -54,23 +91,31 @@ impl Candidates {
 
 impl Speller {
     /// Infers the spelling from free responses, each paired with all names of its question's choices.
-    pub fn of(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
+    pub fn infer(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
         Self::by(&DataSection::default(), responses, processor)
     }
 
-    /// As [`Self::of`], by a run's `data.rules`.
+    /// As [`Self::infer`], by a run's `data.rules`.
     pub fn by(data: &DataSection, responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
         let texts: Vec<_> = responses.iter().map(|(response, names)| (response.text.as_str(), names.clone())).collect();
-        let ends = responses.iter().filter(|(response, _)| !response.cut).filter_map(|(r, _)| r.tokens.last().copied());
-        let stop = mode(ends).map(|(token, _)| token).or(processor.stop_tokens().first().copied());
-        let natural = data.speaks_choices();
-        let spelling = if natural { Spelling::infer(&texts) } else { Spelling::infer_any_frame(&texts) };
-        Self { spelling, stop, natural, fit: Fit::of(&texts) }
+        let style = NameStyle::from_section(data);
+        let spelling = match style {
+            NameStyle::Natural => Spelling::infer(&texts),
+            NameStyle::AsListed => Spelling::infer_any_frame(&texts),
+        };
+
+        let finished = responses.iter().map(|(response, _)| response).filter(|response| !response.cut);
+        let last_tokens = finished.filter_map(|response| response.tokens.last().copied());
+        let stop = match mode(last_tokens) {
+            Some((token, _)) => Some(token),
+            None => processor.stop_tokens().first().copied(),
+        };
+        Self { spelling, stop, style, fit: Fit::of(&texts) }
     }
 
     /// The text of the response that gives this name.
     pub fn text(&self, name: &str) -> String {
-        if self.natural { self.spelling.spell(&natural(name)) } else { self.spelling.spell(name) }
+        self.spelling.spell(&self.style.apply(name))
     }
 
     /// The full response that gives this name, with its tokens.
@@ -79,7 +124,7 @@ impl Speller {
     /// Tokenisation failed.
     pub fn response(&self, name: &str, processor: &Processor) -> Result<Response, ModelError> {
         let text = self.text(name);
-        Ok(Response { sample: 0, tokens: self.tokens(&text, processor)?, text, paid: true, cut: false })
+        Ok(Response { sample: 0, tokens: self.tokenise(&text, processor)?, text, paid: true, cut: false })
     }
 
     /// The candidates of these lists of synonyms.
@@ -90,18 +135,23 @@ impl Speller {
         let mut spellings = Vec::new();
         for (choice, names) in lists.iter().enumerate() {
             for (synonym, name) in names.iter().enumerate() {
-                let variants = self.spelling.variants(name).into_iter().enumerate();
-                spellings.extend(variants.map(|(variant, text)| ((variant, synonym), text, choice)));
+                for (variant, text) in self.spelling.variants(name).into_iter().enumerate() {
+                    spellings.push(ChoiceSpelling { text, choice, synonym, variant });
+                }
             }
         }
         // A choice's name takes precedence over another choice's synonym or plural with the same tokens.
-        spellings.sort_by_key(|(precedence, ..)| *precedence);
-        let tokens = spellings.iter().map(|(_, text, choice)| Ok((self.tokens(text, processor)?, *choice)));
-        let prefixes = distinguishing(tokens.collect::<Result<Vec<_>, ModelError>>()?);
+        spellings.sort_by_key(|spelling| (spelling.variant, spelling.synonym));
+
+        let mut tokenised = Vec::new();
+        for spelling in &spellings {
+            tokenised.push((self.tokenise(&spelling.text, processor)?, spelling.choice));
+        }
+        let prefixes = distinguishing(tokenised);
         Ok(Candidates { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes, captions: false })
     }
 
-    fn tokens(&self, text: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
+    fn tokenise(&self, text: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
         Ok(processor.encode_text(text)?.into_iter().chain(self.stop).collect())
     }
 }

@@ -2,7 +2,7 @@
 //! Pure.
 
 use super::scores::Scores;
-use quorum_core::pool::{MIN_ROWS, PseudoLabel, Unpooled};
+use quorum_core::pool::{Candidate, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::{Cluster, VoteRecord};
 use serde::{Deserialize, Serialize};
@@ -86,13 +86,18 @@ pub struct Response {
 
 impl TeacherAnswer {
     /// A teacher answer with only a vote.
-    pub fn of(vote: VoteRecord) -> Self {
+    pub fn from_vote(vote: VoteRecord) -> Self {
         Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None, known: None }
     }
 
     /// The pseudo-label with its evidence, if the pool stage chose one.
     pub fn pseudo_label(&self) -> Option<&PseudoLabel<String>> {
         if let Some(Pooled::Label(label)) = &self.pool { Some(label) } else { None }
+    }
+
+    /// The answer that the pool stage chose, if it chose one.
+    fn chosen_candidate(&self) -> Option<&Candidate<String>> {
+        self.pseudo_label()?.candidates.first()
     }
 
     /// The teacher's response, if it is not truncated and belongs to `cluster`.
@@ -105,7 +110,7 @@ impl TeacherAnswer {
         if let Some(label) = &self.known {
             return label.confidence;
         }
-        self.pseudo_label().and_then(|label| label.candidates.first()).map_or(self.vote.agreement, |c| c.confidence)
+        self.chosen_candidate().map_or(self.vote.agreement, |c| c.confidence)
     }
 
     /// The pseudo-label's answer, whether or not the row is selected for training.
@@ -113,8 +118,11 @@ impl TeacherAnswer {
         if let Some(label) = &self.known {
             return label.answer.as_deref();
         }
-        let chosen = self.pseudo_label().and_then(|label| label.candidates.first()).map(|c| c.answer.as_str());
-        chosen.or(self.vote.winner().or(self.vote.clusters.first()).map(|cluster| cluster.example.as_str()))
+        if let Some(chosen) = self.chosen_candidate() {
+            return Some(&chosen.answer);
+        }
+        let leader = self.vote.winner().or(self.vote.clusters.first())?;
+        Some(&leader.example)
     }
 
     /// Whether a person labelled this row.
@@ -124,39 +132,70 @@ impl TeacherAnswer {
 
     /// The likeliest answers and their confidence, without any known label.
     pub fn label_free(&self) -> Vec<(&str, f32)> {
-        let share = |samples: usize| samples as f32 / self.vote.pool() as f32;
-        match (self.pseudo_label(), &self.scores) {
-            (Some(label), _) => label.candidates.iter().map(|c| (c.answer.as_str(), c.confidence)).collect(),
-            (None, Some(scores)) => scores.answers.iter().map(|(name, p)| (name.as_str(), *p)).collect(),
-            _ if self.pool == Some(Pooled::Skipped(Unpooled::NoAnswer)) => Vec::new(),
-            (None, None) => {
-                let voted = self.vote.clusters.iter().filter(|cluster| !cluster.samples.is_empty());
-                voted.map(|cluster| (cluster.example.as_str(), share(cluster.samples.len()))).collect()
-            }
+        if let Some(label) = self.pseudo_label() {
+            return label.candidates.iter().map(|one| (one.answer.as_str(), one.confidence)).collect();
         }
+        if let Some(scores) = &self.scores {
+            return scores.answers.iter().map(|(name, probability)| (name.as_str(), *probability)).collect();
+        }
+        if self.pool == Some(Pooled::Skipped(Unpooled::NoAnswer)) {
+            return Vec::new();
+        }
+        let responses = self.vote.pool() as f32;
+        let voted = self.vote.clusters.iter().filter(|cluster| !cluster.samples.is_empty());
+        voted.map(|cluster| (cluster.example.as_str(), cluster.samples.len() as f32 / responses)).collect()
     }
 
     /// The answer with the most support after the label. A person's label has none.
     pub fn runner_up(&self) -> Option<&str> {
-        let label = self.answer().filter(|_| !self.is_by_person())?;
+        if self.is_by_person() {
+            return None;
+        }
+        let label = self.answer()?;
         let supported = self.label_free().into_iter().filter(|(_, confidence)| *confidence > 0.0);
         supported.map(|(answer, _)| answer).find(|answer| *answer != label)
     }
 
     /// The answer that the teacher found likeliest, whatever the pool chose.
     pub fn own_answer(&self) -> Option<&str> {
-        let scored = self.scores.as_ref().and_then(|scores| scores.answers.first()).map(|(name, _)| name);
-        scored.or(self.vote.clusters.first().map(|cluster| &cluster.example)).map(String::as_str)
+        if let Some(scores) = &self.scores
+            && let Some((name, _)) = scores.answers.first()
+        {
+            return Some(name);
+        }
+        self.vote.clusters.first().map(|cluster| cluster.example.as_str())
     }
 
     /// Why the row is or is not trained on. `None` before the pool stage.
     pub fn reason(&self) -> Option<String> {
-        let moved = self.known.is_some() && self.answer() != self.label_free().first().map(|(answer, _)| *answer);
-        let why = match self.pool.as_ref()? {
-            _ if self.is_by_person() && self.answer().is_none() => "a person found that no answer fits".to_owned(),
-            _ if self.is_by_person() && !self.is_trained_on() => "no whole response gives a person's label".to_owned(),
-            _ if self.is_by_person() => "a person's label".to_owned(),
-            _ if moved => "the known labels changed its answer".to_owned(),
+        let pooled = self.pool.as_ref()?;
+        let why = if self.is_by_person() {
+            self.explain_persons_label().to_owned()
+        } else if self.is_changed_by_known_labels() {
+            "the known labels changed its answer".to_owned()
+        } else {
+            self.explain_pool_result(pooled)
+        };
+        let verdict = if self.is_trained_on() { "kept" } else { "not kept" };
+        Some(format!("{verdict}: {why}"))
+    }
+
+    fn is_changed_by_known_labels(&self) -> bool {
+        self.known.is_some() && self.answer() != self.label_free().first().map(|(answer, _)| *answer)
+    }
+
+    fn explain_persons_label(&self) -> &'static str {
+        if self.answer().is_none() {
+            "a person found that no answer fits"
+        } else if self.is_trained_on() {
+            "a person's label"
+        } else {
+            "no whole response gives a person's label"
+        }
+    }
+
+    fn explain_pool_result(&self, pooled: &Pooled) -> String {
+        match pooled {
             Pooled::Label(PseudoLabel { rank: 0, .. }) => "the filters of [vote] drop it".to_owned(),
             Pooled::Label(PseudoLabel { kept: true, .. }) if !self.is_trained_on() => {
                 "no whole response gives this answer".to_owned()
@@ -170,13 +209,12 @@ impl TeacherAnswer {
                 format!("the teacher's own answer, as fewer than {MIN_ROWS} rows have its question")
             }
             Pooled::Skipped(Unpooled::RareAnswers) => "the teacher's own answer, as answers do not recur".to_owned(),
-        };
-        Some(format!("{}: {why}", if self.is_trained_on() { "kept" } else { "not kept" }))
+        }
     }
 
     /// Whether the pool chose an answer that the teacher found less likely than another.
     pub fn is_overruled(&self) -> bool {
-        let chosen = self.pseudo_label().and_then(|label| label.candidates.first());
+        let chosen = self.chosen_candidate();
         chosen.is_some_and(|chosen| chosen.own < self.vote.agreement - 1e-6)
     }
 
@@ -189,40 +227,75 @@ impl TeacherAnswer {
     /// frequent, then the most likely. This is independent of sample order, unless `any` is set, which takes the first
     /// of them. If none is rewarded, stores one for display, preferably a complete one from the largest cluster.
     pub fn with_response(vote: VoteRecord, completions: &[Completion], rewards: &[f32], any: bool) -> Self {
-        let reward = |c: &Completion| rewards.get(c.sample as usize).copied().unwrap_or(0.0);
-        let ended = || completions.iter().filter(|c| c.finish == Finish::Stop);
-        let most = ended().map(reward).fold(0.0, f32::max);
-        let rewarded: Vec<&Completion> = ended().filter(|c| most > 0.0 && reward(c) == most).collect();
-        let response = if rewarded.is_empty() {
-            let first = vote.clusters.first().map_or(&[][..], |cluster| &cluster.samples);
-            let shown = usual(ended().filter(|c| first.contains(&c.sample)));
-            shown.or_else(|| usual(ended())).or_else(|| usual(completions.iter())).map(|c| Response::of(c, false))
+        let rewarded = find_best_rewarded(completions, rewards);
+        let is_rewarded = !rewarded.is_empty();
+        let chosen = if !is_rewarded {
+            choose_for_display(&vote, completions)
         } else if any {
-            rewarded.first().map(|c| Response::of(c, true))
+            rewarded.first().copied()
         } else {
-            usual(rewarded.into_iter()).map(|c| Response::of(c, true))
+            find_most_frequent(rewarded.into_iter())
         };
-        Self { response, ..Self::of(vote) }
+        let response = chosen.map(|completion| Response::from_completion(completion, is_rewarded));
+        Self { response, ..Self::from_vote(vote) }
     }
 }
 
 impl Response {
-    pub(super) fn of(c: &Completion, rewarded: bool) -> Self {
-        let cut = c.finish == Finish::Length;
-        Self { sample: c.sample, text: c.text.clone(), tokens: c.tokens.clone(), paid: rewarded, cut }
+    pub(super) fn from_completion(completion: &Completion, is_rewarded: bool) -> Self {
+        Self {
+            sample: completion.sample,
+            text: completion.text.clone(),
+            tokens: completion.tokens.clone(),
+            paid: is_rewarded,
+            cut: completion.finish == Finish::Length,
+        }
     }
 }
 
-/// The most frequent completion, with ties broken by likelihood.
-fn usual<'a>(among: impl Iterator<Item = &'a Completion>) -> Option<&'a Completion> {
-    let mut given: BTreeMap<&[u32], (usize, f64, &Completion)> = BTreeMap::new();
-    for completion in among {
-        let (count, sure, _) = given.entry(&completion.tokens).or_insert((0, f64::MIN, completion));
-        *count += 1;
-        *sure = sure.max(completion.mean_logprob());
+/// The completions that ended before the length limit.
+fn list_finished(completions: &[Completion]) -> impl Iterator<Item = &Completion> {
+    completions.iter().filter(|completion| completion.finish == Finish::Stop)
+}
+
+/// The finished completions with the highest reward, if that is above 0.
+fn find_best_rewarded<'a>(completions: &'a [Completion], rewards: &[f32]) -> Vec<&'a Completion> {
+    let reward = |completion: &Completion| rewards.get(completion.sample as usize).copied().unwrap_or(0.0);
+    let highest = list_finished(completions).map(reward).fold(0.0, f32::max);
+    if highest <= 0.0 {
+        return Vec::new();
     }
-    let best = given.into_values().rev().max_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
-    best.map(|(_, _, completion)| completion)
+    list_finished(completions).filter(|completion| reward(completion) == highest).collect()
+}
+
+/// Prefers a finished completion of the largest cluster, and then any finished one.
+fn choose_for_display<'a>(vote: &VoteRecord, completions: &'a [Completion]) -> Option<&'a Completion> {
+    let largest_cluster = vote.clusters.first().map_or(&[][..], |cluster| &cluster.samples);
+    let leading = list_finished(completions).filter(|completion| largest_cluster.contains(&completion.sample));
+    find_most_frequent(leading)
+        .or_else(|| find_most_frequent(list_finished(completions)))
+        .or_else(|| find_most_frequent(completions.iter()))
+}
+
+/// Completions that have the same tokens.
+struct Repeats<'a> {
+    first: &'a Completion,
+    count: usize,
+    best_logprob: f64,
+}
+
+/// The most frequent completion. Ties go to the likeliest, and then to the one whose tokens sort first.
+fn find_most_frequent<'a>(completions: impl Iterator<Item = &'a Completion>) -> Option<&'a Completion> {
+    let mut by_tokens = BTreeMap::new();
+    for completion in completions {
+        let unseen = Repeats { first: completion, count: 0, best_logprob: f64::MIN };
+        let repeats = by_tokens.entry(&completion.tokens).or_insert(unseen);
+        repeats.count += 1;
+        repeats.best_logprob = repeats.best_logprob.max(completion.mean_logprob());
+    }
+    let compare = |a: &Repeats, b: &Repeats| a.count.cmp(&b.count).then(a.best_logprob.total_cmp(&b.best_logprob));
+    let best = by_tokens.into_values().rev().max_by(compare)?;
+    Some(best.first)
 }
 
 #[cfg(test)]
@@ -293,8 +366,8 @@ mod tests {
             completion("1", &[5, 1], -0.3, Finish::Stop),
         ]);
         let alone = serde_json::to_string(&with.vote).unwrap();
-        assert_eq!(serde_json::from_str::<TeacherAnswer>(&alone).unwrap(), TeacherAnswer::of(with.vote.clone()));
-        assert_eq!(serde_json::to_string(&TeacherAnswer::of(with.vote.clone())).unwrap(), alone);
+        assert_eq!(serde_json::from_str::<TeacherAnswer>(&alone).unwrap(), TeacherAnswer::from_vote(with.vote.clone()));
+        assert_eq!(serde_json::to_string(&TeacherAnswer::from_vote(with.vote.clone())).unwrap(), alone);
         assert_eq!(serde_json::from_str::<TeacherAnswer>(&serde_json::to_string(&with).unwrap()).unwrap(), with);
     }
 }

@@ -28,16 +28,19 @@ pub enum Impossible {
 
 impl Vocabulary {
     /// Checks that the model could have sampled these tokens and stopped where the response ends.
-    pub(super) fn takes(&self, c: &Completion) -> Result<(), Impossible> {
-        let impossible = |t: &&u32| **t as usize >= self.size || self.forbidden.binary_search(t).is_ok();
-        if let Some(&token) = c.tokens.iter().find(impossible) {
-            return Err(Impossible::Token { sample: c.sample, token, size: self.size });
+    pub(super) fn check(&self, response: &Completion) -> Result<(), Impossible> {
+        let Completion { sample, finish, .. } = *response;
+        for &token in &response.tokens {
+            if token as usize >= self.size || self.forbidden.binary_search(&token).is_ok() {
+                return Err(Impossible::Token { sample, token, size: self.size });
+            }
         }
-        let end = c.tokens.iter().position(|t| self.stop.contains(t));
-        let expected = (c.finish == Finish::Stop).then(|| c.tokens.len() - 1);
-        if end != expected && !self.stop.is_empty() {
-            let found = end.map_or("missing".to_owned(), |at| format!("number {}", at + 1));
-            return Err(Impossible::End { sample: c.sample, finish: c.finish, tokens: c.tokens.len(), found });
+
+        let first_stop = response.tokens.iter().position(|token| self.stop.contains(token));
+        let expected = (finish == Finish::Stop).then(|| response.tokens.len() - 1);
+        if first_stop != expected && !self.stop.is_empty() {
+            let found = first_stop.map_or("missing".to_owned(), |at| format!("number {}", at + 1));
+            return Err(Impossible::End { sample, finish, tokens: response.tokens.len(), found });
         }
         Ok(())
     }

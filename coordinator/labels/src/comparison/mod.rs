@@ -6,7 +6,7 @@ mod simulation;
 
 use super::evaluate::Gain;
 use super::interval::Z;
-use super::outcome::{Level, shortfall};
+use super::outcome::{Level, Shortfall};
 use quorum_core::answer::Grader;
 use quorum_core::seed::Stream;
 use serde::{Deserialize, Serialize};
@@ -58,12 +58,15 @@ pub struct Tally {
 
 impl Tally {
     /// Counts the judgements of a random sample of the `differing` rows, out of `rows` in total.
-    pub fn of(rows: usize, differing: usize, sample: impl IntoIterator<Item = Judgement>) -> Self {
+    pub fn from_sample(rows: usize, differing: usize, sample: impl IntoIterator<Item = Judgement>) -> Self {
         let mut tally = Self { rows: rows as u64, differing: differing as u64, ..Self::default() };
         for Judgement { start_right, candidate_right } in sample {
             tally.judged += 1;
-            tally.wins += u64::from(candidate_right && !start_right);
-            tally.losses += u64::from(start_right && !candidate_right);
+            match (start_right, candidate_right) {
+                (false, true) => tally.wins += 1,
+                (true, false) => tally.losses += 1,
+                _ => {}
+            }
         }
         tally
     }
@@ -72,7 +75,7 @@ impl Tally {
     /// `compare --by-labels --judgements N --seed S`.
     pub fn drawn(rows: usize, differing: &[Judgement], judgements: usize, seed: u64) -> Self {
         let sample = draw(differing.len(), judgements, seed).into_iter().map(|at| differing[at]);
-        Self::of(rows, differing.len(), sample)
+        Self::from_sample(rows, differing.len(), sample)
     }
 
     /// Differing fraction × (wins − losses) ÷ judged, with a 95 % interval for the gain on similar data.
@@ -87,29 +90,37 @@ impl Tally {
     /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged.
     /// The delta method adds the variances of the two factors.
     pub fn gain_at(&self, look: u32) -> Gain {
-        let [rows, differing, judged, wins, losses] =
-            [self.rows, self.differing, self.judged, self.wins, self.losses].map(|count| count as f64);
+        let rows = self.rows as f64;
+        let differing = self.differing as f64;
+        let judged = self.judged as f64;
+        let wins = self.wins as f64;
+        let losses = self.losses as f64;
+
+        // The gain is the product of the share of rows that differ and the mean score of a judged row.
         let share = (differing + 4.0) / (rows + 4.0);
         let mean = (wins - losses) / (judged + 4.0);
         let spread = (wins + losses + 4.0) / (judged + 4.0) - mean * mean;
         let unjudged = (differing - judged) / differing.max(1.0);
-        let of_sample = share * share * spread / (judged + 4.0) * (1.0 + STUDENT * unjudged / judged.max(1.0));
-        let of_share = mean * mean * share * (1.0 - share) / (rows + 4.0);
+        let sample_variance = share * share * spread / (judged + 4.0) * (1.0 + STUDENT * unjudged / judged.max(1.0));
+        let share_variance = mean * mean * share * (1.0 - share) / (rows + 4.0);
+
         // The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
         let z = (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt();
-        let margin = z * (of_sample + of_share).sqrt();
+        let margin = z * (sample_variance + share_variance).sqrt();
+
         // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to
         // all rows.
         let net = differing * (wins - losses) / judged.max(1.0);
-        let pulled = share * mean;
-        let whole = net / (rows + 4.0);
-        let interval = [(pulled.min(whole) - margin).max(-1.0), (pulled.max(whole) + margin).min(1.0)];
-        Gain { change: net / rows.max(1.0), interval }
+        let padded_centre = share * mean;
+        let extrapolated_centre = net / (rows + 4.0);
+        let low = padded_centre.min(extrapolated_centre) - margin;
+        let high = padded_centre.max(extrapolated_centre) + margin;
+        Gain { change: net / rows.max(1.0), interval: [low.max(-1.0), high.min(1.0)] }
     }
 
     /// Improved, worse or cannot tell, at the first look.
     pub fn level(&self) -> Level {
-        Level::of(self.gain())
+        Level::from_gain(self.gain())
     }
 
     /// How much more data the next look would need to confirm the observed change.
@@ -117,17 +128,23 @@ impl Tally {
         if self.differing == 0 {
             return "only other rows could show a change".into();
         }
-        let size = shortfall(self.gain_at(look + 1), self.judged).1;
+        let size = Shortfall::estimate(self.gain_at(look + 1), self.judged).change;
         format!("about {} would show a change of {:.1} points", self.more(look), 100.0 * size)
     }
 
     /// The further judgements and rows that [`Self::advice`] asks for.
     pub fn more(&self, look: u32) -> String {
-        let more = shortfall(self.gain_at(look + 1), self.judged).0;
-        let beyond = more - (self.differing - self.judged) as f64;
-        let rows = (beyond * self.rows as f64 / self.differing.max(1) as f64 / 10.0).ceil() * 10.0;
-        let rows = if rows > 0.0 { format!(" and {rows:.0} more rows") } else { String::new() };
-        format!("{more:.0} more judgements{rows}")
+        let judgements = Shortfall::estimate(self.gain_at(look + 1), self.judged).questions;
+        let unjudged = (self.differing - self.judged) as f64;
+        // Only some of the new rows will differ.
+        let rows = (judgements - unjudged) * self.rows as f64 / self.differing.max(1) as f64;
+        let rows = (rows / 10.0).ceil() * 10.0;
+
+        let mut text = format!("{judgements:.0} more judgements");
+        if rows > 0.0 {
+            text += &format!(" and {rows:.0} more rows");
+        }
+        text
     }
 }
 

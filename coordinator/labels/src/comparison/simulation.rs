@@ -44,13 +44,21 @@ fn quantile(distribution: &[f64], u: f64) -> usize {
     distribution.partition_point(|below| *below <= u).min(distribution.len() - 1)
 }
 
-/// For each (rows, judgements), the fractions of trials that cover `gain` and that report improved.
-/// Draws only counts, for speed.
-fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], f64, f64)> {
+/// The result of all trials with one number of rows and of judgements.
+#[derive(Debug)]
+struct Rates {
+    /// The fraction of intervals that hold the true gain.
+    covered: f64,
+    /// The fraction that lie above zero.
+    improved: f64,
+}
+
+/// The rates for several sizes, each given as [rows, judgements]. Draws only counts, for speed.
+fn simulate(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], Rates)> {
     let wins = binomials(MOST_JUDGED, world.win);
     let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
     let random = Vec::from_iter((0..TRIALS as u64).map(|trial| [0, 1, 2].map(|i| stream.uniform(3 * trial + i))));
-    let cell = |[rows, judgements]: [usize; 2]| {
+    let run_trials = |rows: usize, judgements: usize| {
         let mut covered = 0;
         let mut improved = 0;
         for [u, v, w] in &random {
@@ -58,14 +66,31 @@ fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -
             let judged = differing.min(judgements);
             let wins = quantile(&wins[judged], *v);
             let losses = quantile(&losses[judged - wins], *w);
-            let [rows, differing, judged, wins, losses] = [rows, differing, judged, wins, losses].map(|n| n as u64);
-            let [low, high] = Tally { rows, differing, judged, wins, losses }.gain().interval;
-            covered += u32::from(low <= gain && gain <= high);
-            improved += u32::from(low > 0.0);
+            let tally = Tally {
+                rows: rows as u64,
+                differing: differing as u64,
+                judged: judged as u64,
+                wins: wins as u64,
+                losses: losses as u64,
+            };
+            let [low, high] = tally.gain().interval;
+            if low <= gain && gain <= high {
+                covered += 1;
+            }
+            if low > 0.0 {
+                improved += 1;
+            }
         }
-        ([rows, judgements], f64::from(covered) / TRIALS as f64, f64::from(improved) / TRIALS as f64)
+        Rates { covered: f64::from(covered) / TRIALS as f64, improved: f64::from(improved) / TRIALS as f64 }
     };
-    [40, 128, 1000].into_iter().flat_map(|rows| [10, 25, 60, MOST_JUDGED].map(|judged| cell([rows, judged]))).collect()
+
+    let mut by_size = Vec::new();
+    for rows in [40, 128, 1000] {
+        for judgements in [10, 25, 60, MOST_JUDGED] {
+            by_size.push(([rows, judgements], run_trials(rows, judgements)));
+        }
+    }
+    by_size
 }
 
 #[test]
@@ -78,10 +103,12 @@ fn the_interval_covers_the_truth_and_rarely_calls_an_equal_model_improved() {
             let gain = f64::from(points) / 100.0;
             let Some(world) = World::new(gain, differs, ties) else { continue };
             let mut stream = Stream::named("simulated counts", &[coverages.len() as u64]);
-            for (size, covered, improved) in cells(world, gain, &differing, &mut stream) {
+            for (size, Rates { covered, improved }) in simulate(world, gain, &differing, &mut stream) {
                 assert!(covered >= 0.93, "{world:?}, {size:?}: {covered}");
                 coverages.push(covered);
-                alarms.extend((points == 0).then_some(improved));
+                if points == 0 {
+                    alarms.push(improved);
+                }
             }
         }
     }
@@ -116,8 +143,8 @@ fn looking_again_and_again_rarely_finds_a_gain_that_is_not_there() {
     let world = World::new(0.0, 0.5, 0.2).unwrap();
     let finds = |seed: &u64| {
         let rows = world.rows(400, *seed);
-        let tally = |look: u32| Tally::of(400, rows.len(), rows.iter().copied().take(20 * look as usize));
-        (1..=10).any(|look| Level::of(tally(look).gain_at(look)) == Level::Improved)
+        let tally = |look: u32| Tally::from_sample(400, rows.len(), rows.iter().copied().take(20 * look as usize));
+        (1..=10).any(|look| Level::from_gain(tally(look).gain_at(look)) == Level::Improved)
     };
     let found = (0..1000).filter(finds).count();
     println!("improved at one of ten looks: {found} of 1000");

@@ -1,6 +1,6 @@
 //! The grades of the responses to one held-out question. Pure.
 
-use super::{average, ratio};
+use super::metrics::{average, ratio};
 use crate::scores::Scores;
 use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
@@ -58,21 +58,17 @@ impl Graded {
     pub fn by(grader: &Grader, group: &Group, answers: Vec<Option<String>>, label: &str) -> Self {
         let label = grader.label(label);
         let accepts = |answer| label.as_ref().is_some_and(|label| label.accepts_answer(&answer));
-        let rule = VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() };
-        let record = vote_with(&answers, &rule, grader);
-        let winner = record.winner();
+        let is_correct = |text: &str| grader.read(text).is_some_and(accepts);
+        let vote = vote_with(&answers, &evaluation_rule(), grader);
+        let winner = vote.winner();
         Self {
-            correct: answers.iter().map(|a| a.as_deref().and_then(|a| grader.read(a)).is_some_and(accepts)).collect(),
-            vote_correct: winner.is_some_and(|w| accepts(w.answer())),
-            vote: winner.map(|w| w.example.clone()),
-            truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
-            tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
+            correct: answers.iter().map(|answer| answer.as_deref().is_some_and(is_correct)).collect(),
+            vote_correct: winner.is_some_and(|winner| accepts(winner.answer())),
+            vote: winner.map(|winner| winner.example.clone()),
+            truncated: count_truncated(group),
+            tokens: count_tokens(group),
             answers,
-            tail: None,
-            scores: None,
-            features: None,
-            fields: Vec::new(),
-            valid: None,
+            ..Self::failed(0)
         }
     }
 
@@ -84,19 +80,20 @@ impl Graded {
 
     /// Fraction of correct samples; with a schema, its mean over the fields.
     pub(super) fn share(&self) -> f64 {
-        self.mean_over_fields(|graded| ratio(graded.right(), graded.correct.len()))
+        self.mean_over_fields(|graded| ratio(graded.count_right(), graded.correct.len()))
     }
 
     /// 1 if the vote is right; with a schema, the share of the fields whose vote is.
     pub(super) fn vote_share(&self) -> f64 {
-        self.mean_over_fields(|graded| f64::from(u8::from(graded.vote_correct)))
+        self.mean_over_fields(|graded| f64::from(graded.vote_correct))
     }
 
     fn mean_over_fields(&self, score: impl Fn(&Self) -> f64) -> f64 {
-        match self.fields.is_empty() {
-            true => score(self),
-            false => average(&Vec::from_iter(self.fields.iter().map(|field| score(&field.graded)))),
+        if self.fields.is_empty() {
+            return score(self);
         }
+        let scores = Vec::from_iter(self.fields.iter().map(|field| score(&field.graded)));
+        average(&scores)
     }
 
     /// The grade of one field, or without a name of the whole answer.
@@ -105,7 +102,7 @@ impl Graded {
         self.fields.iter().find(|field| field.name == name).map(|field| &field.graded)
     }
 
-    pub(super) fn right(&self) -> usize {
+    pub(super) fn count_right(&self) -> usize {
         self.correct.iter().filter(|c| **c).count()
     }
 
@@ -125,4 +122,19 @@ impl Graded {
             valid: None,
         }
     }
+}
+
+/// The vote of an evaluation needs no quorum and no band.
+pub(crate) fn evaluation_rule() -> VoteRule {
+    VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() }
+}
+
+/// The tokens of all responses of a group.
+pub(crate) fn count_tokens(group: &Group) -> u64 {
+    group.completions.iter().map(|response| response.tokens.len() as u64).sum()
+}
+
+/// The responses of a group that hit the length limit.
+pub(crate) fn count_truncated(group: &Group) -> u32 {
+    group.completions.iter().filter(|response| response.finish == Finish::Length).count() as u32
 }

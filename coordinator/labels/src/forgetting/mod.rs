@@ -5,6 +5,7 @@ mod task_answers;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::forgetting::*;
 pub use task_answers::TaskAnswers;
 
 use crate::general::Reply;
@@ -87,7 +88,9 @@ pub struct Known {
 impl Known {
     fn add(&mut self, start_right: bool, trained_right: bool) {
         self.questions += 1;
-        self.start_right += u64::from(start_right);
+        if start_right {
+            self.start_right += 1;
+        }
         match (start_right, trained_right) {
             (true, false) => self.lost += 1,
             (false, true) => self.gained += 1,
@@ -106,7 +109,7 @@ pub struct Leaks {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Level {
+pub enum ForgettingLevel {
     /// Any difference may be chance.
     NoClearLoss,
     Warning,
@@ -118,7 +121,7 @@ pub enum Level {
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgetting {
-    pub level: Level,
+    pub level: ForgettingLevel,
     /// The result for people.
     pub line: String,
     pub known: Known,
@@ -142,7 +145,7 @@ impl Forgetting {
             count(known.questions, "known answer")
         );
         let is_unable = (known.start_right as f64) < LEAST_RIGHT * known.questions as f64;
-        is_unable.then(|| Self { level: Level::NotJudged, line, known, ..Self::default() })
+        is_unable.then(|| Self { level: ForgettingLevel::NotJudged, line, known, ..Self::default() })
     }
 
     /// Compares each question's start response with the trained model's, in a run with this configuration.
@@ -155,10 +158,10 @@ impl Forgetting {
         let has_lost = exceeds_chance(result.known.lost, result.known.gained);
         let has_leaked = exceeds_chance(result.leaks.trained, result.leaks.start);
         if has_lost || has_leaked {
-            result.level = Level::Warning;
+            result.level = ForgettingLevel::Warning;
             result.line = format!("warning, the model has forgotten: {}; {}", result.describe(), advise(config));
         } else {
-            result.level = Level::NoClearLoss;
+            result.level = ForgettingLevel::NoClearLoss;
             result.line = format!("no loss beyond chance: {}", result.describe());
         }
         result
@@ -203,9 +206,8 @@ impl Forgetting {
             count(self.leaks.questions, "response"),
             self.leaks.start
         ));
-        if let Some(Example { question, start, trained, .. }) =
-            self.leak_examples.first().or(self.lost_examples.first())
-        {
+        let example = self.leak_examples.first().or(self.lost_examples.first());
+        if let Some(Example { question, start, trained, .. }) = example {
             parts.push(format!("for example, \"{question}\" got \"{trained}\" instead of \"{start}\""));
         }
         parts.join("; ")

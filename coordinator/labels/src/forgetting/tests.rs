@@ -24,7 +24,9 @@ fn repeat(times: usize, label: Option<&str>, start: &str, trained: &str) -> Vec<
 fn assess(pairs: &[(Question, Reply)], answers: &[&str]) -> Forgetting {
     let config = RunConfig::default();
     let mut task = TaskAnswers::new(&config);
-    answers.iter().for_each(|answer| task.add(answer));
+    for answer in answers {
+        task.add(answer);
+    }
     Forgetting::assess(pairs, &task, &config)
 }
 
@@ -42,12 +44,12 @@ fn lost_answers_warn_only_beyond_chance() {
     let mut pairs = repeat(20, Some("MUSEUM"), " Museum.", "museum");
     pairs.extend(repeat(6, Some("MUSEUM"), " Museum.", " Mushroom."));
     let lost = assess(&pairs, &[]);
-    assert_eq!(lost.level, Level::Warning);
+    assert_eq!(lost.level, ForgettingLevel::Warning);
     assert_eq!(lost.known, Known { questions: 26, start_right: 26, lost: 6, gained: 0 });
     assert!(lost.line.contains(r#""What?" got "Mushroom." instead of "Museum.""#), "{}", lost.line);
     pairs.extend(repeat(2, Some("3"), "2", "Three."));
     let mixed = assess(&pairs, &[]);
-    assert_eq!(mixed.level, Level::NoClearLoss);
+    assert_eq!(mixed.level, ForgettingLevel::NoClearLoss);
     assert!(mixed.line.contains("6 of 28 known answers lost and 2 gained"), "{}", mixed.line);
 }
 
@@ -61,12 +63,12 @@ fn a_task_answer_counts_only_where_it_does_not_belong() {
     assert_eq!(leaks(None, " Green and orange.", "orange"), 0);
     assert_eq!(leaks(None, " Red.", "The apples are red."), 0, "a sentence is no bare answer");
     assert_eq!(leaks(Some("3"), "4", "3"), 0, "it is the right answer");
-    assert_eq!(assess(&repeat(6, None, "Red.", "Apple."), &task).level, Level::Warning);
+    assert_eq!(assess(&repeat(6, None, "Red.", "Apple."), &task).level, ForgettingLevel::Warning);
     let mut both = repeat(6, None, "Red.", "Apple.");
     both.extend(repeat(3, None, "Apple.", "Red."));
     let both = assess(&both, &task);
     assert_eq!(both.leaks, Leaks { questions: 9, start: 3, trained: 6 });
-    assert_eq!(both.level, Level::NoClearLoss);
+    assert_eq!(both.level, ForgettingLevel::NoClearLoss);
 }
 
 #[test]

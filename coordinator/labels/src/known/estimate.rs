@@ -40,40 +40,78 @@ pub(super) struct Counts {
     pub outside: usize,
 }
 
+/// What a person found about a row's pseudo-label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Finding {
+    Right,
+    Wrong,
+    Skipped,
+    Unseen,
+}
+
+impl Finding {
+    fn is_labelled(self) -> bool {
+        matches!(self, Self::Right | Self::Wrong)
+    }
+}
+
+impl Counts {
+    pub fn add_outside(&mut self, finding: Finding) {
+        if !finding.is_labelled() {
+            self.outside += 1;
+        }
+    }
+
+    pub fn add_to_population(&mut self, finding: Finding) {
+        self.rows += 1;
+        if finding.is_labelled() {
+            self.labelled += 1;
+        }
+        if finding == Finding::Wrong {
+            self.found += 1;
+        }
+    }
+
+    pub fn add_to_draw(&mut self, finding: Finding) {
+        match finding {
+            Finding::Right => self.right += 1,
+            Finding::Wrong => self.wrong += 1,
+            Finding::Skipped => self.unknown += 1,
+            Finding::Unseen => {
+                self.unknown += 1;
+                self.unseen += 1;
+            }
+        }
+    }
+}
+
 impl Estimate {
     /// The exact hypergeometric interval of the population's errors, less those that were found.
-    pub(super) fn of(c: Counts) -> Option<Self> {
-        let judged = c.right + c.wrong;
-        let open = c.rows - c.labelled;
-        let drawn = judged + c.unknown;
-        let unlabelled = open + c.outside;
+    pub(super) fn from_counts(counts: Counts) -> Option<Self> {
+        let judged = counts.right + counts.wrong;
+        let unlabelled_inside = counts.rows - counts.labelled;
+        let unlabelled = unlabelled_inside + counts.outside;
         if judged < LEAST_DRAWN || unlabelled == 0 {
             return None;
         }
-        let mut log_factorials = vec![0.0];
-        (1..=c.rows).for_each(|n| log_factorials.push(log_factorials[n - 1] + (n as f64).ln()));
-        let ways = |n: usize, k: usize| match n.checked_sub(k) {
-            Some(rest) => log_factorials[n] - log_factorials[k] - log_factorials[rest],
-            None => f64::NEG_INFINITY,
-        };
-        // The largest number of marked rows at which a draw holds `seen` or fewer of them with probability `tail`.
-        let most = |seen: usize, tail: f64| {
-            let chance = |marked, k| (ways(marked, k) + ways(c.rows - marked, drawn - k) - ways(c.rows, drawn)).exp();
-            let is_plausible = |&marked: &usize| (0..=seen).map(|k| chance(marked, k)).sum::<f64>() > tail;
-            Vec::from_iter(0..=c.rows).partition_point(is_plausible).saturating_sub(1)
-        };
-        let left = |errors: usize| errors.saturating_sub(c.found).min(open);
-        let interval =
-            [left(c.rows - most(c.right + c.unknown, TAIL)), left(most(c.wrong + c.unknown, TAIL)) + c.outside];
+
+        // A drawn row without a label counts as right for the lower end, and as wrong for the upper end.
+        let draw = Hypergeometric::new(counts.rows, judged + counts.unknown);
+        let most_right = draw.upper_bound(counts.right + counts.unknown);
+        let most_wrong = draw.upper_bound(counts.wrong + counts.unknown);
+        let subtract_found = |errors: usize| errors.saturating_sub(counts.found).min(unlabelled_inside);
+        let fewest = subtract_found(counts.rows - most_right);
+        let most = subtract_found(most_wrong) + counts.outside;
+
         // About the median of what the draw supports, which is above 0 even if it found no error.
-        let rate = (c.wrong as f64 + 1.0 / 3.0) / (judged as f64 + 2.0 / 3.0);
-        let errors = left((rate * c.rows as f64).round() as usize) + c.outside / 2;
+        let rate = (counts.wrong as f64 + 1.0 / 3.0) / (judged as f64 + 2.0 / 3.0);
+        let errors = subtract_found((rate * counts.rows as f64).round() as usize) + counts.outside / 2;
         Some(Self {
             unlabelled,
             drawn: judged,
-            errors: errors.clamp(interval[0], interval[1]),
-            interval,
-            unseen: c.unseen,
+            errors: errors.clamp(fewest, most),
+            interval: [fewest, most],
+            unseen: counts.unseen,
         })
     }
 
@@ -86,7 +124,7 @@ impl Estimate {
 
     /// The same as a share, and its evidence.
     pub fn accuracy(&self) -> String {
-        let right = |errors: usize| 100.0 * (1.0 - errors as f64 / self.unlabelled as f64);
+        let percent_right = |errors: usize| 100.0 * (1.0 - errors as f64 / self.unlabelled as f64);
         let caveat = match self.unseen {
             0 => String::new(),
             unseen => format!(
@@ -97,11 +135,52 @@ impl Estimate {
         format!(
             "going by {} drawn at random, {:.0} % of the remaining {} are right ({:.0} to {:.0} %){caveat}",
             count(self.drawn as u64, "row"),
-            right(self.errors).floor(),
+            percent_right(self.errors).floor(),
             count(self.unlabelled as u64, "pseudo-label"),
-            right(self.interval[1]).floor(),
-            right(self.interval[0]).ceil()
+            percent_right(self.interval[1]).floor(),
+            percent_right(self.interval[0]).ceil()
         )
+    }
+}
+
+/// A draw without replacement from rows of which some are marked.
+struct Hypergeometric {
+    rows: usize,
+    drawn: usize,
+    /// ln n! for each n up to `rows`.
+    log_factorials: Vec<f64>,
+}
+
+impl Hypergeometric {
+    fn new(rows: usize, drawn: usize) -> Self {
+        let mut log_factorials = vec![0.0];
+        for n in 1..=rows {
+            log_factorials.push(log_factorials[n - 1] + (n as f64).ln());
+        }
+        Self { rows, drawn, log_factorials }
+    }
+
+    /// The most marked rows at which the chance of drawing `seen` or fewer of them exceeds [`TAIL`].
+    fn upper_bound(&self, seen: usize) -> usize {
+        let is_plausible = |&marked: &usize| {
+            let chance: f64 = (0..=seen).map(|hits| self.probability(marked, hits)).sum();
+            chance > TAIL
+        };
+        let first_implausible = Vec::from_iter(0..=self.rows).partition_point(is_plausible);
+        first_implausible.saturating_sub(1)
+    }
+
+    /// The chance of drawing exactly `hits` of the `marked` rows.
+    fn probability(&self, marked: usize, hits: usize) -> f64 {
+        let log_ways = self.log_binomial(marked, hits) + self.log_binomial(self.rows - marked, self.drawn - hits);
+        (log_ways - self.log_binomial(self.rows, self.drawn)).exp()
+    }
+
+    fn log_binomial(&self, n: usize, k: usize) -> f64 {
+        if k > n {
+            return f64::NEG_INFINITY;
+        }
+        self.log_factorials[n] - self.log_factorials[k] - self.log_factorials[n - k]
     }
 }
 
@@ -111,7 +190,7 @@ mod tests {
 
     fn interval(rows: usize, right: usize, wrong: usize, unknown: usize) -> [usize; 2] {
         let counts = Counts { rows, labelled: right + wrong, found: wrong, right, wrong, unknown, ..Counts::default() };
-        Estimate::of(counts).unwrap().interval
+        Estimate::from_counts(counts).unwrap().interval
     }
 
     #[test]
@@ -128,6 +207,6 @@ mod tests {
         let plain = interval(1000, 15, 5, 0);
         let skipping = interval(1000, 15, 5, 5);
         assert!(skipping[0] < plain[0] && skipping[1] > plain[1], "{plain:?} {skipping:?}");
-        assert_eq!(Estimate::of(Counts { rows: 100, labelled: 4, right: 4, ..Counts::default() }), None);
+        assert_eq!(Estimate::from_counts(Counts { rows: 100, labelled: 4, right: 4, ..Counts::default() }), None);
     }
 }

@@ -12,6 +12,7 @@ const LIKELIEST: usize = 4;
 const HEAD_START: f64 = 5.0;
 /// Added to a source's probability of a known label, so that a label that no source foresaw favours none.
 const FLOOR: f64 = 0.01;
+/// Iterations of expectation maximisation.
 const ROUNDS: usize = 30;
 
 /// A known label of one of a pool's rows.
@@ -51,8 +52,9 @@ impl Sources {
             self.leaders[source].push(answers.first().map(|&(answer, _)| answer));
             self.offered.extend(answers.iter().map(|&(answer, _)| answer));
             let answers = if answers.is_empty() && self.fills_gaps { label_free } else { answers };
-            let entry = |&(answer, probability): &(usize, f32)| Entry { answer, source, probability };
-            entries.extend(answers.iter().take(LIKELIEST).map(entry));
+            for &(answer, probability) in answers.iter().take(LIKELIEST) {
+                entries.push(Entry { answer, source, probability });
+            }
         }
         self.entries.push(entries);
     }
@@ -68,8 +70,12 @@ impl Sources {
     /// An answer's label-free confidence in a row, as a share of the likeliest answer's; 1 if the row has no answer.
     pub fn closeness(&self, row: usize, answer: usize) -> f64 {
         let mut entries = self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE).peekable();
-        let Some(most) = entries.peek().map(|first| first.probability.max(f32::MIN_POSITIVE)) else { return 1.0 };
-        entries.find(|entry| entry.answer == answer).map_or(0.0, |entry| f64::from(entry.probability / most))
+        let Some(likeliest) = entries.peek() else { return 1.0 };
+        let highest = likeliest.probability.max(f32::MIN_POSITIVE);
+        match entries.find(|entry| entry.answer == answer) {
+            Some(entry) => f64::from(entry.probability / highest),
+            None => 0.0,
+        }
     }
 
     /// The terms of a row's mixture. An answer may have several.
@@ -81,25 +87,29 @@ impl Sources {
     /// corrections are not, so it serves only runs under older rules.
     pub fn fit_mixture(&self, labels: &[Label]) -> Vec<f64> {
         let sources = self.leaders.len();
-        let mut foreseen = vec![vec![FLOOR; sources]; labels.len()];
-        for (label, by_source) in labels.iter().zip(&mut foreseen) {
-            for entry in self.entries[label.row].iter().filter(|entry| entry.answer == label.answer) {
-                by_source[entry.source] += f64::from(entry.probability);
-            }
-        }
+        let likelihoods = Vec::from_iter(labels.iter().map(|label| self.list_likelihoods(label)));
         let mut shares = vec![1.0; sources];
         for _ in 0..ROUNDS {
             let mut credit = vec![0.0; sources];
             credit[LABEL_FREE] = HEAD_START;
-            for by_source in &foreseen {
-                let all: f64 = by_source.iter().zip(&shares).map(|(p, share)| p * share).sum();
+            for by_source in &likelihoods {
+                let mixed: f64 = by_source.iter().zip(&shares).map(|(p, share)| p * share).sum();
                 for source in 0..sources {
-                    credit[source] += by_source[source] * shares[source] / all;
+                    credit[source] += by_source[source] * shares[source] / mixed;
                 }
             }
             shares = credit.iter().map(|credit| credit / (HEAD_START + labels.len() as f64)).collect();
         }
         shares
+    }
+
+    /// The probability that each source gave a known label.
+    fn list_likelihoods(&self, label: &Label) -> Vec<f64> {
+        let mut by_source = vec![FLOOR; self.leaders.len()];
+        for entry in self.entries[label.row].iter().filter(|entry| entry.answer == label.answer) {
+            by_source[entry.source] += f64::from(entry.probability);
+        }
+        by_source
     }
 }
 
@@ -107,7 +117,7 @@ impl Sources {
 pub(super) fn merge(terms: impl IntoIterator<Item = (usize, f64)>) -> Vec<(usize, f64)> {
     let mut all: Vec<(usize, f64)> = Vec::new();
     for (answer, term) in terms {
-        match all.iter_mut().find(|(there, _)| *there == answer) {
+        match all.iter_mut().find(|(seen, _)| *seen == answer) {
             Some((_, sum)) => *sum += term,
             None => all.push((answer, term)),
         }

@@ -11,7 +11,7 @@ use quorum_core::pool::{BLOCK, Similarity};
 use std::collections::BTreeSet;
 
 /// Number of labelled images that reach a row.
-const REACHING: usize = 8;
+const NEIGHBOURS: usize = 8;
 /// Corrections are the exceptions among their look-alikes, so they spread with this share less strength.
 const CAUTION: f64 = 0.5;
 /// That caution fades for near copies of a labelled image, with its weight to this power, unless another one
@@ -34,17 +34,33 @@ struct Kernel {
     error_share: f64,
 }
 
-/// For rules that expect corrections, and for older ones.
+/// For rules that expect corrections.
 const NARROW: Kernel = Kernel { sharpness: 8.0, own: 0.1, error_share: 1.0 };
+/// For runs under older rules.
 const WIDE: Kernel = Kernel { sharpness: 4.0, own: 0.5, error_share: 0.5 };
 
 /// A row's likeliest answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Best {
+pub(super) struct Prediction {
     pub answer: Option<usize>,
     pub confidence: f32,
     /// Its lead over the next answer.
     pub margin: f32,
+}
+
+/// A labelled row whose image is like that of another row.
+#[derive(Clone, Copy)]
+struct Neighbour {
+    row: usize,
+    /// 1 for the same image, and less the more they differ.
+    weight: f64,
+}
+
+impl Neighbour {
+    /// Ties go to the earlier row.
+    fn is_nearer_than(self, other: Self) -> bool {
+        self.weight > other.weight || (self.weight == other.weight && self.row < other.row)
+    }
 }
 
 pub(super) struct Spread {
@@ -52,11 +68,12 @@ pub(super) struct Spread {
     expects_corrections: bool,
     kernel: Kernel,
     similarity: Similarity,
-    /// The labelled rows that spread, and for each row the (weight, row) of the nearest of them.
+    /// The labelled rows that spread.
     spreading: BTreeSet<usize>,
-    nearest: Vec<Vec<(f64, usize)>>,
+    /// For each row, the most similar of them, the nearest first.
+    nearest: Vec<Vec<Neighbour>>,
     /// For a spreading row: what it adds to the rows that it reaches.
-    pulls: Vec<Distribution>,
+    effects: Vec<Distribution>,
     /// For a spreading row: the answer that its label replaced. It reaches a row only as far as that row inclines to
     /// the same mistake.
     corrected: Vec<Option<usize>>,
@@ -66,7 +83,7 @@ pub(super) struct Spread {
     strength: f64,
     /// The share of that strength that is given up because the labels are corrections.
     caution: f64,
-    pub best: Vec<Best>,
+    pub predictions: Vec<Prediction>,
 }
 
 /// Sums terms by answer, in time that does not depend on the number of answers. It never branches on whether an answer
@@ -90,13 +107,15 @@ impl Sums {
 
     /// The sums, each at its answer's first term; later terms are 0. Clear `terms` before adding more.
     fn finish(&mut self) -> &[(usize, f64)] {
-        self.terms.iter_mut().for_each(|(answer, sum)| *sum = std::mem::take(&mut self.by_answer[*answer]));
+        for (answer, sum) in &mut self.terms {
+            *sum = std::mem::take(&mut self.by_answer[*answer]);
+        }
         &self.terms
     }
 }
 
 /// Runs `job` on consecutive ranges of `0..rows` on all cores, and joins the results in order.
-fn by_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<T> + Sync) -> Vec<T> {
+fn map_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<T> + Sync) -> Vec<T> {
     let threads = if rows > CHUNK { cores() } else { 1 };
     let chunk = |at: usize| Ok(job(at * CHUNK..rows.min((at + 1) * CHUNK)));
     // Only a bug can fail here.
@@ -109,7 +128,7 @@ impl Spread {
     pub fn new(sources: Sources, similarity: Similarity, expects_corrections: bool) -> Self {
         Self {
             nearest: vec![Vec::new(); sources.rows()],
-            pulls: vec![Vec::new(); sources.rows()],
+            effects: vec![Vec::new(); sources.rows()],
             corrected: vec![None; sources.rows()],
             sources,
             similarity,
@@ -119,19 +138,20 @@ impl Spread {
             shares: Vec::new(),
             strength: 1.0,
             caution: 0.0,
-            best: Vec::new(),
+            predictions: Vec::new(),
         }
     }
 
-    pub fn sees(&self, row: usize) -> bool {
+    pub fn has_features(&self, row: usize) -> bool {
         self.similarity.sees(row)
     }
 
     /// Takes all known labels, in random order. The result does not depend on earlier calls, which only save time.
     pub fn update(&mut self, mut labels: Vec<Label>) {
         // A random part of a great many labels spreads as well as all, and keeps the time linear.
-        let spreading = Vec::from_iter(labels.iter().copied().filter(|label| self.sees(label.row)).take(BLOCK));
+        let spreading = Vec::from_iter(labels.iter().copied().filter(|label| self.has_features(label.row)).take(BLOCK));
         self.find_nearest(spreading.iter().map(|label| label.row).collect());
+
         labels.sort_by_key(|label| label.row);
         if self.expects_corrections {
             self.shares = choose_shares(&self.sources, &labels);
@@ -140,50 +160,73 @@ impl Spread {
         } else {
             self.shares = self.sources.fit_mixture(&labels);
         }
+
         for label in spreading {
-            let replaced = self.sources.label_free(label.row).filter(|&answer| answer != label.answer);
-            self.corrected[label.row] = replaced.filter(|_| self.expects_corrections);
-            let own = self.mixed(label.row).map(|(answer, p)| (answer, -self.kernel.error_share * p));
-            self.pulls[label.row] = merge(std::iter::once((label.answer, 1.0)).chain(own));
+            self.set_effect(label);
         }
         self.strength = self.fit_strength(&labels);
-        self.best = by_chunks(self.sources.rows(), |rows| {
+        self.predictions = map_chunks(self.sources.rows(), |rows| {
             let mut sums = Sums::default();
-            Vec::from_iter(rows.map(|row| best(self.sum(row, 1.0, self.strength_at(row), &mut sums))))
+            Vec::from_iter(rows.map(|row| find_likeliest(self.sum_confidences(row, &mut sums))))
         });
     }
 
-    /// A row's answers, the likeliest first.
-    pub fn ranked(&self, row: usize) -> Distribution {
-        let mut all = merge(self.sum(row, 1.0, self.strength_at(row), &mut Sums::default()).to_vec());
-        all.sort_by(|a, b| b.1.total_cmp(&a.1));
-        all
+    /// Works out what a label does to the rows that it reaches.
+    fn set_effect(&mut self, label: Label) {
+        if self.expects_corrections {
+            self.corrected[label.row] = self.sources.label_free(label.row).filter(|&answer| answer != label.answer);
+        }
+        let towards_label = std::iter::once((label.answer, 1.0));
+        let away_from_sources = self.mix_sources(label.row).map(|(answer, p)| (answer, -self.kernel.error_share * p));
+        self.effects[label.row] = merge(towards_label.chain(away_from_sources));
     }
 
+    /// A row's answers, the likeliest first.
+    pub fn rank_answers(&self, row: usize) -> Distribution {
+        let mut sums = Sums::default();
+        let mut answers = merge(self.sum_confidences(row, &mut sums).iter().copied());
+        answers.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        answers
+    }
+
+    /// Brings each row's neighbours up to date with a new set of spreading rows.
     fn find_nearest(&mut self, spreading: BTreeSet<usize>) {
+        let all = Vec::from_iter(spreading.iter().copied());
         let added = Vec::from_iter(spreading.difference(&self.spreading).copied());
-        let all = Vec::from_iter(spreading.clone());
-        let removed = BTreeSet::from_iter(self.spreading.difference(&spreading).copied());
-        let changed = |row: usize| {
-            let is_stale = self.nearest[row].iter().any(|(_, other)| removed.contains(other));
-            let (mut new, candidates) = if is_stale { (Some(Vec::new()), &all) } else { (None, &added) };
-            for &other in candidates.iter().filter(|&&other| other != row) {
-                let Some(cosine) = self.similarity.cosine(row, other) else { continue };
-                let weight = (self.kernel.sharpness * (f64::from(cosine) - 1.0)).exp();
-                let is_nearer = |&(w, at): &(f64, usize)| w > weight || w == weight && at < other;
-                let at = new.as_ref().unwrap_or(&self.nearest[row]).partition_point(is_nearer);
-                if at < REACHING {
-                    let list = new.get_or_insert_with(|| self.nearest[row].clone());
-                    list.insert(at, (weight, other));
-                    list.truncate(REACHING);
-                }
-            }
-            Some((row, new?))
+        let removed = &self.spreading - &spreading;
+        let find_change = |row: usize| {
+            let has_lost_neighbour = self.nearest[row].iter().any(|neighbour| removed.contains(&neighbour.row));
+            let nearest = if has_lost_neighbour {
+                self.insert_neighbours(row, &[], &all).unwrap_or_default()
+            } else {
+                self.insert_neighbours(row, &self.nearest[row], &added)?
+            };
+            Some((row, nearest))
         };
-        for (row, list) in by_chunks(self.sources.rows(), |rows| rows.filter_map(changed).collect()) {
-            self.nearest[row] = list;
+
+        let changes = map_chunks(self.sources.rows(), |rows| rows.filter_map(find_change).collect());
+        for (row, nearest) in changes {
+            self.nearest[row] = nearest;
         }
         self.spreading = spreading;
+    }
+
+    /// A row's nearest neighbours among the `present` ones and the `candidates`. `None` if no candidate gets in.
+    fn insert_neighbours(&self, row: usize, present: &[Neighbour], candidates: &[usize]) -> Option<Vec<Neighbour>> {
+        let mut changed: Option<Vec<Neighbour>> = None;
+        for &other in candidates.iter().filter(|&&other| other != row) {
+            let Some(cosine) = self.similarity.cosine(row, other) else { continue };
+            let weight = (self.kernel.sharpness * (f64::from(cosine) - 1.0)).exp();
+            let candidate = Neighbour { row: other, weight };
+            let so_far = changed.as_deref().unwrap_or(present);
+            let rank = so_far.partition_point(|neighbour| neighbour.is_nearer_than(candidate));
+            if rank < NEIGHBOURS {
+                let nearest = changed.get_or_insert_with(|| present.to_vec());
+                nearest.insert(rank, candidate);
+                nearest.truncate(NEIGHBOURS);
+            }
+        }
+        changed
     }
 
     fn caution_for(&self, label: &Label) -> f64 {
@@ -194,49 +237,70 @@ impl Spread {
         if self.sources.offered.contains(&label.answer) { CAUTION } else { CAUTION / 2.0 }
     }
 
+    /// How strongly labels spread to this row. See [`NEAR_COPY`].
     fn strength_at(&self, row: usize) -> f64 {
-        let Some(&(weight, nearest)) = self.nearest[row].first() else { return self.strength };
-        let dissenting = self.nearest[row].iter().find(|&&(_, other)| self.corrected[other] != self.corrected[nearest]);
-        let copy = weight.powf(NEAR_COPY) - dissenting.map_or(0.0, |(weight, _)| weight.powf(NEAR_COPY));
-        self.strength * (1.0 - self.caution * (1.0 - copy))
+        let neighbours = &self.nearest[row];
+        let Some(nearest) = neighbours.first() else { return self.strength };
+        let mistake = self.corrected[nearest.row];
+        let mut likeness = nearest.weight.powf(NEAR_COPY);
+        if let Some(dissenter) = neighbours.iter().find(|other| self.corrected[other.row] != mistake) {
+            likeness -= dissenter.weight.powf(NEAR_COPY);
+        }
+        self.strength * (1.0 - self.caution * (1.0 - likeness))
     }
 
     /// The strength with the least squared error on the labelled rows, shrunk towards 1.
     fn fit_strength(&self, labels: &[Label]) -> f64 {
-        let mut along = 1.0;
-        let mut length = 1.0;
+        let mut shift_times_error = 1.0;
+        let mut shift_squared = 1.0;
         let mut sums = Sums::default();
-        for &Label { row, answer: label, .. } in labels {
-            for &(answer, shift) in self.sum(row, 0.0, 1.0, &mut sums) {
-                let own: f64 = self.mixed(row).filter(|(other, _)| *other == answer).map(|(_, p)| p).sum();
-                along += shift * (f64::from(answer == label) - own);
-                length += shift * shift;
+        for label in labels {
+            for &(answer, shift) in self.sum(label.row, 0.0, 1.0, &mut sums) {
+                let own_terms = self.mix_sources(label.row).filter(|(other, _)| *other == answer);
+                let own_probability: f64 = own_terms.map(|(_, p)| p).sum();
+                let error = f64::from(answer == label.answer) - own_probability;
+                shift_times_error += shift * error;
+                shift_squared += shift * shift;
             }
         }
-        (along / length).clamp(0.0, 1.0)
+        (shift_times_error / shift_squared).clamp(0.0, 1.0)
     }
 
-    fn mixed(&self, row: usize) -> impl Iterator<Item = (usize, f64)> {
+    fn mix_sources(&self, row: usize) -> impl Iterator<Item = (usize, f64)> {
         self.sources.mix(row, &self.shares)
+    }
+
+    /// The confidence in each of a row's answers, in the form of [`Sums::finish`].
+    fn sum_confidences<'a>(&self, row: usize, sums: &'a mut Sums) -> &'a [(usize, f64)] {
+        self.sum(row, 1.0, self.strength_at(row), sums)
     }
 
     /// `own` times the row's mixture, plus `strength` times the shift towards its labelled neighbours.
     fn sum<'a>(&self, row: usize, own: f64, strength: f64, sums: &'a mut Sums) -> &'a [(usize, f64)] {
         sums.terms.clear();
-        let reached: f64 = self.nearest[row].iter().map(|(weight, _)| weight).sum();
-        let scale = strength / (self.kernel.own + reached);
-        self.mixed(row)
-            .for_each(|(answer, p)| sums.add(answer, p * (own - (1.0 - self.kernel.error_share) * scale * reached)));
-        for &(weight, other) in &self.nearest[row] {
-            let weight = weight * self.corrected[other].map_or(1.0, |wrong| self.sources.closeness(row, wrong));
-            self.pulls[other].iter().for_each(|&(answer, pull)| sums.add(answer, scale * weight * pull));
+        let total_weight: f64 = self.nearest[row].iter().map(|neighbour| neighbour.weight).sum();
+        let scale = strength / (self.kernel.own + total_weight);
+
+        let kept = own - (1.0 - self.kernel.error_share) * scale * total_weight;
+        for (answer, probability) in self.mix_sources(row) {
+            sums.add(answer, probability * kept);
+        }
+
+        for neighbour in &self.nearest[row] {
+            let mut weight = neighbour.weight;
+            if let Some(mistake) = self.corrected[neighbour.row] {
+                weight *= self.sources.closeness(row, mistake);
+            }
+            for &(answer, effect) in &self.effects[neighbour.row] {
+                sums.add(answer, scale * weight * effect);
+            }
         }
         sums.finish()
     }
 }
 
 /// Ties go to the earlier answer.
-fn best(terms: &[(usize, f64)]) -> Best {
+fn find_likeliest(terms: &[(usize, f64)]) -> Prediction {
     let mut answer = None;
     let mut first = 0.0;
     let mut second = 0.0;
@@ -249,5 +313,5 @@ fn best(terms: &[(usize, f64)]) -> Best {
             second = p;
         }
     }
-    Best { answer, confidence: first.min(1.0) as f32, margin: (first - second) as f32 }
+    Prediction { answer, confidence: first.min(1.0) as f32, margin: (first - second) as f32 }
 }

@@ -39,8 +39,12 @@ impl Summary {
         self.rows += 1;
         if guess.by_person {
             self.by_person.push(guess.row);
-            self.corrected += usize::from(guess.changed);
-            self.dropped += usize::from(guess.answer.is_none());
+            if guess.changed {
+                self.corrected += 1;
+            }
+            if guess.answer.is_none() {
+                self.dropped += 1;
+            }
         } else if guess.changed {
             self.changed += 1;
         }

@@ -20,26 +20,12 @@ const VARIED: f64 = 0.5;
 
 /// Each source's share: all for the label-free pseudo-labels, unless a voter takes over.
 pub(super) fn choose_shares(sources: &Sources, labels: &[Label]) -> Vec<f64> {
-    let is_by_review = |label: &Label| matches!(label.origin, Origin::Random | Origin::Doubtful);
     let mut best = share_out(sources, LABEL_FREE, 0.0);
     let mut most_gained = 0.0;
     for voter in 1..sources.leaders.len() {
-        let contest = Contest { ours: &sources.leaders[LABEL_FREE], theirs: &sources.leaders[voter] };
-        let answered = labels.iter().filter(|label| contest.has_both(label.row));
-        let (mut counted, chosen): (Vec<Label>, Vec<Label>) = answered.partition(|label| is_by_review(label));
-        if contest.may_count(&chosen) {
-            counted.extend(chosen);
-        } else {
-            // They can still speak against the voter.
-            counted.extend(chosen.iter().filter(|label| contest.ours[label.row] == Some(label.answer)));
-        }
-        let is_sample = 2 * counted.iter().filter(|label| label.origin == Origin::Doubtful).count() < counted.len();
-        let mut candidates = SHARES;
-        // Of equally good shares, the first wins. A sample of all rows speaks for the sure ones too.
-        if is_sample {
-            candidates.reverse();
-        }
-        for share in candidates {
+        let comparison = VoterComparison { label_free: &sources.leaders[LABEL_FREE], voter: &sources.leaders[voter] };
+        let counted = comparison.select_evidence(labels);
+        for share in order_shares(&counted) {
             let shares = share_out(sources, voter, share);
             let gained = count_clear_gain(sources, &counted, &shares);
             if gained > most_gained {
@@ -51,6 +37,18 @@ pub(super) fn choose_shares(sources: &Sources, labels: &[Label]) -> Vec<f64> {
     best
 }
 
+/// The shares in the order in which they are tried. Of equally good ones, the first wins.
+fn order_shares(labels: &[Label]) -> [f64; SHARES.len()] {
+    let mut shares = SHARES;
+    let doubtful = labels.iter().filter(|label| label.origin == Origin::Doubtful).count();
+    // A sample of all rows speaks for the sure ones too, so it justifies a large share.
+    if 2 * doubtful < labels.len() {
+        shares.reverse();
+    }
+    shares
+}
+
+/// Gives one voter this share, and the label-free pseudo-labels the rest.
 fn share_out(sources: &Sources, voter: usize, share: f64) -> Vec<f64> {
     let mut shares = vec![0.0; sources.leaders.len()];
     shares[voter] = share;
@@ -63,24 +61,42 @@ fn count_clear_gain(sources: &Sources, labels: &[Label], shares: &[f64]) -> f64 
     let mut mended = 0.0;
     let mut broken = 0.0;
     for label in labels {
-        let best = merge(sources.mix(label.row, shares)).into_iter().rev().max_by(|a, b| a.1.total_cmp(&b.1));
+        let mixture = merge(sources.mix(label.row, shares));
+        // Reversed, so that the earlier answer wins a tie.
+        let best = mixture.into_iter().rev().max_by(|(_, a), (_, b)| a.total_cmp(b));
         let is_right = best.is_some_and(|(answer, _)| answer == label.answer);
         let was_right = sources.label_free(label.row) == Some(label.answer);
-        mended += f64::from(is_right && !was_right);
-        broken += f64::from(was_right && !is_right);
+        match (was_right, is_right) {
+            (false, true) => mended += 1.0,
+            (true, false) => broken += 1.0,
+            _ => {}
+        }
     }
     if mended - broken > CLEAR * f64::sqrt(mended + broken) { mended - broken } else { 0.0 }
 }
 
 /// Each row's label-free pseudo-label, and one voter's answer.
-struct Contest<'a> {
-    ours: &'a [Option<usize>],
-    theirs: &'a [Option<usize>],
+struct VoterComparison<'a> {
+    label_free: &'a [Option<usize>],
+    voter: &'a [Option<usize>],
 }
 
-impl Contest<'_> {
+impl VoterComparison<'_> {
     fn has_both(&self, row: usize) -> bool {
-        self.ours[row].is_some() && self.theirs[row].is_some()
+        self.label_free[row].is_some() && self.voter[row].is_some()
+    }
+
+    /// The known labels by which the voter is judged.
+    fn select_evidence(&self, labels: &[Label]) -> Vec<Label> {
+        let answered = labels.iter().filter(|label| self.has_both(label.row));
+        let is_chosen_by_review = |label: &&Label| matches!(label.origin, Origin::Random | Origin::Doubtful);
+        let (mut evidence, mut chosen_by_person): (Vec<Label>, Vec<Label>) = answered.partition(is_chosen_by_review);
+        if !self.may_count(&chosen_by_person) {
+            // They can still speak against the voter.
+            chosen_by_person.retain(|label| self.label_free[label.row] == Some(label.answer));
+        }
+        evidence.extend(chosen_by_person);
+        evidence
     }
 
     /// Whether rows that a person chose may count for the voter.
@@ -89,21 +105,23 @@ impl Contest<'_> {
     /// pseudo-labels is at least the product of the two accuracies. So it is better if the square of its accuracy
     /// exceeds that agreement. This must be clear, unless the rows look like a random sample.
     fn may_count(&self, labels: &[Label]) -> bool {
-        if labels.is_empty() || !are_varied(labels, self.ours) || !are_varied(labels, self.theirs) {
+        if labels.is_empty() || !are_varied(labels, self.label_free) || !are_varied(labels, self.voter) {
             return false;
         }
-        let agree = |row: usize| self.ours[row] == self.theirs[row];
-        let agreement = share_true((0..self.ours.len()).filter(|&row| self.has_both(row)).map(agree));
-        let confirmed = share_true(labels.iter().map(|label| agree(label.row) && self.is_right(label)));
-        let scores = Vec::from_iter(labels.iter().map(|label| f64::from(self.is_right(label))));
-        let accuracy = scores.iter().sum::<f64>() / scores.len() as f64;
+        let agree = |row: usize| self.label_free[row] == self.voter[row];
+        let shared_rows = (0..self.label_free.len()).filter(|&row| self.has_both(row));
+        let agreement = share_true(shared_rows.map(agree));
+        let confirmed = share_true(labels.iter().map(|label| agree(label.row) && self.is_voter_right(label)));
         let looks_random = confirmed >= 0.5 * agreement;
-        let least = if looks_random { accuracy } else { interval(&scores, SCORE)[0] - SAFETY };
-        least > agreement.sqrt()
+
+        let scores = Vec::from_iter(labels.iter().map(|label| f64::from(self.is_voter_right(label))));
+        let accuracy = scores.iter().sum::<f64>() / scores.len() as f64;
+        let least_accuracy = if looks_random { accuracy } else { interval(&scores, SCORE)[0] - SAFETY };
+        least_accuracy > agreement.sqrt()
     }
 
-    fn is_right(&self, label: &Label) -> bool {
-        self.theirs[label.row] == Some(label.answer)
+    fn is_voter_right(&self, label: &Label) -> bool {
+        self.voter[label.row] == Some(label.answer)
     }
 }
 
@@ -114,10 +132,13 @@ fn are_varied(labels: &[Label], answers: &[Option<usize>]) -> bool {
     for label in labels {
         *counts.entry(label.answer).or_default() += 1;
     }
+    if counts.len() < 2 {
+        return false;
+    }
     // Good and Turing's estimate of how many rows have an answer that the sample has.
     let expected = share_true(labels.iter().map(|label| counts[&label.answer] > 1));
-    counts.len() > 1
-        && share_true(answers.iter().flatten().map(|answer| counts.contains_key(answer))) >= VARIED * expected
+    let covered = share_true(answers.iter().flatten().map(|answer| counts.contains_key(answer)));
+    covered >= VARIED * expected
 }
 
 fn share_true(values: impl Iterator<Item = bool>) -> f64 {
@@ -125,7 +146,9 @@ fn share_true(values: impl Iterator<Item = bool>) -> f64 {
     let mut found = 0.0;
     for value in values {
         all += 1.0;
-        found += f64::from(value);
+        if value {
+            found += 1.0;
+        }
     }
     found / f64::max(all, 1.0)
 }

@@ -1,8 +1,7 @@
 //! Grades the objects that a model wrote for an image, field by field.
 
 use super::vote::vote_by_field;
-use crate::evaluate::{FieldGrade, Graded};
-use quorum_core::vote::VoteRule;
+use crate::evaluate::{FieldGrade, Graded, evaluation_rule};
 use quorum_data::schema::{CellLabels, FieldQuestion, Schema, SchemaField};
 use serde_json::Value;
 use std::sync::Arc;
@@ -11,17 +10,14 @@ use std::sync::Arc;
 /// evaluation needs no quorum and no band; a tie is wrong.
 pub(super) fn grade(schema: &Schema, samples: &[CellLabels], label: Option<&str>) -> Graded {
     let truth = schema.read_labels(label.unwrap_or_default());
-    let vote = vote_by_field(schema, samples, &VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() });
+    let vote = vote_by_field(schema, samples, &evaluation_rule());
     let winner = |question: &Arc<FieldQuestion>| Some(vote.fields.get(&question.name())?.winner()?.example.clone());
     let voted = Vec::from_iter(schema.questions.iter().map(winner));
 
     let mut fields = Vec::new();
     for (field, questions) in schema.by_field(&schema.questions) {
-        let keys = |labels: &CellLabels| -> Option<Vec<String>> {
-            questions.iter().map(|question| Some(question.key(labels[question.index].as_deref()?))).collect()
-        };
-        let Some(right) = keys(&truth) else { continue };
-        let is_right = |labels: &CellLabels| keys(labels).as_ref() == Some(&right);
+        let Some(right) = list_keys(questions, &truth) else { continue };
+        let is_right = |labels: &CellLabels| list_keys(questions, labels).as_ref() == Some(&right);
         let graded = Graded {
             correct: samples.iter().map(is_right).collect(),
             answers: samples.iter().map(|labels| show_value(field, questions, labels)).collect(),
@@ -32,17 +28,28 @@ pub(super) fn grade(schema: &Schema, samples: &[CellLabels], label: Option<&str>
         fields.push(FieldGrade { name: field.name.clone(), graded });
     }
 
-    let are_all_right =
-        |is_right: &dyn Fn(&Graded) -> bool| !fields.is_empty() && fields.iter().all(|field| is_right(&field.graded));
+    let has_labels = !fields.is_empty();
+    let is_sample_right = |sample: usize| has_labels && fields.iter().all(|field| field.graded.correct[sample]);
+    let valid = samples.iter().filter(|labels| labels.iter().all(Option::is_some)).count();
     Graded {
-        correct: (0..samples.len()).map(|sample| are_all_right(&|graded| graded.correct[sample])).collect(),
+        correct: (0..samples.len()).map(is_sample_right).collect(),
         answers: samples.iter().map(|labels| schema.to_object(labels)).collect(),
         vote: schema.to_object(&voted),
-        vote_correct: are_all_right(&|graded| graded.vote_correct),
-        valid: Some(samples.iter().filter(|labels| labels.iter().all(Option::is_some)).count() as u32),
+        vote_correct: has_labels && fields.iter().all(|field| field.graded.vote_correct),
+        valid: Some(valid as u32),
         fields,
         ..Graded::failed(0)
     }
+}
+
+/// The keys by which the cells of one field are compared. `None` if a cell has no label.
+fn list_keys(questions: &[Arc<FieldQuestion>], labels: &CellLabels) -> Option<Vec<String>> {
+    let mut keys = Vec::new();
+    for question in questions {
+        let label = labels[question.index].as_deref()?;
+        keys.push(question.key(label));
+    }
+    Some(keys)
 }
 
 /// A field's value as text, which is JSON unless it is a string.

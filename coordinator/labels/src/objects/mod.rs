@@ -7,14 +7,13 @@ mod teach;
 mod tests;
 mod vote;
 
-use crate::check::{Checked, keep_response};
-use crate::evaluate::{Graded, average};
+use crate::checked::{Checked, keep_response};
+use crate::evaluate::{Graded, average, count_tokens, count_truncated};
 use crate::inputs::RunInputs;
 use crate::reply::find_object;
 use crate::reward::{Due, group_rewards};
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::group::Group;
-use quorum_core::types::Finish;
 use quorum_core::{RunConfig, Task, TaskKind};
 use quorum_data::Record;
 use quorum_data::schema::{CellLabels, Schema};
@@ -39,16 +38,18 @@ pub(crate) fn settle(
     answers: &[Option<String>],
 ) -> Checked {
     let samples = read_answers(schema, answers);
-    let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
+    let tokens = count_tokens(&group);
     if task.purpose.grades() {
-        let truncated = group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32;
+        let truncated = count_truncated(&group);
         let graded = Graded { tokens, truncated, ..grade::grade(schema, &samples, record.answer.as_deref()) };
         return Checked::Eval(keep_response(inputs, task, &group, graded));
     }
+
     group.vote = vote_by_field(schema, &samples, &inputs.config.vote);
     if task.purpose != TaskKind::Train {
-        return Checked::Taught(TeacherAnswer::of(group.vote), tokens);
+        return Checked::Taught(TeacherAnswer::from_vote(group.vote), tokens);
     }
+
     let teacher_answer = inputs.teacher_answer(task.step, record.row);
     let due = Due {
         step: task.step,
@@ -80,20 +81,27 @@ fn reward_by_field(config: &RunConfig, schema: &Schema, due: &Due) -> Vec<f32> {
 
 /// The mean of each place over the lists that are not empty.
 fn average_each(lists: &[Vec<f32>]) -> Vec<f32> {
-    let at = |place: usize| Vec::from_iter(lists.iter().filter_map(|list| list.get(place)).map(|&x| f64::from(x)));
     let places = lists.iter().map(Vec::len).max().unwrap_or(0);
-    (0..places).map(|place| average(&at(place)) as f32).collect()
+    let mut means = Vec::new();
+    for place in 0..places {
+        let values = lists.iter().filter_map(|list| list.get(place));
+        let values = Vec::from_iter(values.copied().map(f64::from));
+        means.push(average(&values) as f32);
+    }
+    means
 }
 
 impl RunInputs {
     /// The grade of a question that could not be sampled: every answer is missing and wrong.
     pub fn grade_failure(&self, task: Task, samples: usize) -> Graded {
-        match self.schema().zip(self.record(task).ok().filter(|record| record.field.is_none())) {
-            Some((schema, record)) => {
-                grade::grade(schema, &read_answers(schema, &vec![None; samples]), record.answer.as_deref())
-            }
-            None => Graded::failed(samples),
+        if let Some(schema) = self.schema()
+            && let Ok(record) = self.record(task)
+            && record.field.is_none()
+        {
+            let missing = read_answers(schema, &vec![None; samples]);
+            return grade::grade(schema, &missing, record.answer.as_deref());
         }
+        Graded::failed(samples)
     }
 
     /// With a schema: the share of these objects that agree with the majority, as a mean over the fields.

@@ -2,7 +2,7 @@
 
 use super::vote::{summarise, vote_by_field};
 use crate::inputs::{NoSuchTask, RunInputs};
-use crate::supervised::ended;
+use crate::supervised::encode_with_stop;
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::Task;
 use quorum_core::group::Group;
@@ -46,12 +46,15 @@ pub(super) fn write_response(schema: &Schema, vote: &VoteRecord, model: &Process
             doubtful.push(value);
         }
     }
-    // The token after a value says that it ends there.
-    let is_doubtful =
-        |token: &Range<usize>| doubtful.iter().any(|value| token.start <= value.end && value.start < token.end);
-    let ranges = model.token_ranges(&object.text)?;
-    let masked = (0..).zip(&ranges).filter(|(_, range)| is_doubtful(range)).map(|(index, _)| index).collect();
-    let tokens = ended(model, &object.text)?;
+
+    let mut masked = Vec::new();
+    for (index, token) in (0..).zip(model.token_ranges(&object.text)?) {
+        // The token after a value is masked too, because it says that the value ends there.
+        if doubtful.iter().any(|value| token.start <= value.end && value.start < token.end) {
+            masked.push(index);
+        }
+    }
+    let tokens = encode_with_stop(model, &object.text)?;
     Ok(Completion { logprobs: vec![0.0; tokens.len()], tokens, text: object.text, masked, ..Completion::blank(0) })
 }
 
@@ -59,38 +62,44 @@ impl RunInputs {
     /// The teacher's answer to the prompt of a step. With a schema, it joins the labels of the image's cells, and each
     /// cell's agreement is the confidence in its label.
     pub fn teacher_answer(&self, step: u64, row: u64) -> Option<Arc<TeacherAnswer>> {
-        let Some(schema) = self.schema() else { return self.teacher.of(step, row) };
-        let answer_to = |index: usize| self.teacher.of(step, schema.first_cell(row) + index as u64);
+        let Some(schema) = self.schema() else { return self.teacher.get(step, row) };
+        let answer_to = |index: usize| self.teacher.get(step, schema.first_cell(row) + index as u64);
         let answers: Vec<_> = (0..schema.questions.len()).map(answer_to).collect::<Option<_>>()?;
         let mut labels = Vec::new();
         for (question, answer) in schema.questions.iter().zip(&answers) {
             labels.push(answer.answer().filter(|label| question.field.allows(label)).map(str::to_owned));
         }
+
         let mut whole = vote_for(schema, labels);
         let mut cells = Vec::new();
         for (question, answer) in schema.questions.iter().zip(&answers) {
             let mut cell = whole.fields.remove(&question.name())?;
             if cell.outcome.has_winner() {
                 cell.agreement = answer.confidence();
-                cell.outcome = if answer.is_trained_on() { Outcome::Used } else { Outcome::BelowThreshold };
-                cell.majority.take_if(|_| !answer.is_trained_on());
+                if answer.is_trained_on() {
+                    cell.outcome = Outcome::Used;
+                } else {
+                    cell.outcome = Outcome::BelowThreshold;
+                    cell.majority = None;
+                }
             }
             cells.push(cell);
         }
-        Some(Arc::new(TeacherAnswer::of(summarise(schema, whole, cells))))
+        Some(Arc::new(TeacherAnswer::from_vote(summarise(schema, whole, cells))))
     }
 
     /// The vote whose object is taught for an image: from the voters, or else from the data's own labels.
     fn find_target(&self, schema: &Schema, step: u64, image: &Record) -> Option<VoteRecord> {
-        match self.config.imitates() {
-            true => self.teacher_answer(step, image.row).map(|answer| answer.vote.clone()),
-            false => image.answer.as_deref().map(|object| vote_for(schema, schema.read_labels(object))),
+        if self.config.imitates() {
+            return self.teacher_answer(step, image.row).map(|answer| answer.vote.clone());
         }
+        let labels = schema.read_labels(image.answer.as_deref()?);
+        Some(vote_for(schema, labels))
     }
 
     /// The supervised group for an image. It has no reward if every field is doubtful, or if the object is longer than
     /// a response may be.
-    pub(crate) fn object_group(&self, schema: &Schema, task: Task, image: &Record) -> Result<Group, NoSuchTask> {
+    pub(crate) fn make_object_group(&self, schema: &Schema, task: Task, image: &Record) -> Result<Group, NoSuchTask> {
         let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", image.row));
         let vote = self.find_target(schema, task.step, image).ok_or_else(|| missing("no labels"))?;
         let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
@@ -103,27 +112,36 @@ impl RunInputs {
             // Voters answer once, before the first step.
             version: if self.config.imitates() { 0 } else { task.step },
             completions: vec![Completion { view: self.supervised_augmentation(task), ..response }],
-            rewards: vec![1.0; usize::from(fits && vote.outcome.has_winner())],
+            rewards: if fits && vote.outcome.has_winner() { vec![1.0] } else { Vec::new() },
             vote,
         })
     }
 
     /// Says how many of the objects that are to be taught exceed the response limit, and what to do.
     pub fn describe_overlong_objects(&self) -> Option<String> {
-        let schema = self.schema().filter(|_| self.supervised())?;
+        if !self.supervised() {
+            return None;
+        }
+        let schema = self.schema()?;
         let limit = self.config.rollout.max_new_tokens as usize;
-        let length = |image: &Record| {
-            let object = write_object(schema, &self.find_target(schema, 0, image)?);
-            // Most objects are so short that they fit even with a token for each byte.
-            let text = Some(object.text).filter(|text| text.len() + EXTRA_TOKENS > limit)?;
-            Some(ended(self.processor()?, &text).ok()?.len())
-        };
-        let lengths = self.train().input_rows().records().iter().filter_map(length);
-        let overlong = Vec::from_iter(lengths.filter(|&length| length > limit));
+        let images = self.train().input_rows().records().iter();
+        let overlong = Vec::from_iter(images.filter_map(|image| self.measure_overlong_object(schema, image, limit)));
         let longest = overlong.iter().max()?;
         Some(format!(
             "the labels of {} take more than {limit} tokens; start the run with --set rollout.max_new_tokens={longest}",
             count(overlong.len() as u64, "image")
         ))
+    }
+
+    /// The number of tokens of the object that is taught for an image, if it exceeds `limit`.
+    fn measure_overlong_object(&self, schema: &Schema, image: &Record, limit: usize) -> Option<usize> {
+        let vote = self.find_target(schema, 0, image)?;
+        let text = write_object(schema, &vote).text;
+        // Most objects are so short that they fit even with a token for each byte.
+        if text.len() + EXTRA_TOKENS <= limit {
+            return None;
+        }
+        let tokens = self.tokenise_response(&text)?.len();
+        (tokens > limit).then_some(tokens)
     }
 }

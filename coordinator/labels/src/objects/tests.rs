@@ -104,9 +104,9 @@ fn an_evaluation_tells_the_gain_in_format_from_that_in_content() {
         [gains.greedy, gains.valid.unwrap(), gains.where_valid.unwrap()].map(|gain| gain.change),
         [0.5, 0.5, 0.0]
     );
-    assert!(Outcome::of(1, Some(gains), Some(2)).evidence.contains("valid JSON changed by +50.0 points"));
+    assert!(Outcome::from_gains(1, Some(gains), Some(2)).evidence.contains("valid JSON changed by +50.0 points"));
     let only_format = evaluate(["Acme"; 2]).gain(&after);
-    assert!(Outcome::of(1, only_format, Some(2)).evidence.contains("does not show which reads better"));
+    assert!(Outcome::from_gains(1, only_format, Some(2)).evidence.contains("does not show which reads better"));
 }
 
 #[test]

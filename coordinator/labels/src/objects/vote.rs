@@ -28,10 +28,12 @@ fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &
             unit: String::new(),
         });
         cluster.samples.push(sample);
+        // The shortest spelling stands for the cluster, and of those the first in the alphabet.
         if (answer.len(), answer) < (cluster.example.len(), &cluster.example) {
             cluster.example.clone_from(answer);
         }
     }
+
     let mut clusters = Vec::from_iter(by_key.into_values());
     clusters.sort_by_key(|cluster| Reverse(cluster.samples.len()));
     let answered = answers.iter().flatten().count() as u32;
@@ -42,18 +44,31 @@ fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &
 /// Adds the votes on the cells to that on the whole objects, which then has their mean agreement. It has a winner if
 /// any of them has, because long objects seldom agree as a whole.
 pub(super) fn summarise(schema: &Schema, whole: VoteRecord, cells: Vec<VoteRecord>) -> VoteRecord {
-    let outcome = match cells.first() {
-        _ if cells.iter().all(|cell| cell.outcome == Outcome::ZeroVariance) => Outcome::ZeroVariance,
-        _ if cells.iter().any(|cell| cell.outcome.has_winner()) => Outcome::Used,
-        first => first.map_or(Outcome::NoMajority, |cell| cell.outcome),
+    let outcome = if cells.iter().all(|cell| cell.outcome == Outcome::ZeroVariance) {
+        Outcome::ZeroVariance
+    } else if cells.iter().any(|cell| cell.outcome.has_winner()) {
+        Outcome::Used
+    } else {
+        cells.first().map_or(Outcome::NoMajority, |cell| cell.outcome)
     };
-    let mean = |values: Vec<f32>| values.iter().sum::<f32>() / values.len() as f32;
-    let by_field = schema.by_field(&cells).map(|(_, cells)| mean(cells.iter().map(|cell| cell.agreement).collect()));
+    let winner = if outcome.has_winner() { whole.clusters.first() } else { None };
+
+    let mut agreement_by_field = Vec::new();
+    for (_, cells) in schema.by_field(&cells) {
+        let agreement_by_cell = Vec::from_iter(cells.iter().map(|cell| cell.agreement));
+        agreement_by_field.push(mean(&agreement_by_cell));
+    }
+
+    let names = schema.questions.iter().map(|question| question.name());
     VoteRecord {
         outcome,
-        agreement: mean(by_field.collect()),
-        majority: whole.clusters.first().filter(|_| outcome.has_winner()).map(|cluster| cluster.key.clone()),
-        fields: schema.questions.iter().map(|question| question.name()).zip(cells).collect(),
+        agreement: mean(&agreement_by_field),
+        majority: winner.map(|cluster| cluster.key.clone()),
+        fields: names.zip(cells).collect(),
         ..whole
     }
+}
+
+fn mean(values: &[f32]) -> f32 {
+    values.iter().sum::<f32>() / values.len() as f32
 }

@@ -36,6 +36,7 @@ pub fn strip_markup(reply: &str) -> String {
             text = before;
         }
     }
+
     // A server that misses the end token lets the model invent further turns.
     let end_token = pattern!(
         r"<(end_of_turn|end_of_utterance|eos|/s|turn\|)>|<[|｜](im_end|eot_id|eot|end|endoftext|end▁of▁sentence)[|｜]>"
@@ -65,7 +66,9 @@ pub(super) fn find_json(text: &str) -> Option<Value> {
     if let Ok(strings) = serde_json::from_str::<Vec<String>>(text) {
         return Some(strings.into());
     }
-    let object = text.get(text.find('{')?..=text.rfind('}')?)?;
+    let start = text.find('{')?;
+    let end = text.rfind('}')?;
+    let object = text.get(start..=end)?;
     serde_json::from_str(object).ok()
 }
 

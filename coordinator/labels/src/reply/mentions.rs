@@ -39,30 +39,49 @@ struct Word {
 /// Splits a text into words and colons. In scripts without spaces, each character is a word.
 fn split_words(text: &str) -> Vec<Word> {
     let text = text.to_lowercase().replace('’', "'").replace("n't", " not");
-    let token = super::pattern!(
+    let tokens = super::pattern!(
         r"\d+([.,]\d+)+|[\p{Han}\p{Hiragana}\p{Katakana}]|[\w&&[^_\p{Han}\p{Hiragana}\p{Katakana}]]+|[:,.;!?()\n—，。；！？]"
     );
     let mut words = Vec::<Word>::new();
-    for found in token.find_iter(&text) {
-        let mark = found.as_str().chars().next().filter(|first| !first.is_alphanumeric() && *first != ':');
-        match (mark, words.last_mut()) {
-            (Some(mark), Some(last)) => last.mark = last.mark.or(Some(mark)),
-            (Some(_), None) => {}
-            (None, last) => {
-                let clause = last.map_or(0, |last| last.clause + usize::from(begins_clause(last.mark, found.as_str())));
-                words.push(Word { text: found.as_str().to_owned(), clause, mark: None });
+    for found in tokens.find_iter(&text) {
+        let token = found.as_str();
+        if let Some(mark) = read_punctuation(token) {
+            if let Some(last) = words.last_mut() {
+                last.mark.get_or_insert(mark);
             }
+            continue;
         }
+        let clause = match words.last() {
+            Some(last) if begins_clause(last.mark, token) => last.clause + 1,
+            Some(last) => last.clause,
+            None => 0,
+        };
+        words.push(Word { text: token.to_owned(), clause, mark: None });
     }
     words
 }
 
+/// The punctuation mark that a token is. A colon counts as a word.
+fn read_punctuation(token: &str) -> Option<char> {
+    token.chars().next().filter(|first| !first.is_alphanumeric() && *first != ':')
+}
+
 fn begins_clause(mark_before: Option<char>, word: &str) -> bool {
-    match mark_before {
-        _ if is_among(CONJUNCTIONS, word) => true,
-        Some(',') => is_among(SUBJECTS, word),
-        mark => mark.is_some(),
+    if is_among(CONJUNCTIONS, word) {
+        return true;
     }
+    match mark_before {
+        Some(',') => is_among(SUBJECTS, word),
+        Some(_) => true,
+        None => false,
+    }
+}
+
+/// Whether a name is a single letter, `yes` or `no`, which sentences also have for other reasons.
+fn is_everyday_word(name: &[Word]) -> bool {
+    let [word] = name else { return false };
+    let is_letter = word.text.len() == 1 && word.text.starts_with(char::is_alphabetic);
+    is_letter || is_among("yes no", &word.text)
 }
 
 /// A place where the reply names a choice.
@@ -74,6 +93,16 @@ struct Mention {
     end: usize,
     /// Whether the words are the name's own, and not its plural or singular.
     is_exact: bool,
+}
+
+impl Mention {
+    /// Whether it covers the other one, and is longer or more exact.
+    fn outranks(&self, other: &Self) -> bool {
+        let covers = self.start <= other.start && other.end <= self.end;
+        let is_longer = self.end - self.start > other.end - other.start;
+        let is_more_exact = self.is_exact && !other.is_exact;
+        covers && (is_longer || is_more_exact)
+    }
 }
 
 /// A reply, with the places where it names a choice.
@@ -93,12 +122,7 @@ impl Sentences {
                 found.extend((0..sentences.words.len()).filter_map(|start| sentences.match_at(start, &name, choice)));
             }
         }
-        let rank = |mention: &Mention| (mention.end - mention.start, mention.is_exact);
-        let is_outranked = |mention: &Mention| {
-            found
-                .iter()
-                .any(|other| other.start <= mention.start && mention.end <= other.end && rank(other) > rank(mention))
-        };
+        let is_outranked = |mention: &Mention| found.iter().any(|other| other.outranks(mention));
         sentences.mentions = found.iter().filter(|mention| !is_outranked(mention)).copied().collect();
         sentences
     }
@@ -110,18 +134,31 @@ impl Sentences {
         if !pairs().all(|(a, b)| is_same_noun(&a.text, &b.text)) {
             return None;
         }
-        let before = start.checked_sub(1).map(|at| &self.words[at]).filter(|before| before.mark.is_none());
-        let follows = |list: &str| before.is_some_and(|before| is_among(list, &before.text));
         // As in `I can see`, where `can` is listed.
-        if follows("i we you") {
+        if self.follows(start, "i we you") {
             return None;
         }
-        let is_letter = |word: &str| word.len() == 1 && word.starts_with(char::is_alphabetic);
-        let is_everyday_word = matches!(name, [word] if is_letter(&word.text) || is_among("yes no", &word.text));
-        let ends_phrase = written[0].mark.is_some() || end == self.words.len() || !self.is_same_clause(start, end);
-        let stands_alone = follows("option") || ends_phrase && (before.is_none() || follows(CUES));
+        if is_everyday_word(name) && !self.stands_alone(start) {
+            return None;
+        }
         let is_exact = pairs().all(|(a, b)| a.text == b.text);
-        (!is_everyday_word || stands_alone).then_some(Mention { choice, start, end, is_exact })
+        Some(Mention { choice, start, end, is_exact })
+    }
+
+    /// The word before this place, unless punctuation lies between them.
+    fn word_before(&self, at: usize) -> Option<&Word> {
+        self.words[..at].last().filter(|word| word.mark.is_none())
+    }
+
+    fn follows(&self, at: usize, list: &str) -> bool {
+        self.word_before(at).is_some_and(|word| is_among(list, &word.text))
+    }
+
+    /// Whether the word at this place is given as an answer, as in `No, it is not` and `option B`.
+    fn stands_alone(&self, at: usize) -> bool {
+        let begins_phrase = self.word_before(at).is_none() || self.follows(at, CUES);
+        let ends_phrase = self.words[at].mark.is_some() || !self.is_same_clause(at, at + 1);
+        self.follows(at, "option") || (begins_phrase && ends_phrase)
     }
 
     fn is_same_clause(&self, first: usize, second: usize) -> bool {
@@ -135,36 +172,39 @@ impl Sentences {
     }
 
     fn is_denied_before(&self, mention: &Mention) -> bool {
-        let clause = Vec::from_iter((0..mention.start).rev().take_while(|&at| self.is_same_clause(mention.start, at)));
         let is_in_reach = |at: usize| {
             let between = &self.words[at + 1..mention.start];
             between.len() < REACH || between.iter().any(|word| word.mark == Some(',') || word.text == "or")
         };
-        clause.iter().any(|&at| self.is_keyword(at, DENY_CLAUSE) || self.is_keyword(at, DENY_NEXT) && is_in_reach(at))
+        let denies = |at| self.is_keyword(at, DENY_CLAUSE) || (self.is_keyword(at, DENY_NEXT) && is_in_reach(at));
+        let mut earlier_in_clause = (0..mention.start).rev().take_while(|&at| self.is_same_clause(mention.start, at));
+        earlier_in_clause.any(denies)
     }
 
     fn is_denied_after(&self, mention: &Mention) -> bool {
         let last = mention.end - 1;
         let rest = Vec::from_iter((mention.end..self.words.len()).take_while(|&at| self.is_same_clause(last, at)));
         let clause_end = rest.last().copied().unwrap_or(last);
-        if matches!(self.words[clause_end].mark, Some('?' | '？')) {
-            return true;
-        }
-        // As in `It looks like a pear, but it is not.`
-        let next_clause = self.words.iter().filter(|word| word.clause == self.words[last].clause + 1);
-        let next_clause = Vec::from_iter(next_clause.map(|word| word.text.as_str()));
-        if matches!(next_clause[..], ["but", .., "not"] | ["but", .., "not", "one"]) {
+        let is_question = matches!(self.words[clause_end].mark, Some('?' | '？'));
+        if is_question || self.is_retraction(self.words[last].clause + 1) {
             return true;
         }
         let next = rest.into_iter().find(|&at| !is_among(LINKS, &self.words[at].text));
         self.words[last].mark.is_none() && next.is_some_and(|at| self.is_keyword(at, DENY_PREVIOUS))
+    }
+
+    /// Whether a clause takes back the one before it, as in `It looks like a pear, but it is not.`
+    fn is_retraction(&self, clause: usize) -> bool {
+        let words = self.words.iter().filter(|word| word.clause == clause);
+        let words = Vec::from_iter(words.map(|word| word.text.as_str()));
+        matches!(words[..], ["but", .., "not"] | ["but", .., "not", "one"])
     }
 }
 
 /// Whether two words are equal, or one is the plural of the other.
 fn is_same_noun(a: &str, b: &str) -> bool {
     let may_differ_in_number = a.len().min(b.len()) > 2 && a.chars().next() == b.chars().next();
-    a == b || may_differ_in_number && Grader::from(Notation::Text).same(a, b)
+    a == b || (may_differ_in_number && Grader::from(Notation::Text).same(a, b))
 }
 
 /// The indices of the choices that the text names and affirms each time. Each choice is a list of names.

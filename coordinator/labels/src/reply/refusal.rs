@@ -4,6 +4,10 @@
 
 use super::pattern;
 
+pub(super) fn is_refusal(text: &str) -> bool {
+    declines(text) || gives_up(text)
+}
+
 /// Whether the model says that it will not answer, or has no image. Nothing else in such a reply is about the image.
 pub(super) fn declines(text: &str) -> bool {
     let text = normalise(text);

@@ -16,6 +16,7 @@ pub(super) fn find_short_answer(text: &str) -> Option<String> {
     if let Some(verdict) = pattern!(r"(?i)^\**(yes|no)\**[,.!]\s").captures(&text) {
         return Some(verdict[1].to_owned());
     }
+
     let answer = find_leading(&text).or_else(|| find_bold(&text)).or_else(|| find_in_frame(&text))?;
     let answer = strip_emphasis(answer.trim_end_matches(['.', '!']));
     let is_hedged = pattern!(r"(?i),|\b(or|not|no|either)\b").is_match(&answer);
@@ -49,9 +50,13 @@ fn find_leading(text: &str) -> Option<&str> {
 /// The only words in bold, unless they are a heading.
 fn find_bold(text: &str) -> Option<&str> {
     let mut spans = pattern!(r"\*\*([^*\n]+)\*\*(:?)").captures_iter(text);
-    let only = spans.next().filter(|_| spans.next().is_none())?;
+    let only = spans.next()?;
+    if spans.next().is_some() {
+        return None;
+    }
     let words = only.get(1)?.as_str();
-    (only[2].is_empty() && !words.ends_with(':')).then_some(words)
+    let is_heading = &only[2] == ":" || words.ends_with(':');
+    (!is_heading).then_some(words)
 }
 
 /// The noun of a reply that is one sentence such as `The image shows a pear.`

@@ -5,8 +5,8 @@ use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
+use quorum_core::fusion::Fuser;
 use quorum_core::fusion::voter::Voter;
-use quorum_core::fusion::{Ballot, Fuser, differ};
 use quorum_data::schema::{FieldKind, Schema};
 use quorum_data::without_images;
 
@@ -19,7 +19,7 @@ const EXAMPLES: usize = 3;
 /// A row's ballots are not those of the configured voters.
 pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, NoSuchTask> {
     let voters = Voter::all(table.config).map_err(NoSuchTask::new)?;
-    if let Some(row) = table.pools.iter().flat_map(|pool| &pool.rows).find(|row| row.ballots.len() != voters.len()) {
+    if let Some(row) = table.rows().find(|row| row.ballots.len() != voters.len()) {
         let row = row.record.row;
         return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
     }
@@ -34,6 +34,7 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
     })
 }
 
+/// `fixed` has each voter's weight, if that was set by hand.
 fn fuse_pool(
     pool: &mut Pool,
     fixed: &[Option<f32>],
@@ -52,7 +53,8 @@ fn fuse_pool(
         };
         if rules.guards_fusion() {
             // An answer's number depends on the order of the rows, so it must not decide a tie.
-            row.own.sort_by(|a, b| b.1.total_cmp(&a.1).then_with(|| name(a.0).cmp(name(b.0))));
+            row.own
+                .sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
         }
         if open_field.is_some_and(|field| field.kind == FieldKind::Text) {
             put_medoid_first(&mut row.own, name);
@@ -61,18 +63,24 @@ fn fuse_pool(
     let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
     pool.follow_trusted_voters(&fuser.weighing.weights, rules.keeps_spellings());
 
-    let disputed = pool.rows.iter().filter(|row| differ(row.ballots.iter().filter_map(Ballot::answer)));
-    let example = |row: &Row| {
-        let answers = row.stored.ballots.iter().map(|ballot| ballot.answer().map(str::to_owned));
-        (schema.map_or(row.record.row, |schema| schema.image_row(row.record.row)), answers.collect())
-    };
+    let disputed = pool.rows.iter().filter(|row| row.is_disputed());
     Weighed {
         question: pool.one_question.then(|| without_images(&pool.rows[0].record.question)),
         field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
         rows: pool.rows.len(),
         weighing: fuser.weighing,
-        examples: disputed.take(EXAMPLES).map(example).collect(),
+        examples: disputed.take(EXAMPLES).map(|row| make_example(row, schema)).collect(),
         known_weights: None,
         suspects,
     }
+}
+
+/// The row's number in the user's data, and each voter's answer.
+fn make_example(row: &Row, schema: Option<&Schema>) -> (u64, Vec<Option<String>>) {
+    let number = match schema {
+        Some(schema) => schema.image_row(row.record.row),
+        None => row.record.row,
+    };
+    let answers = row.stored.ballots.iter().map(|ballot| ballot.answer().map(str::to_owned));
+    (number, answers.collect())
 }

@@ -2,16 +2,15 @@
 
 use crate::fusion::{Fusion, Weighed};
 use crate::known::{Review, Summary};
-use crate::table::{Known, Pool, Row, Table};
+use crate::table::{Pool, RevisedLabel, Table};
 use crate::teacher_answer::FinalLabel;
-use quorum_core::fusion::{Ballot, differ};
 use quorum_core::pool::selected;
 use std::collections::BTreeMap;
 
 /// This many known labels on rows where the voters differ settle whom to trust.
 const SETTLING: usize = 10;
 
-/// Fills in [`Row::known`], and selects the rows to train on again.
+/// Fills in each row's `known` column, and selects the rows to train on again.
 pub(crate) fn apply_known_labels(table: &mut Table, fusion: Option<&mut Fusion>) -> Summary {
     let mut review = Review::from_table(table, fusion.as_deref());
     let unused = review.decide(&table.inputs.known_labels);
@@ -22,17 +21,19 @@ pub(crate) fn apply_known_labels(table: &mut Table, fusion: Option<&mut Fusion>)
         earlier: review.count_earlier_labels(),
         ..Summary::default()
     };
+
     for pool in &mut table.pools {
         for row in &mut pool.rows {
             let Some(guess) = review.guess(row.record.row) else { continue };
             summary.add(&guess);
             let answer = guess.answer.map(str::to_owned);
             let label = FinalLabel { answer, confidence: guess.confidence, by_person: guess.by_person };
-            row.known = Some(Known { label, answer: guess.answer_id, changed: guess.changed });
+            row.known = Some(RevisedLabel { label, answer: guess.answer_id, changed: guess.changed });
         }
-        select(pool, table.config.pool.keep);
+        select_for_training(pool, table.config.pool.keep);
     }
     summary.by_person.sort_unstable();
+
     if let Some(fusion) = fusion {
         fusion.known_labels = summary.by_person.len() + summary.earlier.spreading;
         for (at, weighed) in fusion.questions.iter_mut().enumerate() {
@@ -45,7 +46,7 @@ pub(crate) fn apply_known_labels(table: &mut Table, fusion: Option<&mut Fusion>)
 
 /// Ranks each answer's rows by their new confidence. A person's rows are kept in any case, so they take no other
 /// row's place.
-fn select(pool: &mut Pool, keep: f32) {
+fn select_for_training(pool: &mut Pool, keep: f32) {
     let mut by_answer = BTreeMap::<_, Vec<_>>::new();
     for row in &mut pool.rows {
         if let Some(known) = row.known.as_ref().filter(|known| !known.label.by_person)
@@ -56,7 +57,7 @@ fn select(pool: &mut Pool, keep: f32) {
         }
     }
     for mut labels in by_answer.into_values() {
-        labels.sort_by(|a, b| b.0.total_cmp(&a.0));
+        labels.sort_by(|(a, _), (b, _)| b.total_cmp(a));
         let rows = labels.len() as u32;
         for (rank, (_, label)) in (1..).zip(labels) {
             label.rank = rank;
@@ -66,10 +67,10 @@ fn select(pool: &mut Pool, keep: f32) {
     }
 }
 
+/// Withdraws the doubt about whom to trust, once a person has decided enough of the voters' disputes.
 fn settle_doubt(weighed: &mut Weighed, pool: &Pool) {
-    let is_labelled = |row: &&Row| row.known.as_ref().is_some_and(|known| known.label.by_person);
-    let is_disputed = |row: &&Row| differ(row.ballots.iter().filter_map(Ballot::answer));
-    if weighed.known_weights.is_some() && pool.rows.iter().filter(is_labelled).filter(is_disputed).count() >= SETTLING {
+    let decided_disputes = pool.rows.iter().filter(|row| row.is_by_person() && row.is_disputed());
+    if weighed.known_weights.is_some() && decided_disputes.count() >= SETTLING {
         weighed.weighing.doubt = None;
     }
 }

@@ -22,9 +22,10 @@ pub(crate) fn apply_pool_steps(table: &mut Table, threads: usize) {
 }
 
 fn find_pseudo_labels(pool: &mut Pool, config: &RunConfig, threads: usize) {
-    let mut lent = Vec::new();
+    // The features are large, so they move into the input and back.
+    let mut inputs = Vec::new();
     for (at, row) in pool.rows.iter_mut().enumerate() {
-        lent.push(pool::Row {
+        inputs.push(pool::Row {
             question: if pool.one_question { 0 } else { at },
             answers: row.own.clone(),
             voted: row.is_voted(),
@@ -32,9 +33,11 @@ fn find_pseudo_labels(pool: &mut Pool, config: &RunConfig, threads: usize) {
             features: row.features.take(),
         });
     }
-    let labels = pseudo_labels(&lent, &config.pool, threads);
-    for ((row, lent), label) in pool.rows.iter_mut().zip(lent).zip(labels) {
-        row.features = lent.features;
+    let labels = pseudo_labels(&inputs, &config.pool, threads);
+    for (row, input) in pool.rows.iter_mut().zip(inputs) {
+        row.features = input.features;
+    }
+    for (row, label) in pool.rows.iter_mut().zip(labels) {
         row.pooled = Some(label);
     }
 }
@@ -45,5 +48,5 @@ fn passes_filters(row: &Row, rule: &VoteRule) -> bool {
         return row.own.first().is_some_and(|(_, probability)| (rule.band_low..=rule.band_high).contains(probability));
     }
     let vote = row.stored.vote.recounted(rule);
-    vote.outcome.has_winner() || vote.outcome == Outcome::Tie && vote.agreement >= rule.band_low
+    vote.outcome.has_winner() || (vote.outcome == Outcome::Tie && vote.agreement >= rule.band_low)
 }

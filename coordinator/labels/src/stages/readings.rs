@@ -12,12 +12,13 @@ const MOST_CHARS: usize = 300;
 /// Each reading's share of all voters' weight. A voter without an answer confirms nothing, so unlike in a vote on
 /// classes, its weight does not pass to the others.
 pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option<f32>]) -> Vec<(usize, f32)> {
-    let has_rest = fixed.iter().flatten().sum::<f32>() < 1.0;
-    let lifted = |(weight, fixed): (&f32, &Option<f32>)| match fixed {
-        None if has_rest => weight.max(LEAST_WEIGHT),
-        _ => *weight,
-    };
-    let weights = Vec::from_iter(weights.iter().zip(fixed).map(lifted));
+    let mut weights = weights.to_vec();
+    let total_fixed: f32 = fixed.iter().flatten().sum();
+    for (weight, fixed) in weights.iter_mut().zip(fixed) {
+        if fixed.is_none() && total_fixed < 1.0 {
+            *weight = weight.max(LEAST_WEIGHT);
+        }
+    }
     fuse(ballots, &weights).into_iter().map(|(answer, share)| (answer, share.min(1.0))).collect()
 }
 
@@ -25,19 +26,38 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
 /// largest share first, and the shares stay in their places.
 pub(super) fn put_medoid_first<'a>(fused: &mut [(usize, f32)], name: impl Fn(usize) -> &'a str) {
     let compared = &fused[..fused.len().min(MOST_READINGS)];
-    let keys = Vec::from_iter(compared.iter().map(|&(answer, _)| format!("{:.MOST_CHARS$}", text_key(name(answer)))));
-    let likeness = |a: usize, b: usize| match keys[a] == ABSENT || keys[b] == ABSENT {
-        true => f64::from(a == b),
-        false => strsim::normalized_levenshtein(&keys[a], &keys[b]),
-    };
-    let centrality = |a: usize| (0..keys.len()).map(|b| f64::from(compared[b].1) * likeness(a, b)).sum::<f64>();
-    let centralities = Vec::from_iter((0..keys.len()).map(centrality));
-    let Some(medoid) = (0..keys.len()).rev().max_by(|&a, &b| centralities[a].total_cmp(&centralities[b])) else {
-        return;
-    };
-    let chosen = fused[medoid].0;
-    for at in (1..=medoid).rev() {
-        fused[at].0 = fused[at - 1].0;
+    let mut readings = Vec::new();
+    for &(answer, share) in compared {
+        let key = String::from_iter(text_key(name(answer)).chars().take(MOST_CHARS));
+        readings.push(WeightedText { key, share });
     }
-    fused[0].0 = chosen;
+    let Some(medoid) = find_medoid(&readings) else { return };
+
+    // The medoid takes the first place, and each answer before it moves back by one.
+    let (mut displaced, _) = fused[medoid];
+    for (answer, _) in &mut fused[..=medoid] {
+        std::mem::swap(answer, &mut displaced);
+    }
+}
+
+struct WeightedText {
+    key: String,
+    share: f32,
+}
+
+/// The index of the reading that is most like all of them. The first wins a tie.
+fn find_medoid(readings: &[WeightedText]) -> Option<usize> {
+    let mut centralities = vec![0.0; readings.len()];
+    for (i, reading) in readings.iter().enumerate() {
+        for (j, other) in readings.iter().enumerate() {
+            // An absent value is like no text, however that is spelled.
+            let likeness = if reading.key == ABSENT || other.key == ABSENT {
+                f64::from(i == j)
+            } else {
+                strsim::normalized_levenshtein(&reading.key, &other.key)
+            };
+            centralities[i] += f64::from(other.share) * likeness;
+        }
+    }
+    (0..readings.len()).rev().max_by(|&a, &b| centralities[a].total_cmp(&centralities[b]))
 }

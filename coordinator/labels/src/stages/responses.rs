@@ -17,7 +17,7 @@ pub(super) struct Target<'a> {
 ///
 /// # Errors
 /// The label cannot be tokenised.
-pub(super) fn training_response(
+pub(super) fn make_training_response(
     table: &Table,
     row: &Row,
     vote: &VoteRecord,
@@ -27,9 +27,11 @@ pub(super) fn training_response(
     if !table.config.imitates() || row.record.field.is_some() {
         return Ok(None);
     }
-    let response = match row.is_voted() && row.stored.vote.pool() > 0 {
-        true => choose_sampled(table, row, vote, target)?,
-        false => write_label(table.inputs, row, vote, target)?,
+    let has_samples = row.is_voted() && row.stored.vote.pool() > 0;
+    let response = if has_samples {
+        choose_sampled(table, row, vote, target)?
+    } else {
+        write_label(table.inputs, row, vote, target)?
     };
     let Some(mut response) = response else { return Ok(None) };
     response.paid &= vote.outcome.has_winner();
@@ -50,18 +52,27 @@ fn choose_sampled(
     let unrewarded = || row.stored.response.clone().map(|response| Response { paid: false, ..response });
     let Some(winner) = vote.winner() else { return Ok(unrewarded()) };
     // A bare answer can be reused for any image, but reasoning applies only to its own.
-    if table.config.vote.extract.whole {
-        let bare = match (target.usual, target.known) {
-            (None, Some(label)) if table.inputs.processor().is_some() => Some(table.inputs.spelled_response(label)?),
-            (usual, _) => usual.cloned(),
-        };
-        if let Some(bare) = bare {
-            let sample = winner.samples.first().copied().unwrap_or(vote.pool());
-            return Ok(Some(Response { sample, paid: true, ..bare }));
-        }
+    if table.config.vote.extract.whole
+        && let Some(bare) = find_bare_response(table.inputs, target)?
+    {
+        let sample = winner.samples.first().copied().unwrap_or(vote.pool());
+        return Ok(Some(Response { sample, paid: true, ..bare }));
     }
-    let own = row.stored.whole_response_in(winner);
-    Ok(own.map(|own| Response { paid: true, ..own.clone() }).or_else(unrewarded))
+    match row.stored.whole_response_in(winner) {
+        Some(own) => Ok(Some(Response { paid: true, ..own.clone() })),
+        None => Ok(unrewarded()),
+    }
+}
+
+/// The label alone, as the teacher usually gives it. A known label that it never gave is spelled in its manner.
+fn find_bare_response(inputs: &RunInputs, target: &Target) -> Result<Option<Response>, NoSuchTask> {
+    if let Some(usual) = target.usual {
+        return Ok(Some(usual.clone()));
+    }
+    match target.known {
+        Some(label) if inputs.processor().is_some() => inputs.spelled_response(label).map(Some),
+        _ => Ok(None),
+    }
 }
 
 /// For scores and ballots: the label as the model spells it or, with reasoning, the first voter's response that gives
@@ -72,17 +83,22 @@ fn write_label(
     vote: &VoteRecord,
     target: &Target,
 ) -> Result<Option<Response>, NoSuchTask> {
-    let Some(cluster) = vote.clusters.first().filter(|_| inputs.processor().is_some()) else { return Ok(None) };
+    if inputs.processor().is_none() {
+        return Ok(None);
+    }
+    let Some(cluster) = vote.clusters.first() else { return Ok(None) };
     let label = target.known.unwrap_or(&cluster.example);
     let rule = &inputs.config.vote;
     let grader = inputs.grader(Some(row.record));
     let gives_label = |text: &str| rule.answer(text).is_some_and(|answer| grader.same(&answer, label));
+
     let mut reasonings = row.stored.ballots.iter().filter_map(|ballot| ballot.response.as_ref());
     if let Some(text) = reasonings.find(|text| gives_label(text))
-        && let Some(tokens) = inputs.tokens_of(text)
+        && let Some(tokens) = inputs.tokenise_response(text)
     {
         return Ok(Some(Response { sample: 0, tokens, text: text.clone(), paid: true, cut: false }));
     }
+
     let spelled = inputs.spelled_response(label)?;
     let paid = row.ballots.is_empty() || rule.extract.whole || gives_label(&spelled.text);
     Ok(Some(Response { paid, ..spelled }))

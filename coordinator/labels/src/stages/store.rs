@@ -1,15 +1,15 @@
 //! Turns the finished table into what the ledger stores and training reads: for each row, a vote whose majority is
 //! the label, the evidence for it, and a response that gives it.
 
-use super::responses::{Target, training_response};
+use super::responses::{Target, make_training_response};
 use crate::inputs::NoSuchTask;
-use crate::scores::Scores;
-use crate::table::{Pool, Row, Table, spell};
+use crate::scores::{Scores, vote_alone};
+use crate::table::{Pool, RevisedLabel, Row, Table, spell};
 use crate::teacher_answer::{Ballot, Pooled, Response, TeacherAnswer};
 use quorum_core::answer::Grader;
 use quorum_core::pool::{Candidate, PseudoLabel};
 use quorum_core::spelling::mode;
-use quorum_core::vote::{Cluster, Outcome, VoteRecord, VoteRule, vote_with};
+use quorum_core::vote::{Cluster, Outcome, VoteRecord};
 use std::collections::HashMap;
 
 /// Number of scores kept with each teacher answer, for display.
@@ -56,6 +56,7 @@ fn collect_sampled<'a>(pool: &Pool<'a>) -> HashMap<usize, Sampled<'a>> {
     sampled
 }
 
+/// Turns the rows of one pool into teacher answers.
 struct Writer<'a> {
     table: &'a Table<'a>,
     pool: &'a Pool<'a>,
@@ -68,11 +69,12 @@ impl Writer<'_> {
         let grader = self.table.inputs.grader(Some(row.record));
         let mut scores = self.name_scores(row);
         let mut vote = match &scores {
-            Some(scores) => scores.vote(scores.draw(0.0, 0.0), rule, &grader),
+            Some(scores) => scores.vote(scores.likeliest(), rule, &grader),
             None => row.stored.vote.recounted(rule),
         };
         let target = self.elect_label(row, &mut vote, &grader);
-        let response = training_response(self.table, row, &vote, &target)?;
+        let response = make_training_response(self.table, row, &vote, &target)?;
+
         if let Some(scores) = &mut scores {
             scores.answers.truncate(SHOWN);
         }
@@ -94,40 +96,46 @@ impl Writer<'_> {
 
     /// Makes the row's label the majority of its vote, unless the row keeps the teacher's own answer.
     fn elect_label<'a>(&'a self, row: &'a Row, vote: &mut VoteRecord, grader: &Grader) -> Target<'a> {
-        let known = row.known.as_ref().filter(|known| known.label.by_person || known.changed);
-        let by_person = known.is_some_and(|known| known.label.by_person);
-        let is_kept = by_person || row.pseudo_label().map_or(vote.outcome.has_winner(), |label| label.kept);
-        let pooled = row.pseudo_label().map(|label| label.candidates[0].answer);
-        let sampled = known.map_or(pooled, |known| known.answer).and_then(|answer| self.sampled.get(&answer));
-        let target = Target {
-            known: known.and_then(|known| known.label.answer.as_deref()),
-            usual: sampled.and_then(|sampled| sampled.usual),
-        };
-        if known.is_some() && target.known.is_none() {
+        if let Some(known) = &row.known
+            && (known.label.by_person || known.changed)
+        {
+            return self.elect_known_label(row, known, vote, grader);
+        }
+        let Some(label) = row.pseudo_label() else { return Target { known: None, usual: None } };
+
+        let answer = label.candidates[0].answer;
+        let sampled = self.sampled.get(&answer);
+        let alone = vote_alone(self.name(row, answer), grader);
+        let key = add_label_to_vote(row, vote, alone, sampled.map(|sampled| sampled.cluster));
+        set_majority(vote, if label.kept { key } else { None });
+        Target { known: None, usual: sampled.and_then(|sampled| sampled.usual) }
+    }
+
+    /// For a row that a person labelled, or whose label the known ones changed.
+    fn elect_known_label<'a>(
+        &'a self,
+        row: &Row,
+        known: &'a RevisedLabel,
+        vote: &mut VoteRecord,
+        grader: &Grader,
+    ) -> Target<'a> {
+        let usual = known.answer.and_then(|answer| self.sampled.get(&answer)?.usual);
+        let Some(name) = &known.label.answer else {
             // No answer fits.
             if vote.majority.take().is_some() {
                 vote.outcome = Outcome::NoMajority;
             }
-            return target;
-        }
-        let Some(name) = target.known.or(pooled.map(|answer| self.name(row, answer))) else { return target };
+            return Target { known: None, usual };
+        };
 
-        let alone = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
-        let first_sampled = sampled.filter(|_| known.is_none()).map(|sampled| sampled.cluster);
-        let cluster = first_sampled.or(alone.clusters.first()).cloned();
-        let key = cluster.as_ref().map(|cluster| cluster.key.clone());
-        if vote.pool() == 0 {
-            *vote = alone;
-        } else if !row.is_voted() {
-            vote.clusters = alone.clusters;
-        } else if let Some(absent) = cluster.filter(|new| vote.clusters.iter().all(|own| own.key != new.key)) {
-            vote.clusters.push(Cluster { samples: Vec::new(), ..absent });
-        }
-        set_majority(vote, key.filter(|_| is_kept));
-        if by_person {
+        let is_selected = row.pseudo_label().map_or(vote.outcome.has_winner(), |label| label.kept);
+        let is_kept = known.label.by_person || is_selected;
+        let key = add_label_to_vote(row, vote, vote_alone(name, grader), None);
+        set_majority(vote, if is_kept { key } else { None });
+        if known.label.by_person {
             vote.agreement = 1.0;
         }
-        target
+        Target { known: Some(name), usual }
     }
 
     fn name<'a>(&'a self, row: &'a Row, answer: usize) -> &'a str {
@@ -146,9 +154,10 @@ impl Writer<'_> {
     fn shorten_ballots(&self, row: &Row) -> Vec<Ballot> {
         let mut ballots = Vec::new();
         for (stored, numbered) in row.stored.ballots.iter().zip(&row.ballots) {
-            let first = match self.table.config.pool.keeps_spellings() {
-                true => stored.answers.first().cloned(),
-                false => numbered.answers.first().map(|&(answer, p)| (self.name(row, answer).to_owned(), p)),
+            let first = if self.table.config.pool.keeps_spellings() {
+                stored.answers.first().cloned()
+            } else {
+                numbered.answers.first().map(|&(answer, p)| (self.name(row, answer).to_owned(), p))
             };
             ballots.push(Ballot { answers: Vec::from_iter(first), error: stored.error.clone(), ..Ballot::default() });
         }
@@ -177,12 +186,33 @@ impl Writer<'_> {
     }
 }
 
+/// Makes sure that a row's vote has a cluster for its label, and returns that cluster's key. `alone` is the vote of
+/// the label by itself, and `sampled` a cluster in which the teacher gave the label for any row.
+fn add_label_to_vote(row: &Row, vote: &mut VoteRecord, alone: VoteRecord, sampled: Option<&Cluster>) -> Option<String> {
+    let cluster = sampled.or(alone.clusters.first()).cloned();
+    let key = cluster.as_ref().map(|cluster| cluster.key.clone());
+    if vote.pool() == 0 {
+        *vote = alone;
+    } else if !row.is_voted() {
+        vote.clusters = alone.clusters;
+    } else if let Some(cluster) = cluster
+        && vote.clusters.iter().all(|own| own.key != cluster.key)
+    {
+        vote.clusters.push(Cluster { samples: Vec::new(), ..cluster });
+    }
+    key
+}
+
+/// Sets or removes a vote's majority, and makes its outcome agree.
 fn set_majority(vote: &mut VoteRecord, key: Option<String>) {
+    let had_winner = vote.outcome.has_winner();
     vote.majority = key;
-    vote.outcome = match (vote.majority.is_some(), vote.outcome.has_winner()) {
-        (true, false) => Outcome::Used,
-        (true, true) if vote.winner().is_some_and(|winner| winner.samples.is_empty()) => Outcome::Used,
-        (false, true) => Outcome::BelowThreshold,
-        _ => vote.outcome,
-    };
+    if vote.majority.is_some() {
+        let was_never_sampled = vote.winner().is_some_and(|winner| winner.samples.is_empty());
+        if !had_winner || was_never_sampled {
+            vote.outcome = Outcome::Used;
+        }
+    } else if had_winner {
+        vote.outcome = Outcome::BelowThreshold;
+    }
 }

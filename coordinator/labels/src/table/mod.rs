@@ -7,13 +7,13 @@ mod values;
 
 pub(crate) use answers::{Answers, NO_ANSWER};
 
-use crate::ballot::question;
 use crate::inputs::{NoSuchTask, RunInputs};
+use crate::question_key::QuestionKey;
 use crate::teacher_answer::{FinalLabel, TeacherAnswer};
 use answers::Sameness;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
-use quorum_core::fusion::Ballot;
+use quorum_core::fusion::{Ballot, differ};
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
 use quorum_data::schema::{FieldKind, SchemaField};
@@ -59,11 +59,11 @@ pub(crate) struct Row<'a> {
     pub label_free: Vec<(usize, f32)>,
     /// Whether they applied to it.
     pub is_pooled: bool,
-    pub known: Option<Known>,
+    pub known: Option<RevisedLabel>,
 }
 
 /// A row's label, given the known labels.
-pub(crate) struct Known {
+pub(crate) struct RevisedLabel {
     pub label: FinalLabel,
     pub answer: Option<usize>,
     /// Whether it differs from the label-free one.
@@ -78,15 +78,7 @@ impl<'a> Table<'a> {
         config: &'a RunConfig,
         answered: &'a [(u64, impl Borrow<TeacherAnswer>)],
     ) -> Result<Self, NoSuchTask> {
-        let mut places = HashMap::new();
-        let mut by_question: Vec<Vec<Row>> = Vec::new();
-        for (row, stored) in answered {
-            let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
-            let record = inputs.training_record(*row).ok_or_else(missing)?;
-            let place = *places.entry(question(record)).or_insert(by_question.len());
-            by_question.resize_with(places.len(), Vec::new);
-            by_question[place].push(Row::new(record, stored.borrow()));
-        }
+        let by_question = group_by_question(inputs, answered)?;
 
         // The letters of a row's own options mean nothing to a row with other options.
         let asked_earlier: HashSet<&String> = inputs.earlier_rows.iter().map(|row| &row.question).collect();
@@ -106,16 +98,27 @@ impl<'a> Table<'a> {
         Ok(table)
     }
 
+    /// The rows of all pools.
+    pub fn rows(&self) -> impl Iterator<Item = &Row<'a>> {
+        self.pools.iter().flat_map(|pool| &pool.rows)
+    }
+
+    /// How the answers to these rows are compared.
+    fn choose_sameness(&self, rows: &[Row], one_question: bool) -> Sameness {
+        if let Some(question) = &rows[0].record.field {
+            return if question.field.kind == FieldKind::Text { Sameness::Text } else { Sameness::Exact };
+        }
+        let distinct = if one_question { &rows[..1] } else { rows };
+        let all_have_choices = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());
+        if all_have_choices && self.config.pool.keeps_spellings() {
+            Sameness::Exact
+        } else {
+            Sameness::Graded(self.inputs.grader(None))
+        }
+    }
+
     fn add_pool(&mut self, mut rows: Vec<Row<'a>>, one_question: bool) {
-        let distinct = if one_question { &rows[..1] } else { &rows[..] };
-        let is_listed = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());
-        let is_exact = is_listed && self.config.pool.keeps_spellings();
-        let mut answers = Answers::new(match rows[0].record.field.as_ref().map(|question| &question.field.kind) {
-            Some(FieldKind::Text) => Sameness::Text,
-            Some(_) => Sameness::Exact,
-            None if is_exact => Sameness::Exact,
-            None => Sameness::Graded(self.inputs.grader(None)),
-        });
+        let mut answers = Answers::new(self.choose_sameness(&rows, one_question));
         let values = ValueReader::new(&rows);
         let mut support = BTreeMap::<&str, f64>::new();
         for row in &mut rows {
@@ -131,26 +134,56 @@ impl<'a> Table<'a> {
     }
 }
 
+/// The rows of each question, with the questions in the order in which they first come.
+fn group_by_question<'a>(
+    inputs: &'a RunInputs,
+    answered: &'a [(u64, impl Borrow<TeacherAnswer>)],
+) -> Result<Vec<Vec<Row<'a>>>, NoSuchTask> {
+    let mut places = HashMap::new();
+    let mut groups: Vec<Vec<Row>> = Vec::new();
+    for (row, stored) in answered {
+        let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
+        let record = inputs.training_record(*row).ok_or_else(missing)?;
+        let place = *places.entry(QuestionKey::new(record)).or_insert(groups.len());
+        if place == groups.len() {
+            groups.push(Vec::new());
+        }
+        groups[place].push(Row::new(record, stored.borrow()));
+    }
+    Ok(groups)
+}
+
 impl<'a> Pool<'a> {
     /// The schema's field that its rows ask for, if that has no list. Its label is what a voter read in that very
     /// image, so similar images have no say in it.
     pub fn open_field(&self) -> Option<&'a SchemaField> {
-        self.rows[0].record.field.as_ref().map(|question| &*question.field).filter(|field| field.is_open())
+        let question = self.rows[0].record.field.as_ref()?;
+        question.field.is_open().then_some(&*question.field)
     }
 
     /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
     pub fn follow_trusted_voters(&mut self, weights: &[f32], keeps_spellings: bool) {
-        let mut trusted = Vec::from_iter(0..weights.len());
-        trusted.sort_by(|&a, &b| weights[b].total_cmp(&weights[a]));
-        let sees = |row: &Row, voter: usize| row.ballots.get(voter).is_some_and(|ballot| ballot.features.is_some());
-        let seeing = trusted.into_iter().find(|&voter| self.rows.iter().any(|row| sees(row, voter)));
-        self.features_from = seeing.filter(|_| self.open_field().is_none());
+        self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
             if keeps_spellings && !self.answers.is_exact() {
                 row.choose_spellings(weights, &self.answers);
             }
         }
+    }
+
+    /// The most trusted voter that has image features. An open field uses none.
+    fn choose_feature_source(&self, weights: &[f32]) -> Option<usize> {
+        if self.open_field().is_some() {
+            return None;
+        }
+        let has_features = |&voter: &usize| {
+            let mut ballots = self.rows.iter().filter_map(|row| row.ballots.get(voter));
+            ballots.any(|ballot| ballot.features.is_some())
+        };
+        let mut by_trust = Vec::from_iter(0..weights.len());
+        by_trust.sort_by(|&a, &b| weights[b].total_cmp(&weights[a]));
+        by_trust.into_iter().find(has_features)
     }
 }
 
@@ -181,8 +214,10 @@ impl<'a> Row<'a> {
         }
         let vote = &self.stored.vote;
         for cluster in &vote.clusters {
-            let listed = answers.is_exact().then(|| inputs.grader(Some(self.record)).choice(&cluster.example));
-            let answer = answers.number_by_key(listed.flatten().as_ref().unwrap_or(&cluster.key), &cluster.example);
+            let listed_name =
+                if answers.is_exact() { inputs.grader(Some(self.record)).choice(&cluster.example) } else { None };
+            let key = listed_name.as_ref().unwrap_or(&cluster.key);
+            let answer = answers.number_by_key(key, &cluster.example);
             self.own.push((answer, cluster.samples.len() as f32 / vote.pool() as f32));
             self.spellings.push((answer, cluster.example.clone()));
         }
@@ -191,13 +226,16 @@ impl<'a> Row<'a> {
     /// Of each answer, takes the spelling with the most weighted support in this row.
     fn choose_spellings(&mut self, weights: &[f32], answers: &Answers) {
         let mut support = BTreeMap::<usize, BTreeMap<&str, f32>>::new();
-        for ((ballot, stored), weight) in self.ballots.iter().zip(&self.stored.ballots).zip(weights) {
-            for (&(answer, probability), (spelling, _)) in ballot.answers.iter().zip(&stored.answers) {
-                *support.entry(answer).or_default().entry(spelling).or_default() += weight * probability;
+        for (voter, weight) in weights.iter().enumerate().take(self.ballots.len()) {
+            let numbered = &self.ballots[voter].answers;
+            let spelled = &self.stored.ballots[voter].answers;
+            for (&(answer, probability), (spelling, _)) in numbered.iter().zip(spelled) {
+                let by_spelling = support.entry(answer).or_default();
+                *by_spelling.entry(spelling).or_default() += weight * probability;
             }
         }
         for (answer, spellings) in support {
-            if let Some((best, _)) = spellings.into_iter().max_by(|a, b| a.1.total_cmp(&b.1))
+            if let Some((best, _)) = spellings.into_iter().max_by(|(_, a), (_, b)| a.total_cmp(b))
                 && best != answers.name(answer)
             {
                 self.spellings.push((answer, best.to_owned()));
@@ -208,6 +246,16 @@ impl<'a> Row<'a> {
     /// Whether its answers are shares of sampled responses rather than probabilities.
     pub fn is_voted(&self) -> bool {
         self.stored.scores.is_none() && self.ballots.is_empty()
+    }
+
+    /// Whether its voters give different answers.
+    pub fn is_disputed(&self) -> bool {
+        differ(self.ballots.iter().filter_map(Ballot::answer))
+    }
+
+    /// Whether a person labelled this very row.
+    pub fn is_by_person(&self) -> bool {
+        self.known.as_ref().is_some_and(|known| known.label.by_person)
     }
 
     pub fn pseudo_label(&self) -> Option<&PseudoLabel> {
@@ -221,5 +269,6 @@ pub(crate) fn spell<'a>(answer: usize, spellings: &'a [(usize, String)], answers
 }
 
 pub(crate) fn decode_features(features: &Option<String>) -> Option<Features> {
-    Features::from_bytes(&BASE64_STANDARD.decode(features.as_ref()?).ok()?)
+    let bytes = BASE64_STANDARD.decode(features.as_ref()?).ok()?;
+    Features::from_bytes(&bytes)
 }

@@ -20,8 +20,10 @@ impl Table<'_> {
                 let Some(label) = pooled.get(&row.record.row) else { continue };
                 row.is_pooled = label.pseudo_label().is_some();
                 for (name, confidence) in label.label_free() {
-                    let own = row.spellings.iter().find(|(_, spelling)| spelling == name);
-                    let answer = own.map_or_else(|| pool.answers.number(name), |(answer, _)| *answer);
+                    let answer = match row.spellings.iter().find(|(_, spelling)| spelling == name) {
+                        Some(&(answer, _)) => answer,
+                        None => pool.answers.number(name),
+                    };
                     row.label_free.push((answer, confidence));
                 }
             }
@@ -32,5 +34,5 @@ impl Table<'_> {
 /// A pool's weights are at its own index, unless removed rows have changed the order of the pools.
 fn find_weights<'a>(fusion: &'a Fusion, at: usize, question: &str) -> Option<&'a Weighed> {
     let fits = |weighed: &&Weighed| weighed.question.as_ref().is_none_or(|asked| asked == question);
-    fusion.questions.get(at).into_iter().chain(&fusion.questions).find(fits)
+    fusion.questions.get(at).filter(fits).or_else(|| fusion.questions.iter().find(fits))
 }

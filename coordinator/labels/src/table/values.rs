@@ -6,7 +6,7 @@ use quorum_data::schema::{ColumnFormat, FieldKind, FieldQuestion};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// For any other pool, it leaves the answers as they are.
+/// Reads the answers of a pool of numbers or dates. It leaves those of any other pool as they are.
 #[derive(Default)]
 pub(crate) struct ValueReader {
     question: Option<Arc<FieldQuestion>>,
@@ -17,9 +17,11 @@ pub(crate) struct ValueReader {
 impl ValueReader {
     /// A voter whose own answers show no format is taken to write as the others do.
     pub fn new(rows: &[Row]) -> Self {
-        let has_values =
-            |question: &Arc<FieldQuestion>| question.field.is_open() && question.field.kind != FieldKind::Text;
-        let Some(question) = rows[0].record.field.clone().filter(has_values) else { return Self::default() };
+        let Some(question) = rows[0].record.field.clone() else { return Self::default() };
+        if !question.field.is_open() || question.field.kind == FieldKind::Text {
+            return Self::default();
+        }
+
         let column = |voter: usize| rows.iter().filter_map(move |row| row.stored.ballots.get(voter)?.answer());
         let voters = 0..rows[0].stored.ballots.len();
         let shared = ColumnFormat::infer(&question.field, voters.clone().flat_map(column));

@@ -3,9 +3,9 @@
 
 mod build;
 
-use super::estimate::{Counts, Estimate};
+use super::estimate::{Counts, Estimate, Finding};
 use super::sources::Label;
-use super::spread::{Best, Spread};
+use super::spread::{Prediction, Spread};
 use super::summary::EarlierLabels;
 use super::{KnownLabel, Origin};
 use crate::fusion::Fusion;
@@ -18,7 +18,7 @@ use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap};
 
 /// The rows of one pool: first its items, then the rows of earlier runs that serve it.
-struct Question {
+struct ReviewPool {
     answers: Answers,
     spread: Spread,
     /// The labels of those earlier rows.
@@ -29,15 +29,17 @@ struct Question {
 struct Item {
     row: u64,
     content: String,
-    /// Its pool, and its index there.
+    /// The index of its pool.
     pool: usize,
-    at: usize,
+    index_in_pool: usize,
+    /// Its answer without any known label.
     label_free: Option<usize>,
     spellings: Vec<(usize, String)>,
     /// Its place in the order of the random draw.
     place: usize,
 }
 
+/// A person's decision on an item, with the number of its answer.
 struct Decision {
     answer: usize,
     label: KnownLabel,
@@ -58,6 +60,7 @@ pub struct Guess<'a> {
     pub changed: bool,
 }
 
+/// The labels of all rows, given a person's decisions so far.
 #[derive(Default)]
 pub struct Review {
     items: Vec<Item>,
@@ -65,7 +68,7 @@ pub struct Review {
     by_content: HashMap<String, usize>,
     /// The items in the order of the random draw.
     draw: Vec<usize>,
-    pools: Vec<Question>,
+    pools: Vec<ReviewPool>,
     /// The voters whose ballots are sources, after the pseudo-label.
     voters: Vec<usize>,
     keeps_spellings: bool,
@@ -104,8 +107,10 @@ impl Review {
     /// keeps seed 0.
     pub fn shuffle(&mut self, seed: u64) {
         self.draw = Vec::from_iter(0..self.items.len());
-        self.draw.sort_by_cached_key(|&i| Stream::named(&self.items[i].content, &[seed]).bits(0));
-        self.draw.iter().enumerate().for_each(|(place, &i)| self.items[i].place = place);
+        self.draw.sort_by_cached_key(|&index| Stream::named(&self.items[index].content, &[seed]).bits(0));
+        for (place, &index) in self.draw.iter().enumerate() {
+            self.items[index].place = place;
+        }
     }
 
     /// Takes all decisions so far, oldest first. Returns how many are about rows that the teacher did not answer.
@@ -114,27 +119,43 @@ impl Review {
         self.shown_at_random = 0;
         self.shown_in_doubt = 0;
         self.drawn = 0;
-        let mut foreign = BTreeSet::new();
+
+        let mut unknown_items = BTreeSet::new();
         for label in labels {
-            match self.by_content.get(&label.item) {
-                Some(&item) => self.record(item, label),
-                None => foreign.extend((!label.skipped).then_some(&label.item)),
+            if let Some(&item) = self.by_content.get(&label.item) {
+                self.record(item, label);
+            } else if !label.skipped {
+                unknown_items.insert(&label.item);
             }
         }
-        let mut known = vec![Vec::new(); self.pools.len()];
-        for &i in &self.draw {
-            let Some(decision) = self.label(i) else { continue };
-            let item = &self.items[i];
-            known[item.pool].push(Label { row: item.at, answer: decision.answer, origin: decision.label.origin });
+
+        self.spread_labels();
+        self.most_doubtful = self.find_most_doubtful();
+        unknown_items.len()
+    }
+
+    /// Gives each pool its known labels, in the order of the draw.
+    fn spread_labels(&mut self) {
+        let mut labels_by_pool = vec![Vec::new(); self.pools.len()];
+        for &index in &self.draw {
+            let Some(decision) = self.label(index) else { continue };
+            let item = &self.items[index];
+            let label = Label { row: item.index_in_pool, answer: decision.answer, origin: decision.label.origin };
+            labels_by_pool[item.pool].push(label);
         }
-        for (pool, mut labels) in self.pools.iter_mut().zip(known) {
+        for (pool, mut labels) in self.pools.iter_mut().zip(labels_by_pool) {
             labels.extend(&pool.earlier);
             pool.spread.update(labels);
         }
-        let open = (0..self.items.len()).filter(|&i| self.decided[i].is_none());
-        let doubts = open.map(|i| (self.predicted(i).margin, self.items[i].place, i));
-        self.most_doubtful = doubts.min_by(|a, b| a.0.total_cmp(&b.0).then(b.1.cmp(&a.1))).map(|(.., i)| i);
-        foreign.len()
+    }
+
+    fn find_most_doubtful(&self) -> Option<usize> {
+        let undecided = (0..self.items.len()).filter(|&index| self.decided[index].is_none());
+        undecided.min_by(|&a, &b| {
+            let smaller_margin_first = self.prediction(a).margin.total_cmp(&self.prediction(b).margin);
+            let later_place_first = self.items[b].place.cmp(&self.items[a].place);
+            smaller_margin_first.then(later_place_first)
+        })
     }
 
     fn record(&mut self, item: usize, label: &KnownLabel) {
@@ -146,6 +167,7 @@ impl Review {
             Origin::Doubtful => self.shown_in_doubt += 1,
             Origin::Given | Origin::Picked => {}
         }
+        // A skip does not replace an earlier decision.
         if !label.skipped || self.decided[item].is_none() {
             let answers = &mut self.pools[self.items[item].pool].answers;
             let answer = label.answer.as_deref().map_or(NO_ANSWER, |name| answers.number(name));
@@ -153,23 +175,26 @@ impl Review {
         }
     }
 
+    /// The decision on an item, unless that was a skip.
     fn label(&self, item: usize) -> Option<&Decision> {
         self.decided[item].as_deref().filter(|decision| !decision.label.skipped)
     }
 
     /// What the item's label would be without a decision on it.
-    fn predicted(&self, item: usize) -> Best {
-        self.pools[self.items[item].pool].spread.best[self.items[item].at]
+    fn prediction(&self, item: usize) -> Prediction {
+        let item = &self.items[item];
+        self.pools[item.pool].spread.predictions[item.index_in_pool]
     }
 
     /// The row to show next, of which the share `random` is drawn at random.
     pub fn next(&self, random: f64) -> Option<(u64, Origin)> {
         let shown = self.shown_at_random + self.shown_in_doubt;
-        let (item, origin) = match (self.shown_at_random + 1) as f64 <= random * (shown + 1) as f64 {
-            true => (self.draw.iter().copied().find(|&i| self.decided[i].is_none())?, Origin::Random),
-            false => (self.most_doubtful?, Origin::Doubtful),
-        };
-        Some((self.items[item].row, origin))
+        let is_random_due = (self.shown_at_random + 1) as f64 <= random * (shown + 1) as f64;
+        if is_random_due {
+            let index = self.draw.iter().copied().find(|&index| self.decided[index].is_none())?;
+            return Some((self.items[index].row, Origin::Random));
+        }
+        Some((self.items[self.most_doubtful?].row, Origin::Doubtful))
     }
 
     /// The errors left, once enough rows have been drawn.
@@ -178,44 +203,45 @@ impl Review {
     /// label. As a row's own label plays no part in that, the drawn rows among them are a random sample, however the
     /// others came to be labelled.
     pub fn estimate(&self) -> Option<Estimate> {
-        let least = self.most_doubtful.map_or(f32::INFINITY, |item| self.predicted(item).margin);
-        let mut c = Counts::default();
-        for (i, item) in self.items.iter().enumerate() {
-            let predicted = self.predicted(i);
-            let wrong = self.label(i).map(|decision| predicted.answer != Some(decision.answer));
-            if predicted.margin < least {
-                c.outside += usize::from(wrong.is_none());
+        let least_margin = self.most_doubtful.map_or(f32::INFINITY, |item| self.prediction(item).margin);
+        let mut counts = Counts::default();
+        for (index, item) in self.items.iter().enumerate() {
+            let finding = self.check_prediction(index);
+            if self.prediction(index).margin < least_margin {
+                counts.add_outside(finding);
                 continue;
             }
-            c.rows += 1;
-            c.labelled += usize::from(wrong.is_some());
-            c.found += usize::from(wrong == Some(true));
-            match wrong {
-                _ if item.place >= self.drawn => {}
-                Some(true) => c.wrong += 1,
-                Some(false) => c.right += 1,
-                None => {
-                    c.unknown += 1;
-                    c.unseen += usize::from(self.decided[i].is_none());
-                }
+            counts.add_to_population(finding);
+            if item.place < self.drawn {
+                counts.add_to_draw(finding);
             }
         }
-        Estimate::of(c)
+        Estimate::from_counts(counts)
+    }
+
+    fn check_prediction(&self, index: usize) -> Finding {
+        match &self.decided[index] {
+            None => Finding::Unseen,
+            Some(decision) if decision.label.skipped => Finding::Skipped,
+            Some(decision) if self.prediction(index).answer == Some(decision.answer) => Finding::Right,
+            Some(_) => Finding::Wrong,
+        }
     }
 
     /// A row's label; `None` if the teacher was not asked about the row.
     pub fn guess(&self, row: u64) -> Option<Guess<'_>> {
-        Some(Guess { row, ..self.guess_at(*self.by_row.get(&row)?) })
+        let index = *self.by_row.get(&row)?;
+        Some(Guess { row, ..self.guess_at(index) })
     }
 
     /// The label of every row but the repeats.
     pub fn guesses(&self) -> impl Iterator<Item = Guess<'_>> {
-        (0..self.items.len()).map(|i| self.guess_at(i))
+        (0..self.items.len()).map(|index| self.guess_at(index))
     }
 
-    fn guess_at(&self, i: usize) -> Guess<'_> {
-        let item = &self.items[i];
-        let predicted = self.predicted(i);
+    fn guess_at(&self, index: usize) -> Guess<'_> {
+        let item = &self.items[index];
+        let predicted = self.prediction(index);
         let guess = Guess {
             row: item.row,
             pool: item.pool,
@@ -225,7 +251,7 @@ impl Review {
             by_person: false,
             changed: predicted.answer != item.label_free,
         };
-        let Some(decision) = self.label(i) else { return guess };
+        let Some(decision) = self.label(index) else { return guess };
         let answer = decision.label.answer.as_deref();
         let is_free_text = self.keeps_spellings && !self.pools[item.pool].answers.is_exact();
         let is_respelled = is_free_text && answer != self.name(item, decision.answer);
@@ -239,35 +265,43 @@ impl Review {
 
     /// A row's likeliest answers and their confidence, leaving out any decision on the row itself.
     pub fn likeliest(&self, row: u64) -> Vec<(&str, f32)> {
-        let Some(item) = self.by_row.get(&row).map(|&i| &self.items[i]) else { return Vec::new() };
-        let named = |(answer, p): (usize, f64)| Some((self.name(item, answer)?, p.clamp(0.0, 1.0) as f32));
-        self.pools[item.pool].spread.ranked(item.at).into_iter().filter_map(named).collect()
+        let Some(item) = self.by_row.get(&row).map(|&index| &self.items[index]) else { return Vec::new() };
+        let mut likeliest = Vec::new();
+        for (answer, confidence) in self.pools[item.pool].spread.rank_answers(item.index_in_pool) {
+            if let Some(name) = self.name(item, answer) {
+                likeliest.push((name, confidence.clamp(0.0, 1.0) as f32));
+            }
+        }
+        likeliest
     }
 
     /// The row that has this [`KnownLabel::item`].
     pub fn row_of(&self, item: &str) -> Option<u64> {
-        self.by_content.get(item).map(|&i| self.items[i].row)
+        self.by_content.get(item).map(|&index| self.items[index].row)
     }
 
     /// Whether any images can be compared.
     pub fn spreads(&self) -> bool {
-        self.items.iter().any(|item| self.pools[item.pool].spread.sees(item.at))
+        self.items.iter().any(|item| self.pools[item.pool].spread.has_features(item.index_in_pool))
     }
 
     pub(crate) fn count_earlier_labels(&self) -> EarlierLabels {
         let mut counts = EarlierLabels::default();
         for pool in &self.pools {
             counts.labels += pool.earlier.len();
-            counts.spreading += pool.earlier.iter().filter(|label| pool.spread.sees(label.row)).count();
+            counts.spreading += pool.earlier.iter().filter(|label| pool.spread.has_features(label.row)).count();
         }
         counts
     }
 
     /// A pool's voter weights, given its label-free ones. `None` if known labels do not weigh its voters.
     pub(crate) fn weights(&self, pool: usize, label_free: &[f32]) -> Option<Vec<f32>> {
-        let (first, shares) = self.pools.get(pool)?.spread.shares.split_first()?;
-        let mut weights = Vec::from_iter(label_free.iter().map(|weight| weight * *first as f32));
-        self.voters.iter().zip(shares).for_each(|(&v, share)| weights[v] += *share as f32);
-        (self.voters.len() > 1 && *first < 1.0).then_some(weights)
+        let (&label_free_share, voter_shares) = self.pools.get(pool)?.spread.shares.split_first()?;
+        let mut weights = Vec::from_iter(label_free.iter().map(|weight| weight * label_free_share as f32));
+        for (&voter, &share) in self.voters.iter().zip(voter_shares) {
+            weights[voter] += share as f32;
+        }
+        let is_reweighed = self.voters.len() > 1 && label_free_share < 1.0;
+        is_reweighed.then_some(weights)
     }
 }

@@ -12,7 +12,7 @@ use quorum_data::{Dataset, OpenOptions, Record};
 
 const NAMES: [&str; 4] = ["apple", "pear", "plum", "kiwi"];
 
-struct Pool {
+struct TestPool {
     inputs: RunInputs,
     answered: Vec<(u64, TeacherAnswer)>,
 }
@@ -27,7 +27,21 @@ fn noisy(lead: f32) -> impl Fn(usize, usize) -> [f32; 4] {
     }
 }
 
-impl Pool {
+fn make_features(row: usize, apart: f32) -> Vec<f32> {
+    let mut noise = Stream::named("features", &[row as u64]);
+    let mut features = Vec::from_iter((0..8).map(|at| noise.uniform(at) as f32));
+    features[row % 4] += apart;
+    features
+}
+
+fn make_ballot(scores: [f32; 4], features: &[f32]) -> Ballot {
+    let total: f32 = scores.iter().sum();
+    let mut answers = Vec::from_iter((0..4).map(|class| (NAMES[class].to_owned(), scores[class] / total)));
+    answers.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+    Ballot { answers, features: encoded(features), ..Ballot::default() }
+}
+
+impl TestPool {
     /// `scores` gives a row's and voter's. `apart` is how far the classes' images lie apart, with noise of 1.
     fn new(rows: usize, apart: f32, set: &[&str], scores: impl Fn(usize, usize) -> [f32; 4]) -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -43,26 +57,13 @@ impl Pool {
         config.data.choices[1].push("nashi".into());
         config.data.choice_ids = ["10", "11", "12", "13"].map(String::from).into();
         let data = Dataset::open(&dir.path().join("rows.jsonl"), &OpenOptions::default()).unwrap();
-        let answer = |row: usize| {
-            let mut noise = Stream::named("features", &[row as u64]);
-            let features =
-                Vec::from_iter((0..8).map(|j| noise.uniform(j) as f32 + apart * f32::from(j as usize == row % 4)));
-            let ballot = |voter| {
-                let scores = scores(row, voter);
-                let mut answers =
-                    Vec::from_iter((0..4).map(|c| (NAMES[c].to_owned(), scores[c] / scores.iter().sum::<f32>())));
-                answers.sort_by(|a, b| b.1.total_cmp(&a.1));
-                Ballot { answers, features: encoded(&features), ..Ballot::default() }
-            };
-            (
-                row as u64,
-                TeacherAnswer {
-                    ballots: vec![ballot(0), ballot(1)],
-                    ..TeacherAnswer::of(vote::vote(&[], &config.vote))
-                },
-            )
-        };
-        let answered = (0..rows).map(answer).collect();
+        let mut answered = Vec::new();
+        for row in 0..rows {
+            let features = make_features(row, apart);
+            let mut answer = TeacherAnswer::from_vote(vote::vote(&[], &config.vote));
+            answer.ballots = (0..2).map(|voter| make_ballot(scores(row, voter), &features)).collect();
+            answered.push((row as u64, answer));
+        }
         Self { inputs: RunInputs::new(config, String::new(), data, None, Model::default()), answered }
     }
 
@@ -70,18 +71,20 @@ impl Pool {
         self.inputs.known_label(&self.inputs.train().records()[row], answer, origin).unwrap().unwrap()
     }
 
-    fn with(&mut self, labels: impl IntoIterator<Item = (usize, &'static str)>) -> Labelled {
+    /// Labels all rows, given these known labels.
+    fn relabel(&mut self, labels: impl IntoIterator<Item = (usize, &'static str)>) -> Labelled {
         self.inputs.known_labels =
             labels.into_iter().map(|(row, answer)| self.label(row, answer, Origin::Given)).collect();
         pooled_and_fused(&self.inputs, &self.inputs.config, &self.answered).unwrap()
     }
 
-    fn review(&self, of: &Labelled) -> Review {
-        Review::new(&self.inputs, &self.inputs.config, &self.answered, &of.lessons, of.fusion.as_ref()).unwrap()
+    fn review(&self, labelled: &Labelled) -> Review {
+        Review::new(&self.inputs, &self.inputs.config, &self.answered, &labelled.lessons, labelled.fusion.as_ref())
+            .unwrap()
     }
 
     /// Has a reviewer who is always right label the next `rows`.
-    fn go_on(&self, review: &mut Review, labels: &mut Vec<KnownLabel>, rows: usize, random: f64) {
+    fn review_rows(&self, review: &mut Review, labels: &mut Vec<KnownLabel>, rows: usize, random: f64) {
         review.decide(labels);
         for _ in 0..rows {
             let (row, origin) = review.next(random).unwrap();
@@ -91,11 +94,11 @@ impl Pool {
     }
 }
 
-fn wrong(labelled: &Labelled) -> usize {
+fn count_wrong(labelled: &Labelled) -> usize {
     labelled.lessons.iter().filter(|(row, label)| label.answer() != Some(NAMES[*row as usize % 4])).count()
 }
 
-fn errors(review: &Review) -> usize {
+fn count_errors(review: &Review) -> usize {
     review.guesses().filter(|guess| guess.answer != Some(NAMES[guess.row as usize % 4])).count()
 }
 
@@ -103,10 +106,10 @@ fn errors(review: &Review) -> usize {
 fn a_correction_a_new_answer_and_none_of_these_spread_to_similar_images() {
     // The voters take plums and kiwis for apples.
     let scores = |row: usize, _| if row % 4 == 1 { [1.0, 7.0, 1.0, 1.0] } else { [7.0, 1.0, 1.0, 1.0] };
-    let mut pool = Pool::new(80, 3.0, &[], scores);
-    assert_eq!(wrong(&pool.with([])), 40);
+    let mut pool = TestPool::new(80, 3.0, &[], scores);
+    assert_eq!(count_wrong(&pool.relabel([])), 40);
     for (said, expected) in [("PLUM", Some("plum")), ("damson", Some("damson")), ("None of these", None)] {
-        let labelled = pool.with([(2, said)]);
+        let labelled = pool.relabel([(2, said)]);
         for (row, label) in &labelled.lessons {
             let expected = [Some("apple"), Some("pear"), expected, Some("apple")][*row as usize % 4];
             assert_eq!((label.answer(), label.is_by_person()), (expected, *row == 2), "row {row}");
@@ -115,7 +118,7 @@ fn a_correction_a_new_answer_and_none_of_these_spread_to_similar_images() {
         let Summary { by_person, corrected, changed, dropped, .. } = labelled.known.unwrap();
         assert_eq!((by_person, corrected, changed, dropped), (vec![2], 1, 19, usize::from(expected.is_none())));
     }
-    assert_eq!(wrong(&Pool::new(80, 3.0, &["pool.neighbours=0"], scores).with([(2, "plum")])), 39);
+    assert_eq!(count_wrong(&TestPool::new(80, 3.0, &["pool.neighbours=0"], scores).relabel([(2, "plum")])), 39);
 }
 
 #[test]
@@ -125,24 +128,24 @@ fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by
         std::array::from_fn(|c| if c == [1 - row % 2, row % 4][voter] { [90.0, 9.0][voter] } else { 1.0 })
     };
     let labels = || (0..12).map(|row| (row, NAMES[row % 4]));
-    let mut pool = Pool::new(80, 0.0, &[], scores);
-    assert!(wrong(&pool.with([])) > 60);
-    let labelled = pool.with(labels());
+    let mut pool = TestPool::new(80, 0.0, &[], scores);
+    assert!(count_wrong(&pool.relabel([])) > 60);
+    let labelled = pool.relabel(labels());
     let weighed = &labelled.fusion.as_ref().unwrap().questions[0];
-    assert!(wrong(&labelled) == 0 && weighed.known_weights.as_ref().unwrap()[1] > 0.6, "{weighed:?}");
+    assert!(count_wrong(&labelled) == 0 && weighed.known_weights.as_ref().unwrap()[1] > 0.6, "{weighed:?}");
     assert_eq!(weighed.weighing.doubt, None);
-    let by_hand = Pool::new(80, 0.0, &["teacher.weights=['a=0.9']"], scores).with(labels());
-    assert!(wrong(&by_hand) > 40 && by_hand.fusion.unwrap().questions[0].known_weights.is_none());
+    let by_hand = TestPool::new(80, 0.0, &["teacher.weights=['a=0.9']"], scores).relabel(labels());
+    assert!(count_wrong(&by_hand) > 40 && by_hand.fusion.unwrap().questions[0].known_weights.is_none());
 }
 
 #[test]
 fn a_persons_rows_are_kept_whatever_the_filters_say() {
-    let mut pool = Pool::new(40, 3.0, &["pool.keep=0.2", "vote.band_low=0.5"], noisy(2.0));
+    let mut pool = TestPool::new(40, 3.0, &["pool.keep=0.2", "vote.band_low=0.5"], noisy(2.0));
     let dropped = Vec::from_iter(
-        pool.with([]).lessons.iter().filter(|(_, l)| !l.is_trained_on()).map(|(row, _)| *row as usize).take(9),
+        pool.relabel([]).lessons.iter().filter(|(_, l)| !l.is_trained_on()).map(|(row, _)| *row as usize).take(9),
     );
     pool.answered[dropped[0]].1.ballots = vec![Ballot::abstention("no"); 2];
-    let labelled = pool.with(dropped.iter().map(|&row| (row, NAMES[row % 4])));
+    let labelled = pool.relabel(dropped.iter().map(|&row| (row, NAMES[row % 4])));
     assert!(dropped.iter().all(|&row| labelled.lessons[row].1.reason().unwrap() == "kept: a person's label"));
     let others = labelled.lessons.iter().filter(|(_, label)| label.is_trained_on() && !label.is_by_person()).count();
     assert!((4..=8).contains(&others), "{others}");
@@ -150,7 +153,7 @@ fn a_persons_rows_are_kept_whatever_the_filters_say() {
 
 #[test]
 fn what_a_person_writes_is_read_as_the_list_names_it() {
-    let pool = Pool::new(1, 0.0, &[], noisy(0.0));
+    let pool = TestPool::new(1, 0.0, &[], noisy(0.0));
     let read = |record: &Record, text| {
         pool.inputs.known_label(record, text, Origin::Given).map(|label| label.map(|l| l.answer))
     };
@@ -166,12 +169,12 @@ fn what_a_person_writes_is_read_as_the_list_names_it() {
 
 #[test]
 fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
-    let mut pool = Pool::new(60, 1.0, &[], noisy(1.0));
-    let before = pool.with([]);
+    let mut pool = TestPool::new(60, 1.0, &[], noisy(1.0));
+    let before = pool.relabel([]);
     let mut labels = Vec::new();
     let mut review = pool.review(&before);
     assert!(before.lessons.iter().all(|(row, label)| review.guess(*row).unwrap().answer == label.answer()));
-    pool.go_on(&mut review, &mut labels, 30, 0.25);
+    pool.review_rows(&mut review, &mut labels, 30, 0.25);
     labels.truncate(24);
     review.decide(&labels);
     assert_eq!(labels.iter().filter(|label| label.origin == Origin::Random).count(), 6);
@@ -193,16 +196,16 @@ fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
 fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_them() {
     const DRAWS: u64 = 60;
     for (apart, lead) in [(0.0, 1.0), (0.5, 2.0)] {
-        let mut pool = Pool::new(120, apart, &[], noisy(lead));
-        let before = pool.with([]);
+        let mut pool = TestPool::new(120, apart, &[], noisy(lead));
+        let before = pool.relabel([]);
         let mut review = pool.review(&before);
         let mut covered = 0;
         let mut left = 0;
         for seed in 0..DRAWS {
             let mut labels = Vec::new();
             review.shuffle(seed);
-            pool.go_on(&mut review, &mut labels, 32, 0.25);
-            left += errors(&review);
+            pool.review_rows(&mut review, &mut labels, 32, 0.25);
+            left += count_errors(&review);
             if seed % 2 == 0 {
                 // The person also picks half the errors from the grid, which must not mislead the estimate.
                 let wrong =
@@ -212,11 +215,15 @@ fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_the
                 ));
                 review.decide(&labels);
             }
-            let is_covered = |[low, high]: [usize; 2]| (low..=high).contains(&errors(&review));
+            let is_covered = |[low, high]: [usize; 2]| (low..=high).contains(&count_errors(&review));
             covered += u64::from(review.estimate().is_none_or(|estimate| is_covered(estimate.interval)));
         }
         assert!(covered as f64 >= 0.93 * DRAWS as f64, "{covered} of {DRAWS}");
         // Random choice mends the share of the errors that it labels.
-        assert!((left as f64 / DRAWS as f64) < wrong(&before) as f64 * 88.0 / 120.0, "{left} {}", wrong(&before));
+        assert!(
+            (left as f64 / DRAWS as f64) < count_wrong(&before) as f64 * 88.0 / 120.0,
+            "{left} {}",
+            count_wrong(&before)
+        );
     }
 }

@@ -5,8 +5,8 @@ use super::*;
 const ROWS: usize = 240;
 
 /// Voters without features. Each is right on this share of the rows, and those of one name share their errors.
-fn with_files(files: [(&str, f64); 3], rules: &str) -> Pool {
-    let mut pool = Pool::new(ROWS, 0.0, &["teacher.voters=['a', 'b', 'c']", rules], noisy(0.0));
+fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
+    let mut pool = TestPool::new(ROWS, 0.0, &["teacher.voters=['a', 'b', 'c']", rules], noisy(0.0));
     for (row, answer) in &mut pool.answered {
         let ballot = |(name, right): (&str, f64)| {
             let mut noise = Stream::named(name, &[*row]);
@@ -27,11 +27,11 @@ fn corrections(labelled: &Labelled) -> Vec<(usize, &'static str)> {
 fn corrections_do_not_hand_the_vote_to_a_worse_voter() {
     let files = [("good", 0.85), ("fair", 0.75), ("poor", 0.55)];
     let mut pool = with_files(files, "pool.rules=3");
-    let all = corrections(&pool.with([]));
+    let all = corrections(&pool.relabel([]));
     for count in [5, all.len() / 2, all.len()] {
-        assert_eq!(wrong(&pool.with(all[..count].to_vec())), all.len() - count);
+        assert_eq!(count_wrong(&pool.relabel(all[..count].to_vec())), all.len() - count);
     }
-    assert!(wrong(&with_files(files, "pool.rules=2").with(all)) > 0, "stored runs keep their rules");
+    assert!(count_wrong(&with_files(files, "pool.rules=2").relabel(all)) > 0, "stored runs keep their rules");
 }
 
 #[test]
@@ -40,33 +40,35 @@ fn corrections_of_one_class_do_not_hand_the_vote_to_a_voter_that_favours_it() {
     for (_, answer) in &mut pool.answered {
         answer.ballots[2].answers[0].0 = "plum".into();
     }
-    let plums = Vec::from_iter(corrections(&pool.with([])).into_iter().filter(|(_, name)| *name == "plum"));
+    let plums = Vec::from_iter(corrections(&pool.relabel([])).into_iter().filter(|(_, name)| *name == "plum"));
     assert!(plums.len() > 10);
-    assert_eq!(pool.with(plums).known.unwrap().changed, 0);
+    assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
 }
 
 #[test]
 fn fifty_labels_overrule_two_voters_that_share_their_errors() {
     let mut pool = with_files([("good", 0.95), ("weak", 0.6), ("weak", 0.6)], "pool.rules=3");
-    let before = pool.with([]);
-    assert!(wrong(&before) > 80);
+    let before = pool.relabel([]);
+    assert!(count_wrong(&before) > 80);
     let mut review = pool.review(&before);
-    pool.go_on(&mut review, &mut Vec::new(), 50, 0.25);
-    assert!(errors(&review) < 20, "{}", errors(&review));
-    assert!(wrong(&pool.with((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
+    pool.review_rows(&mut review, &mut Vec::new(), 50, 0.25);
+    assert!(count_errors(&review) < 20, "{}", count_errors(&review));
+    assert!(count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
 }
 
 #[test]
 fn free_text_keeps_the_spelling_of_its_own_row() {
     let given = ["Williams", "William", "B-", "B", "mW", "MW", "(350)", "350"];
-    let mut pool = Pool::new(40, 3.0, &[], noisy(0.0));
+    let mut pool = TestPool::new(40, 3.0, &[], noisy(0.0));
     let mut config = pool.inputs.config.clone();
     config.data.choices.clear();
     pool.inputs = RunInputs::new(config, String::new(), pool.inputs.train().clone(), None, Model::default());
     for (row, answer) in &mut pool.answered {
-        answer.ballots.iter_mut().for_each(|ballot| ballot.answers = vec![(given[*row as usize % 8].into(), 1.0)]);
+        for ballot in &mut answer.ballots {
+            ballot.answers = vec![(given[*row as usize % 8].into(), 1.0)];
+        }
     }
-    for labelled in [pool.with([]), pool.with([(0, "Williams")])] {
+    for labelled in [pool.relabel([]), pool.relabel([(0, "Williams")])] {
         let review = pool.review(&labelled);
         for (row, label) in &labelled.lessons {
             let found = [label.answer(), label.ballots[0].answer(), review.guess(*row).unwrap().answer];
@@ -79,9 +81,9 @@ fn free_text_keeps_the_spelling_of_its_own_row() {
 fn an_earlier_runs_correction_reaches_a_handful_of_new_images() {
     // The voters take plums for apples.
     let scores = |row: usize, _| std::array::from_fn(|class| if class == [0, 1, 0, 3][row % 4] { 7.0 } else { 1.0 });
-    let mut pool = Pool::new(44, 3.0, &[], scores);
+    let mut pool = TestPool::new(44, 3.0, &[], scores);
     let old = pool.answered.split_off(4);
-    assert_eq!(wrong(&pool.with([])), 1);
+    assert_eq!(count_wrong(&pool.relabel([])), 1);
     for (row, answer) in old {
         let earlier = EarlierRow {
             question: pool.inputs.train().records()[0].question.clone(),
@@ -92,15 +94,15 @@ fn an_earlier_runs_correction_reaches_a_handful_of_new_images() {
         };
         pool.inputs.earlier_rows.push(earlier);
     }
-    let labelled = pool.with([]);
-    assert_eq!(wrong(&labelled), 0);
-    assert_eq!(errors(&pool.review(&labelled)), 0);
+    let labelled = pool.relabel([]);
+    assert_eq!(count_wrong(&labelled), 0);
+    assert_eq!(count_errors(&pool.review(&labelled)), 0);
     assert!(labelled.known.unwrap().line().ends_with("and 1 earlier image, which changed the label of 1 other row"));
 }
 
 #[test]
 fn the_notes_count_what_each_step_changed() {
-    let labelled = Pool::new(120, 3.0, &[], noisy(2.0)).with([]);
+    let labelled = TestPool::new(120, 3.0, &[], noisy(2.0)).relabel([]);
     let changed = labelled.lessons.iter().filter(|(_, label)| label.answer() != label.ballots[0].answer()).count();
     assert!(changed > 1);
     let expected = [
@@ -112,15 +114,15 @@ fn the_notes_count_what_each_step_changed() {
 
 #[test]
 fn the_estimate_says_that_it_has_not_seen_added_images() {
-    let mut pool = Pool::new(120, 0.0, &[], noisy(2.0));
+    let mut pool = TestPool::new(120, 0.0, &[], noisy(2.0));
     let added = pool.answered.split_off(60);
-    let before = pool.with([]);
+    let before = pool.relabel([]);
     let mut review = pool.review(&before);
     let mut labels = Vec::new();
-    pool.go_on(&mut review, &mut labels, 20, 1.0);
+    pool.review_rows(&mut review, &mut labels, 20, 1.0);
     assert!(!review.estimate().unwrap().line().contains("added"));
     pool.answered.extend(added);
-    let grown = pool.with([]);
+    let grown = pool.relabel([]);
     let mut review = pool.review(&grown);
     review.decide(&labels);
     assert!(review.estimate().unwrap().line().contains("does not hold for images that were added"));

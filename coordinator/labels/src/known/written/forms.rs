@@ -20,9 +20,9 @@ pub(super) fn is_distinct(text: &str, name: &str) -> bool {
     let typed = fold(text);
     let listed = fold(name);
     let is_word = name.len() > 2 && name.ends_with(char::is_lowercase);
-    let is_signed = !is_word && typed.trim_matches(SIGNS) == listed.trim_matches(SIGNS);
-    let is_false_plural = |noun: &str| noun == typed || noun == listed && is_plural_of(noun, &typed);
-    is_signed || NO_PLURALS.split(' ').any(is_false_plural)
+    let differs_by_sign = !is_word && typed.trim_matches(SIGNS) == listed.trim_matches(SIGNS);
+    let is_false_plural = |noun: &str| noun == typed || (noun == listed && is_plural_of(noun, &typed));
+    differs_by_sign || NO_PLURALS.split(' ').any(is_false_plural)
 }
 
 pub(super) fn is_plural_of(plural: &str, singular: &str) -> bool {
@@ -40,7 +40,10 @@ pub(super) fn is_other_code(text: &str, name: &str) -> bool {
 pub(super) fn find_listed_form(inputs: &RunInputs, record: &Record, text: &str) -> Option<String> {
     let name = inputs.grader(Some(record)).choice(text)?;
     let adds_sign = text.ends_with(SIGNS) && !text.starts_with('*') && !name.ends_with(SIGNS);
-    (!adds_sign && !is_distinct(text, &name) && !is_other_code(text, &name)).then_some(name)
+    if adds_sign || is_distinct(text, &name) || is_other_code(text, &name) {
+        return None;
+    }
+    Some(name)
 }
 
 /// The cells of a file that were read as another form of a listed answer.
@@ -54,20 +57,24 @@ pub struct Respellings {
 impl Respellings {
     /// Counts a cell if its `text` was respelled to give this label.
     pub fn observe(&mut self, inputs: &RunInputs, record: &Record, text: &str, label: &KnownLabel) {
-        let is_unlisted = inputs.uses_list(record) && inputs.listed_name(text).is_none();
-        let Some(name) = label.answer.as_ref().filter(|_| is_unlisted) else { return };
+        if !inputs.uses_list(record) || inputs.listed_name(text).is_some() {
+            return;
+        }
+        let Some(name) = &label.answer else { return };
         if find_listed_form(inputs, record, text).as_ref() != Some(name) {
             return;
         }
         self.cells += 1;
-        self.example.get_or_insert_with(|| {
+        if self.example.is_none() {
             let text = printable(text.trim(), 60);
-            format!("`{text}` as `{}`; if it is an answer of its own, write `new: {text}`", printable(name, 60))
-        });
+            let name = printable(name, 60);
+            self.example = Some(format!("`{text}` as `{name}`; if it is an answer of its own, write `new: {text}`"));
+        }
     }
 
     /// A note for the user, if there were any.
     pub fn describe(&self) -> Option<String> {
-        Some(format!("read {} in the list's spelling, such as {}", count(self.cells, "label"), self.example.as_ref()?))
+        let example = self.example.as_ref()?;
+        Some(format!("read {} in the list's spelling, such as {example}", count(self.cells, "label")))
     }
 }

@@ -2,6 +2,7 @@
 
 mod field;
 mod forms;
+mod in_use;
 mod listed;
 mod slips;
 #[cfg(test)]
@@ -9,9 +10,9 @@ mod tests;
 mod unclear;
 
 pub use forms::Respellings;
+pub use in_use::AnswersInUse;
 pub(crate) use listed::ListedNames;
 pub use listed::is_same_spelling;
-pub use slips::AnswersInUse;
 pub use unclear::UnclearLabel;
 
 use super::{KnownLabel, NONE_OF_THESE, Origin};
@@ -28,6 +29,10 @@ const NEW: &str = "new:";
 pub fn strip_new_marker(text: &str) -> Option<&str> {
     let (marker, answer) = text.trim().split_at_checked(NEW.len())?;
     marker.eq_ignore_ascii_case(NEW).then(|| answer.trim())
+}
+
+fn is_placeholder(text: &str) -> bool {
+    PLACEHOLDERS.contains(&text.to_lowercase().as_str())
 }
 
 impl RunInputs {
@@ -56,24 +61,34 @@ impl RunInputs {
             let answer = field::read_label(self, record, question, text)?;
             return Ok(answer.map(|answer| KnownLabel::new(record, Some(answer), origin)));
         }
-        let label = |answer: Option<String>| Ok(Some(KnownLabel::new(record, answer, origin)));
-        let meant = strip_new_marker(text).filter(|_| self.listed_names().find_name(text).is_none());
-        let text = meant.unwrap_or(text).trim();
+
+        let accept = |answer: Option<String>| Ok(Some(KnownLabel::new(record, answer, origin)));
+        // A listed name may itself begin like the marker.
+        let mut after_marker = strip_new_marker(text);
+        if after_marker.is_some() && self.listed_by_name(text).is_some() {
+            after_marker = None;
+        }
+        let is_marked_new = after_marker.is_some();
+        let text = after_marker.unwrap_or(text).trim();
+
         let grader = self.grader(Some(record));
         let has_options = !self.choices(record).is_empty() && !self.uses_list(record);
-        let listed = match meant {
-            _ if has_options => grader.choice(text),
-            Some(_) => self.listed_names().find_name(text).map(str::to_owned),
-            None => self.listed_name(text).map(str::to_owned),
+        let listed = if has_options {
+            grader.choice(text)
+        } else if is_marked_new {
+            self.listed_by_name(text).map(str::to_owned)
+        } else {
+            self.listed_name(text).map(str::to_owned)
         };
         if listed.is_some() {
-            return label(listed);
+            return accept(listed);
         }
-        if meant.is_none() && PLACEHOLDERS.contains(&text.to_lowercase().as_str()) {
+
+        if !is_marked_new && is_placeholder(text) {
             return Ok(None);
         }
         if is_same_spelling(text, NONE_OF_THESE) {
-            return label(None);
+            return accept(None);
         }
         if has_options {
             return Err(UnclearLabel::refuse(
@@ -81,18 +96,19 @@ impl RunInputs {
                 "is none of the question's options; give an option's letter or text",
             ));
         }
-        if meant.is_none() && !in_use.has_spelling(text) {
+
+        if !is_marked_new && !in_use.has_spelling(text) {
             if let Some(name) = forms::find_listed_form(self, record, text) {
-                return label(Some(name));
+                return accept(Some(name));
             }
-            if let Some(unclear) = slips::query(self, in_use, record, text, origin) {
+            if let Some(unclear) = slips::find_doubt(self, in_use, record, text, origin) {
                 return Err(unclear);
             }
         }
         if grader.read(text).is_none() {
             return Err(UnclearLabel::refuse(text, "is no answer; use letters or digits"));
         }
-        label(Some(text.to_owned()))
+        accept(Some(text.to_owned()))
     }
 
     /// The answer of `data.choices` that has this name, synonym or id. Case and spacing do not count, but plurals and
@@ -105,7 +121,10 @@ impl RunInputs {
     pub fn listed_name_in(&self, column: &str, text: &str) -> Option<&str> {
         let column = column.to_lowercase();
         let holds_ids = matches!(column.rsplit(['_', ' ', '-', '.']).next(), Some("id" | "idx" | "index"));
-        self.listed_names().find_id(text).filter(|_| holds_ids).or_else(|| self.listed_name(text))
+        if holds_ids && let Some(name) = self.listed_names().find_id(text) {
+            return Some(name);
+        }
+        self.listed_name(text)
     }
 
     /// As [`Self::listed_name`] for what a person has chosen, which is never an id.
@@ -114,18 +133,18 @@ impl RunInputs {
     }
 
     fn listed_names(&self) -> &ListedNames {
-        self.scoring.names.get_or_init(|| ListedNames::new(&self.config.data))
+        self.listed_names.get_or_init(|| ListedNames::new(&self.config.data))
     }
 
     /// Records the models' answers, one for each row that has it. Without a list, only they show what is a slip.
     /// The first call counts.
     pub fn set_answers_in_use<'a>(&self, answers: impl IntoIterator<Item = &'a str>) {
-        self.scoring.in_use.get_or_init(|| AnswersInUse::count(answers));
+        self.answers_in_use.get_or_init(|| AnswersInUse::count(answers));
     }
 
     /// Empty until [`Self::set_answers_in_use`].
     pub fn answers_in_use(&self) -> &AnswersInUse {
         static NONE: AnswersInUse = AnswersInUse::none();
-        self.scoring.in_use.get().unwrap_or(&NONE)
+        self.answers_in_use.get().unwrap_or(&NONE)
     }
 }

@@ -1,0 +1,139 @@
+//! The figures of an evaluation, and their form in JSON.
+
+use crate::interval::{DIFFERENCE, SCORE, interval};
+use quorum_core::health::Probe;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::Value;
+
+/// One version's evaluation metrics. Ratios are in 0..=1, with 95 % intervals over questions.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct EvalMetrics {
+    pub greedy: f64,
+    pub mean: f64,
+    pub mean_cool: f64,
+    pub vote: f64,
+    pub n: u64,
+    pub greedy_interval: [f64; 2],
+    pub mean_interval: [f64; 2],
+    pub mean_cool_interval: [f64; 2],
+    pub vote_interval: [f64; 2],
+    /// Share of sampled responses cut off by the length limit.
+    pub truncated: f64,
+    /// With a schema: the share of greedy responses that are a JSON object with a fitting value for every field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<f64>,
+    /// With a schema: each field's greedy accuracy. The other metrics are then means over each image's fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldAccuracy>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FieldAccuracy {
+    pub name: String,
+    /// Images that have a label for it.
+    pub n: u64,
+    pub greedy: f64,
+    pub greedy_interval: [f64; 2],
+}
+
+impl EvalMetrics {
+    /// These metrics as input to the health assessment of `version`.
+    pub fn probe(&self, version: u64) -> Probe {
+        Probe { version, n: self.n as f64, greedy: self.greedy, mean: self.mean }
+    }
+}
+
+/// A difference of two ratios, with its 95 % paired interval over questions.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Gain {
+    pub change: f64,
+    pub interval: [f64; 2],
+}
+
+impl Gain {
+    /// The mean of paired differences; `None` if there are none.
+    pub(super) fn from_differences(differences: &[f64]) -> Option<Self> {
+        if differences.is_empty() {
+            return None;
+        }
+        Some(Self { change: average(differences), interval: interval(differences, DIFFERENCE) })
+    }
+}
+
+/// `+1.9 [0.5, 3.3]`, in points.
+impl std::fmt::Display for Gain {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [low, high] = self.interval.map(|v| 100.0 * v);
+        write!(f, "{:+.1} [{low:.1}, {high:.1}]", 100.0 * self.change)
+    }
+}
+
+/// The change in each metric between two versions.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Gains {
+    pub greedy: Gain,
+    pub mean: Gain,
+    pub mean_cool: Gain,
+    pub vote: Gain,
+    /// With a schema, the gain in format: the change in [`EvalMetrics::valid`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<Gain>,
+    /// With a schema, the gain in content: that of `greedy` on the images for which both versions wrote a valid object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub where_valid: Option<Gain>,
+}
+
+pub(super) fn ratio(part: usize, whole: usize) -> f64 {
+    if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
+}
+
+/// The mean, or 0 if there are no values.
+pub fn average(values: &[f64]) -> f64 {
+    if values.is_empty() { 0.0 } else { values.iter().sum::<f64>() / values.len() as f64 }
+}
+
+/// The mean over questions with its 95 % interval. Treats the values as scores, or as differences if any is negative.
+pub fn mean_with_interval(values: &[f64]) -> (f64, [f64; 2]) {
+    let largest = values.iter().fold(1.0, |largest, value| value.abs().max(largest));
+    let range = if values.iter().any(|value| *value < 0.0) { DIFFERENCE } else { SCORE };
+    (average(values), interval(values, range.map(|end| end * largest)))
+}
+
+/// The `*_cool` fields have a second name, `*_t03`, which scripts read. Both are written, and either or both are read.
+const ALIASES: [(&str, &str); 3] =
+    [("mean_cool", "mean_t03"), ("mean_cool_interval", "mean_t03_interval"), ("correct_cool", "correct_t03")];
+
+/// Adds the missing name of each aliased field in `value`.
+pub(super) fn with_aliases(mut value: Value) -> Value {
+    for (name, alias) in ALIASES {
+        if let Some(field) = value.get(name).or_else(|| value.get(alias)).cloned() {
+            value[name] = field.clone();
+            value[alias] = field;
+        }
+    }
+    value
+}
+
+/// Wraps the functions that `#[serde(remote = "Self")]` derives.
+/// `#[serde(alias)]` would refuse an object with both names.
+macro_rules! aliased {
+    ($type:ty) => {
+        impl Serialize for $type {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                let value = Self::serialize(self, serde_json::value::Serializer).map_err(ser::Error::custom)?;
+                with_aliases(value).serialize(serializer)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $type {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                Self::deserialize(with_aliases(Value::deserialize(deserializer)?)).map_err(de::Error::custom)
+            }
+        }
+    };
+}
+
+aliased!(EvalMetrics);
+aliased!(Gains);
