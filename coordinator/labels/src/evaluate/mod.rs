@@ -120,11 +120,15 @@ impl Evaluation {
 
     /// The metrics, or `None` until every question has a result for every evaluation kind.
     pub fn metrics(&self, questions: u32) -> Option<EvalMetrics> {
-        let complete = self.questions.values().filter(|question| question.is_complete()).count();
-        if questions == 0 || complete != questions as usize {
+        if !self.is_complete(questions) {
             return None;
         }
         Some(self.metrics.get_or_init(|| self.compute_metrics()).clone())
+    }
+
+    fn is_complete(&self, questions: u32) -> bool {
+        let complete = self.questions.values().filter(|question| question.is_complete()).count();
+        questions > 0 && complete == questions as usize
     }
 
     /// Each question's figure, or 0 where it is missing.
@@ -214,7 +218,8 @@ impl Evaluation {
     }
 }
 
-/// The metrics of each complete evaluation as JSON, by version. The newest also has its `gain` over the start model.
+/// The metrics of each complete evaluation as JSON, by version. The newest also has its `gain` over the start model,
+/// which is null unless the start model's evaluation is complete too.
 pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
     let mut metrics = BTreeMap::new();
     for (&version, evaluation) in evaluations {
@@ -226,7 +231,7 @@ pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u3
     }
 
     if let Some((version, newest)) = metrics.range_mut(1..).next_back() {
-        let start = evaluations.get(&0);
+        let start = evaluations.get(&0).filter(|start| start.is_complete(questions));
         let gains = start.and_then(|start| start.gain(&evaluations[version]));
         newest["gain"] = serde_json::json!(gains);
     }
@@ -253,6 +258,25 @@ mod tests {
         let graded = Graded::grade(&group, answers, &label, Notation::Text);
         assert_eq!(graded.correct, [true, true, true, false]);
         assert_eq!((graded.vote.as_deref(), graded.vote_correct), (Some("Aubergine"), true));
+    }
+
+    #[test]
+    fn a_gain_needs_the_whole_first_evaluation() {
+        let evaluate = |questions: u32, is_right: bool| {
+            let mut evaluation = Evaluation::default();
+            for index in 0..questions {
+                for kind in TaskKind::EVALUATION {
+                    evaluation.add(index, index.into(), kind, outcome(&[is_right], is_right));
+                }
+            }
+            evaluation
+        };
+        let gain_over = |start: Evaluation| {
+            let evaluations = BTreeMap::from([(0, start), (1, evaluate(4, true))]);
+            metrics_by_version(&evaluations, 4)[&1]["gain"].clone()
+        };
+        assert_eq!(gain_over(evaluate(3, false)), Value::Null);
+        assert_eq!(gain_over(evaluate(4, false))["greedy"]["change"], 1.0);
     }
 
     #[test]
