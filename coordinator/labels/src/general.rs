@@ -113,6 +113,8 @@ mod tests {
     fn the_order_of_the_rows_does_not_matter() {
         let forwards = make_rows(0..40);
         let backwards = make_rows((0..40).rev());
-        assert_eq!(OwnImages::new(&forwards).list_check_questions(), OwnImages::new(&backwards).list_check_questions());
+        let questions = OwnImages::new(&forwards).list_check_questions();
+        assert_eq!(questions.len(), CHECKED_IMAGES * CHECK_QUESTIONS.len());
+        assert_eq!(questions, OwnImages::new(&backwards).list_check_questions());
     }
 }

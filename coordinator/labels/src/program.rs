@@ -182,7 +182,9 @@ mod tests {
         let requests =
             many.iter().map(|line| async move { assert_eq!(echo.ask(line).await.unwrap(), format!("<{line}>")) });
         tokio::time::timeout(Duration::from_secs(20), all(requests.collect())).await.unwrap();
-        assert!(echo.lock_idle().len() <= COPIES);
+        let started = std::fs::read_to_string(dir.path().join("log")).unwrap().lines().count();
+        assert!(started <= COPIES, "{started} copies were started");
+        assert_eq!(echo.lock_idle().len(), started);
     }
 
     /// Polls all of them in turn until each is done.

@@ -98,6 +98,10 @@ proptest! {
             config.rollout.reward = reward;
             let rewards = compute_rewards(&config, &given, &teacher_vote);
             let moved_rewards = compute_rewards(&config, &moved, &teacher_vote);
+            // Only a teacher without a winner leaves a group without rewards.
+            let needs_teacher = config.teacher.votes() && reward != RewardSource::Command;
+            let is_dropped = needs_teacher && !teacher_vote.outcome.has_winner();
+            prop_assert_eq!(rewards.len(), if is_dropped { 0 } else { group.len() }, "{:?}", reward);
             let (none, some): (Vec<usize>, Vec<usize>) = (0..rewards.len()).partition(missing);
             let least = some.iter().map(|i| rewards[*i]).fold(0.0, f32::min);
             // Length shaping must not favour a short response without an answer.

@@ -112,6 +112,7 @@ fn the_interval_covers_the_truth_and_rarely_calls_an_equal_model_improved() {
             }
         }
     }
+    assert!(!alarms.is_empty(), "no world had equal models");
     let cells = coverages.len();
     let alarm = alarms.iter().copied().fold(0.0, f64::max);
     let mean = coverages.iter().sum::<f64>() / cells as f64;

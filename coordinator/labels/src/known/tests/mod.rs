@@ -75,12 +75,21 @@ impl TestPool {
     fn relabel(&mut self, labels: impl IntoIterator<Item = (usize, &'static str)>) -> Labelled {
         self.inputs.known_labels =
             labels.into_iter().map(|(row, answer)| self.label(row, answer, Origin::Given)).collect();
-        pooled_and_fused(&self.inputs, &self.inputs.config, &self.answered).unwrap()
+        self.run_stages()
+    }
+
+    /// Checks that every row gets a label, so that no test passes for want of rows.
+    fn run_stages(&self) -> Labelled {
+        let labelled = pooled_and_fused(&self.inputs, &self.inputs.config, &self.answered).unwrap();
+        assert_eq!(labelled.lessons.len(), self.answered.len());
+        labelled
     }
 
     fn review(&self, labelled: &Labelled) -> Review {
-        Review::new(&self.inputs, &self.inputs.config, &self.answered, &labelled.lessons, labelled.fusion.as_ref())
-            .unwrap()
+        let fusion = labelled.fusion.as_ref();
+        let review = Review::new(&self.inputs, &self.inputs.config, &self.answered, &labelled.lessons, fusion).unwrap();
+        assert_eq!(review.guesses().count(), self.answered.len());
+        review
     }
 
     /// Has a reviewer who is always right label the next `rows`.
@@ -141,9 +150,9 @@ fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by
 #[test]
 fn a_persons_rows_are_kept_whatever_the_filters_say() {
     let mut pool = TestPool::new(40, 3.0, &["pool.keep=0.2", "vote.band_low=0.5"], noisy(2.0));
-    let dropped = Vec::from_iter(
-        pool.relabel([]).lessons.iter().filter(|(_, l)| !l.is_trained_on()).map(|(row, _)| *row as usize).take(9),
-    );
+    let mut lessons = pool.relabel([]).lessons;
+    lessons.retain(|(_, label)| !label.is_trained_on());
+    let dropped = Vec::from_iter(lessons[..9].iter().map(|(row, _)| *row as usize));
     pool.answered[dropped[0]].1.ballots = vec![Ballot::abstention("no"); 2];
     let labelled = pool.relabel(dropped.iter().map(|&row| (row, NAMES[row % 4])));
     assert!(dropped.iter().all(|&row| labelled.lessons[row].1.reason().unwrap() == "kept: a person's label"));
@@ -179,7 +188,7 @@ fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
     review.decide(&labels);
     assert_eq!(labels.iter().filter(|label| label.origin == Origin::Random).count(), 6);
     pool.inputs.known_labels = labels.clone();
-    let after = pooled_and_fused(&pool.inputs, &pool.inputs.config, &pool.answered).unwrap();
+    let after = pool.run_stages();
     let mut again = pool.review(&after);
     again.decide(&labels);
     for (row, label) in &after.lessons {
@@ -201,6 +210,7 @@ fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_the
         let mut review = pool.review(&before);
         let mut covered = 0;
         let mut left = 0;
+        let mut extra_rows = 0;
         for seed in 0..DRAWS {
             let mut labels = Vec::new();
             review.shuffle(seed);
@@ -208,22 +218,29 @@ fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_the
             left += count_errors(&review);
             if seed % 2 == 0 {
                 // The person also picks half the errors from the grid, which must not mislead the estimate.
-                let wrong =
-                    review.guesses().filter(|g| g.answer != Some(NAMES[g.row as usize % 4])).map(|g| g.row as usize);
-                labels.extend(Vec::from_iter(
-                    wrong.step_by(2).map(|row| pool.label(row, NAMES[row % 4], Origin::Picked)),
-                ));
+                let mut wrong = Vec::from_iter(review.guesses());
+                wrong.retain(|guess| guess.answer != Some(NAMES[guess.row as usize % 4]));
+                for guess in wrong.into_iter().step_by(2) {
+                    let row = guess.row as usize;
+                    labels.push(pool.label(row, NAMES[row % 4], Origin::Picked));
+                }
                 review.decide(&labels);
             }
-            let is_covered = |[low, high]: [usize; 2]| (low..=high).contains(&count_errors(&review));
-            covered += u64::from(review.estimate().is_none_or(|estimate| is_covered(estimate.interval)));
+            // Drawn rows that are doubtful do not count for the estimate, so it may need a few more.
+            while review.estimate().is_none() {
+                pool.review_rows(&mut review, &mut labels, 1, 1.0);
+                extra_rows += 1;
+            }
+            let [low, high] = review.estimate().unwrap().interval;
+            if (low..=high).contains(&count_errors(&review)) {
+                covered += 1;
+            }
         }
         assert!(covered as f64 >= 0.93 * DRAWS as f64, "{covered} of {DRAWS}");
+        assert!(extra_rows <= 2 * DRAWS, "{DRAWS} estimates needed {extra_rows} more rows");
         // Random choice mends the share of the errors that it labels.
-        assert!(
-            (left as f64 / DRAWS as f64) < count_wrong(&before) as f64 * 88.0 / 120.0,
-            "{left} {}",
-            count_wrong(&before)
-        );
+        let left_by_chance = count_wrong(&before) as f64 * 88.0 / 120.0;
+        let mean_left = left as f64 / DRAWS as f64;
+        assert!(mean_left < left_by_chance, "{mean_left} {left_by_chance}");
     }
 }
