@@ -3,9 +3,17 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod answers;
 pub mod commands;
 mod deprecated;
+mod forms;
+mod general;
+mod labelling;
+mod models;
+mod options;
+mod runs;
 pub mod show;
+mod voters;
 
 pub use quorum_hub as hub;
 pub use quorum_labels as questions;

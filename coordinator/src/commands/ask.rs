@@ -1,10 +1,10 @@
 //! `quorum ask`: one question, answered as a data set of one row.
 
-use super::answer::rows_of;
-use super::options::RunOptions;
-use super::scratch::{Scratch, written};
-use super::subject::Subject;
-use super::subrun::Subruns;
+use crate::answers::generate::rows_of;
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
+use crate::runs::scratch::{Scratch, written};
+use crate::runs::subrun::Subruns;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;

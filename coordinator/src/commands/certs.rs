@@ -1,6 +1,7 @@
 //! `quorum certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
 //! The CA's key is never saved, so no further certificate can be issued. To renew, create a new directory.
 
+use crate::runs::token::secret;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
@@ -21,8 +22,6 @@ use tokio_rustls::rustls::pki_types::ServerName;
 /// Certificates are backdated by this much to allow for clock skew.
 const SKEW: Duration = Duration::from_secs(3600);
 const DAY: u64 = 24 * 3600;
-/// Bytes of randomness in a token.
-const SECRET: usize = 32;
 /// Names that always reach a coordinator on its own machine.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const COORDINATOR: &str = "coordinator";
@@ -180,15 +179,6 @@ fn period(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a random token from `/dev/urandom`, in hex.
-pub(super) fn secret() -> anyhow::Result<String> {
-    let mut bytes = [0u8; SECRET];
-    let mut random = fs::File::open("/dev/urandom").context("/dev/urandom")?;
-    std::io::Read::read_exact(&mut random, &mut bytes).context("/dev/urandom")?;
-    ensure!(bytes.iter().any(|b| *b != 0), "/dev/urandom gives zeros only");
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
-}
-
 /// Writes a new file that never had wider permissions than `mode`.
 fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
     Output::fresh(path, &Inputs::default())?.with_mode(mode).write(content)
@@ -243,6 +233,7 @@ quorum --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runs::token::SECRET;
     use std::os::unix::fs::PermissionsExt;
 
     fn options(dir: &Path) -> CertsOptions {

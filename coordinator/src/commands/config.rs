@@ -1,6 +1,6 @@
 //! `quorum config`: the configuration as a run would use it, with the meaning of every key, or one key explained.
 
-use super::options::RunOptions;
+use crate::options::RunOptions;
 use crate::show::columns;
 use quorum_preflight::prepare::configuration;
 

@@ -1,7 +1,7 @@
 //! `quorum data show`: rows as the model will get them, read by the same functions as in a run.
 
-use super::options::RunOptions;
-use super::subject::Subject;
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use quorum_cluster::logging::notify;

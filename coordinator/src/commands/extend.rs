@@ -1,6 +1,6 @@
 //! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given.
 
-use super::options::RunOptions;
+use crate::options::RunOptions;
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use quorum_cluster::logging;
@@ -38,7 +38,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
             logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
-        workers => super::run::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
+        workers => super::train::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
     }
 }
 

@@ -1,23 +1,31 @@
 //! `quorum grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
 
-use super::lines::each;
+use crate::show::json_lines::each;
 use quorum_core::answer;
 use quorum_core::vote::VoteRule;
 use std::path::Path;
 
+pub(super) fn run(pairs_file: Option<&Path>, responses_file: Option<&Path>, rule: &VoteRule) -> anyhow::Result<()> {
+    match (pairs_file, responses_file) {
+        (Some(file), _) => pairs(file, rule),
+        (None, Some(file)) => responses(file, rule),
+        (None, None) => anyhow::bail!("give --pairs or --responses with a file of JSON lines"),
+    }
+}
+
 /// Prints each pair of answers and whether they are equivalent.
-pub(super) fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     each(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
 /// Prints each response, its extracted answer and whether that matches the reference.
-pub(super) fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     each(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::commands::lines::judged;
+    use crate::show::json_lines::judged;
     use quorum_core::answer::{self, ExtractRule, Notation};
     use quorum_core::vote::VoteRule;
 

@@ -1,6 +1,6 @@
 //! `quorum import`: a GGUF file as a model directory.
 
-use super::export::Dtype;
+use crate::models::export_options::Dtype;
 use crate::show::print;
 use quorum_model::gguf;
 use std::path::Path;

@@ -1,59 +1,222 @@
-//! The command line: one file a sub-command.
+//! The command line, with one file or folder for each sub-command. The entry point of each is `run`.
 
 mod answer;
 mod ask;
-mod asking;
-mod at_rest;
 mod certs;
-mod cli;
+mod chaos;
 mod compare;
+mod completions;
 mod config;
 mod data;
 mod doctor;
 mod eval;
 mod export;
 mod extend;
-mod general;
 mod grade;
 mod help;
 mod import;
 mod label;
 mod ledger;
-mod lines;
-mod logs;
-mod options;
-mod page;
+mod peers;
 mod plan;
 mod probe;
 mod report;
-mod research;
+mod resume;
 mod review;
 pub mod rewind;
-mod run;
-mod running;
-mod sample;
-mod schema;
-mod scratch;
-mod sheet;
+mod sample_only;
 mod status;
-mod subject;
-mod subrun;
+mod synthesize;
+mod table;
+mod train;
 mod view;
 mod vote;
-mod voters;
-mod watch;
-mod work_dir;
 
-pub use cli::{Cli, Command};
+pub use crate::options::{settings, values_of};
+pub use crate::show::logs::init_logging;
 pub use help::parse_or_exit;
-pub use logs::init_logging;
-pub use options::{settings, values_of};
 
-use clap::CommandFactory;
-use quorum_output::print;
+use crate::models::export_options::{Dtype, ExportOptions};
+use crate::options::{RunOptions, typed_words};
+use crate::runs::subrun::Reported;
+use answer::AnswerOptions;
+use ask::AskOptions;
+use certs::CertsOptions;
+use chaos::ChaosOptions;
+use clap::{CommandFactory, Parser, Subcommand};
+use compare::CompareOptions;
+use data::DataCommand;
+use doctor::DoctorOptions;
+use eval::EvalOptions;
+use extend::ExtendOptions;
+use help::{ByTask, Ignored};
+use label::LabelOptions;
+use ledger::LedgerOptions;
+use peers::PeersOptions;
+use plan::PlanOptions;
+use probe::ProbeOptions;
+use quorum_labels::sample_only::SampleOnly;
+use review::ReviewOptions;
+use status::StatusOptions;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use synthesize::SynthesizeOptions;
+use table::TableOptions;
+
+/// Quorum improves a vision-language model on your images, without labels.
+#[derive(Debug, Parser)]
+#[command(name = help::program_name(), version, max_term_width = 110)]
+#[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)), by_task())]
+pub struct Cli {
+    // First, because reading the other fields consumes the matches.
+    #[command(flatten)]
+    pub ignored: Ignored,
+    #[command(flatten)]
+    pub run: RunOptions,
+    #[command(subcommand)]
+    pub command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Train a model on your images, or without options the bundled one.
+    Train,
+    /// Resume an interrupted run.
+    Resume {
+        /// Run directory, or s3://BUCKET/PREFIX together with --run-dir.
+        #[arg(value_name = "RUN")]
+        run: PathBuf,
+    },
+    /// Show how a data set is read.
+    #[command(subcommand)]
+    Data(DataCommand),
+    /// Check a run's settings, and estimate its time and memory.
+    Plan(PlanOptions),
+    /// Sample some votes, to see whether they give a training signal.
+    Probe(ProbeOptions),
+    /// Ask a model one question.
+    #[command(override_usage = "quorum ask --model MODEL [--image FILE]... QUESTION\n       quorum ask RUN_DIR \
+                                [--image FILE]... QUESTION")]
+    Ask(AskOptions),
+    /// Write a model's answer to every row of a data set.
+    Answer(AnswerOptions),
+    /// Label images by the weighted vote of models.
+    #[command(override_usage = "quorum label IMAGES --voter VOTER --to FILE [OPTIONS]")]
+    Label(LabelOptions),
+    /// Correct the most doubtful labels of a run.
+    Review(ReviewOptions),
+    /// The child process of commands that sample without training.
+    #[command(hide = true)]
+    SampleOnly {
+        kind: SampleOnly,
+        /// The directory of the run that this voter's is a part of.
+        #[arg(long, value_name = "DIR")]
+        within: Option<PathBuf>,
+    },
+    /// Measure a model's accuracy on labelled data.
+    Eval(EvalOptions),
+    /// Measure whether a run improved its model, without labels.
+    Compare(CompareOptions),
+    /// Have a model write new training questions.
+    Synthesize(SynthesizeOptions),
+    /// Train two models on each other's pseudo-labels.
+    Peers(PeersOptions),
+    /// Compare methods across data sets and seeds.
+    Table(TableOptions),
+    /// Inspect a run's responses, votes and rewards.
+    Ledger(LedgerOptions),
+    /// Check whether answers count as the same.
+    #[command(group(clap::ArgGroup::new("lines").required(true).args(["pairs", "responses"])))]
+    Grade {
+        /// JSON lines with answers `a` and `b`, or `-` for stdin. Adds "equivalent" to each.
+        #[arg(long, value_name = "FILE")]
+        pairs: Option<PathBuf>,
+        /// JSON lines with a response `text` and the correct `answer`, or `-` for stdin.
+        /// Adds "extracted" and "equivalent".
+        #[arg(long, value_name = "FILE")]
+        responses: Option<PathBuf>,
+    },
+    /// Take the majority vote of groups of responses.
+    Vote {
+        /// JSON lines with a list of `responses` to one prompt, or `-` for stdin. Adds "extracted" and "vote".
+        #[arg(long, value_name = "FILE")]
+        groups: PathBuf,
+    },
+    /// Write a trained model, or labels, in the format of another tool.
+    Export(ExportOptions),
+    /// Add steps to a run.
+    Extend(ExtendOptions),
+    /// Discard the steps after a run's newest checkpoint.
+    Rewind {
+        /// Directory of a stopped run whose steps cannot be replayed exactly, as can happen on another kind of CPU.
+        #[arg(value_name = "RUN_DIR")]
+        run_dir: PathBuf,
+        /// Use the previous checkpoint, because the newest is damaged or missing.
+        #[arg(long)]
+        older: bool,
+    },
+    /// Convert a GGUF text model to a Hugging Face model.
+    Import {
+        /// The .gguf file.
+        #[arg(value_name = "FILE.gguf")]
+        file: PathBuf,
+        /// New directory for the model.
+        #[arg(long, value_name = "DIR")]
+        to: PathBuf,
+        /// Number format of the weights: bf16 or f32.
+        #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+        dtype: Dtype,
+    },
+    /// Show a running job's progress in the terminal.
+    Status(StatusOptions),
+    /// Check that killing processes leaves the weights identical.
+    Chaos(ChaosOptions),
+    /// Create TLS certificates and a token for a cluster.
+    Certs(CertsOptions),
+    /// Serve the dashboard of one or more stopped or finished runs.
+    View {
+        /// Run directories. The curves of several runs are overlaid.
+        #[arg(value_name = "RUN_DIR", required = true)]
+        run_dirs: Vec<PathBuf>,
+        /// Loopback address of the dashboard.
+        #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
+        http: String,
+        /// Path of the training data, if it has moved.
+        #[arg(long, value_name = "PATH")]
+        data: Option<PathBuf>,
+    },
+    /// Write a run's report as one HTML file.
+    Report {
+        /// Run directory.
+        #[arg(value_name = "RUN_DIR")]
+        run_dir: PathBuf,
+        /// File to write. Default: RUN_DIR/report.html.
+        #[arg(long, value_name = "FILE")]
+        to: Option<PathBuf>,
+        /// Path of the training data, if it has moved.
+        #[arg(long, value_name = "PATH")]
+        data: Option<PathBuf>,
+    },
+    /// Print the resolved configuration, or explain a key.
+    Config {
+        /// Explain one key or section. Names from verl, TRL and others work too.
+        #[arg(long, value_name = "KEY")]
+        explain: Option<String>,
+        /// Print JSON.
+        #[arg(long, conflicts_with = "explain")]
+        json: bool,
+    },
+    /// Print a shell completion script.
+    Completions {
+        /// Shell to complete in.
+        shell: clap_complete::Shell,
+    },
+    /// Test this machine's GPUs, libraries and inference servers.
+    Doctor(DoctorOptions),
+}
 
 /// The `[vote]` settings of these options, as for a user's own data: the bundled preset applies only if it is named.
-fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
+fn vote_rule(options: &RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
     let mut request = options.request();
     request.set.insert(0, "data.train=".to_owned());
     let rule = quorum_preflight::prepare::configuration(&request)?.vote;
@@ -69,7 +232,7 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 ///
 /// # Errors
 /// One line for the user.
-pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
+pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     if cli.ignored.has("voter") {
         // Voters would imply a recipe.
         cli.run.voter = Default::default();
@@ -80,35 +243,22 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Label(options)) => options.images.as_deref(),
         _ => None,
     };
-    help::typed::remember(&cli.run, bare_data);
+    typed_words::remember(&cli.run, bare_data);
     if !cli.ignored.has("schema") {
         cli.run.read_schema()?;
     }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
-    execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
+    execute(cli).or_else(|error| error.downcast().map(|Reported(status)| status.into()))
 }
 
-fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
-    let done = |()| std::process::ExitCode::SUCCESS;
+fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
+    let done = |()| ExitCode::SUCCESS;
     match cli.command {
-        None | Some(Command::Train) => run::run(cli.run),
-        Some(Command::Resume { run }) => {
-            anyhow::ensure!(cli.run.resume.is_none(), "`quorum resume RUN` already names the run: remove --resume");
-            run::run(options::RunOptions { resume: Some(run), go_on: false, ..cli.run })
-        }
-        Some(Command::Completions { shell }) => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), help::program_name(), &mut script);
-            print::show(&String::from_utf8(script)?).map(done)
-        }
+        None | Some(Command::Train) => train::run(cli.run),
+        Some(Command::Resume { run }) => resume::run(cli.run, run),
+        Some(Command::Completions { shell }) => completions::run(shell, Cli::command(), help::program_name()).map(done),
         Some(Command::Grade { pairs, responses }) => {
-            let rule = vote_rule(&cli.run)?;
-            match (pairs, responses) {
-                (Some(file), _) => grade::pairs(&file, &rule),
-                (None, Some(file)) => grade::responses(&file, &rule),
-                (None, None) => anyhow::bail!("give --pairs or --responses with a file of JSON lines"),
-            }
-            .map(done)
+            grade::run(pairs.as_deref(), responses.as_deref(), &vote_rule(&cli.run)?).map(done)
         }
         Some(Command::Vote { groups }) => vote::groups(&groups, &vote_rule(&cli.run)?).map(done),
         Some(Command::Export(options)) => export::export(&options).map(done),
@@ -116,7 +266,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Rewind { run_dir, older }) => rewind::rewind(&run_dir, older).map(done),
         Some(Command::Import { file, to, dtype }) => import::import(&file, &to, dtype).map(done),
         Some(Command::Status(options)) => status::status(&options),
-        Some(Command::Chaos(options)) => research::chaos(&cli.run, &options),
+        Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),
         Some(Command::Certs(options)) => certs::certs(&options).map(done),
         Some(Command::Data(command)) => data::data(&cli.run, &command).map(done),
         Some(Command::Doctor(options)) => doctor::doctor(&cli.run, &options),
@@ -128,15 +278,51 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Ledger(options)) => ledger::ledger(&cli.run, &options).map(done),
         Some(Command::Ask(options)) => ask::ask(&cli.run, &options).map(done),
         Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
-        Some(Command::SampleOnly { kind, within }) => sample::sample(&cli.run, kind, within).map(done),
+        Some(Command::SampleOnly { kind, within }) => sample_only::sample(&cli.run, kind, within).map(done),
         Some(Command::Label(options)) => label::label(&cli.run, &options).map(done),
         Some(Command::Review(options)) => review::review(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
         Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
-        Some(Command::Synthesize(options)) => research::synthesize(&cli.run, &options).map(done),
-        Some(Command::Peers(options)) => research::peers(&cli.run, &options).map(done),
-        Some(Command::Table(options)) => research::table(&cli.run, &options).map(done),
+        Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
+        Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
+        Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
         Some(Command::Probe(options)) => probe::probe(&cli.run, &options),
         Some(Command::Config { explain, json }) => config::config(&cli.run, explain.as_deref(), json).map(done),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::models::export_options::size;
+
+    #[test]
+    fn the_command_line_is_well_formed() {
+        Cli::command().debug_assert();
+        let cli = Cli::parse_from(["coordinator", "--workers", "2", "--set", "run.steps=3", "--set", "run.seed=7"]);
+        assert_eq!((cli.run.workers, cli.run.set.len()), (2, 2));
+        let cli = Cli::parse_from(["coordinator", "--workers", "2", "--ranks", "4", "--device", "cuda:0,cuda:1"]);
+        assert_eq!(cli.run.request().set.last().map(String::as_str), Some("learner.ranks=4"));
+        assert_eq!(cli.run.device, ["cuda:0", "cuda:1"]);
+        assert_eq!(cli.run.devices().learner, cli.run.device);
+        let cli = Cli::parse_from(["coordinator", "--device", "cuda:1,cuda:2", "--learner-device", "cuda:0"]);
+        assert_eq!((cli.run.devices().workers.len(), &*cli.run.devices().learner), (2, &["cuda:0".to_owned()][..]));
+        let cli = Cli::parse_from(["coordinator", "config", "--set", "run.steps=3"]);
+        assert!(matches!(cli.command, Some(Command::Config { explain: None, json: false })));
+        assert_eq!(cli.run.set, ["run.steps=3"]);
+        assert_eq!(["5GB", "12 kb", "7"].map(|s| size(s).unwrap()), [5_000_000_000, 12_000, 7]);
+        assert!(["", "GB", "0", "1.5GB", "3TB"].iter().all(|s| size(s).is_err()));
+        let line = ["coordinator", "--set", "a=1", "eval", "--set=b=2", "--json", "--set", "c=3"].map(str::to_owned);
+        assert_eq!(settings(line), ["a=1", "b=2", "c=3"], "before and behind a sub-command");
+        let cli = Cli::parse_from(["coordinator", "plan", "--workers", "2", "--json"]);
+        assert!(matches!(cli.command, Some(Command::Plan(PlanOptions { workers: Some(2), json: true, .. }))));
+        let cli = Cli::parse_from(["coordinator", "ledger", "RUN", "rescore", "--set", "vote.band_low=0.6"]);
+        assert!(matches!(cli.command, Some(Command::Ledger(_))) && cli.run.set == ["vote.band_low=0.6"]);
+        let cli = Cli::parse_from(["coordinator", "ledger", "RUN", "show", "3", "12", "--data", "d"]);
+        assert!(cli.run.data.is_some_and(|d| d.ends_with("d")));
+        let cli = Cli::parse_from(["coordinator", "probe", "--model", "m", "--data", "d", "--prompts", "8"]);
+        assert!(
+            matches!(cli.command, Some(Command::Probe(ProbeOptions { prompts: 8, .. }))) && cli.run.model.is_some()
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! `quorum plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
 
-use super::options::RunOptions;
+use crate::options::RunOptions;
 use crate::show::columns;
 use clap::Args;
 use quorum_preflight::plan::gpus::Gpus;

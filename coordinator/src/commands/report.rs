@@ -1,6 +1,6 @@
 //! `quorum report`: the dashboard as a self-contained HTML file.
 
-use super::view::source;
+use crate::runs::contents::source;
 use anyhow::Context;
 use quorum_output::{Inputs, Output};
 use quorum_server::web::{Source, report_page};

@@ -1,6 +1,6 @@
 //! `quorum rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
 
-use super::at_rest::opened;
+use crate::runs::stored::opened;
 use anyhow::anyhow;
 use quorum_cluster::logging;
 use quorum_core::shell;

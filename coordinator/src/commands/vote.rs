@@ -1,6 +1,6 @@
 //! `quorum vote`: applies a run's majority vote to user-supplied groups of responses.
 
-use super::lines::each;
+use crate::show::json_lines::each;
 use anyhow::{Context, bail};
 use quorum_core::answer::grader_of_line;
 use quorum_core::vote::{VoteRule, vote_with};

@@ -1,100 +1,26 @@
 //! The model card of an exported model: its origin, data, training method and results, and the source of any gain.
 
+mod facts;
 pub(crate) mod fields;
 mod forgetting;
 mod method;
 mod recipe;
+pub(crate) mod text;
 mod usage;
 mod voters;
 
-use crate::show::{MEASURES, cell};
+pub use facts::Facts;
+
+use super::measures::{MEASURES, cell};
 use method::method;
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::health::rollback::Rollback;
 use quorum_core::text::count;
-use quorum_labels::evaluate::{EvalMetrics, Gains};
-use quorum_labels::forgetting::Forgetting;
-use quorum_labels::fusion::Fusion;
-use quorum_labels::known::Summary;
-use quorum_labels::outcome::{Level, Outcome};
+use quorum_labels::evaluate::Gains;
 use quorum_store::record::escape::markdown;
 use std::fmt::Write;
-use std::path::Path;
+use text::{last, quoted};
 use usage::usage;
-
-/// The model card's content, apart from the configuration.
-#[derive(Debug, Clone, Default)]
-pub struct Facts {
-    /// Steps contained in the weights.
-    pub steps: u64,
-    /// Rollbacks within those steps.
-    pub rollbacks: Vec<Rollback>,
-    pub samples: u64,
-    /// SHA-256 of the exported version's flat f32 parameters; `start_sha256` is the same for the start model.
-    pub weights_sha256: String,
-    pub start_sha256: String,
-    pub config_digest: String,
-    pub run_id: String,
-    /// BLAKE3 of model files and data.
-    pub model_files: String,
-    pub data_train: String,
-    pub data_test: String,
-    /// Rows used, as far as they are known.
-    pub train_rows: String,
-    pub test_rows: String,
-    pub set_aside: u64,
-    pub before: Option<EvalMetrics>,
-    pub after: Option<EvalMetrics>,
-    pub gain: Option<Gains>,
-    /// Outcomes of `quorum compare` for these weights, newest last.
-    pub compared: Vec<Outcome>,
-    /// What these weights changed on other questions, if that was checked.
-    pub forgetting: Option<Forgetting>,
-    /// How the voters were weighed, in a run that had any.
-    pub fusion: Option<Fusion>,
-    /// What a person's labels did, in a run that had any.
-    pub known_labels: Option<Summary>,
-    /// Whether the prior correction, the neighbours and the selection each applied to any row, if that is known.
-    pub pool_steps: Option<[bool; 3]>,
-    /// For GGUF files: the commands that serve them with llama.cpp and Ollama. One that would not answer as the run did
-    /// is empty.
-    pub served: Option<[String; 2]>,
-    /// Sentences that go with those commands.
-    pub serving_notes: Vec<String>,
-    /// Reasons why the served model's answers may differ from the run's.
-    pub serving_warnings: Vec<String>,
-    /// Whether the model takes images.
-    pub images: bool,
-    /// The directory holds low-rank adapters instead of a whole model.
-    pub adapter: bool,
-    /// Element type of the weights beside the card.
-    pub dtype: String,
-    /// Share of the update that survives rounding, if the weights were rounded.
-    pub update_kept: Option<f64>,
-    /// The first per-row system message in the data; empty if there is none.
-    pub row_system: String,
-    pub quorum_version: String,
-}
-
-impl Facts {
-    /// The commands of [`Self::served`] that are recommended.
-    pub(crate) fn serving_commands(&self) -> Vec<&str> {
-        self.served.iter().flatten().map(String::as_str).filter(|command| !command.is_empty()).collect()
-    }
-
-    fn evaluated(&self) -> Outcome {
-        Outcome::of(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
-    }
-
-    fn outcome(&self) -> Outcome {
-        self.evaluated().followed_by(&self.compared)
-    }
-
-    /// The newest measurement that found these weights worse than the start.
-    pub(crate) fn worse(&self) -> Option<Outcome> {
-        self.compared.iter().rev().cloned().chain([self.evaluated()]).find(|outcome| outcome.level == Level::Worse)
-    }
-}
 
 /// README.md with front matter. Writing to a String cannot fail.
 pub fn card(config: &RunConfig, facts: &Facts) -> String {
@@ -174,11 +100,6 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     let tags = tags.iter().filter(|tag| **tag != "label-free" || is_label_free);
     tags.for_each(|tag| out.push_str(&format!("- {tag}\n")));
     let _ = writeln!(out, "---\n");
-}
-
-/// A string literal of YAML, Python, Jinja or Go.
-pub(crate) fn quoted(text: &str) -> String {
-    quorum_cluster::foreign::inert(&serde_json::Value::from(text).to_string())
 }
 
 fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
@@ -326,12 +247,6 @@ fn limits(out: &mut String, config: &RunConfig) {
         "Everything the base model's card says about bias, safety and intended use still holds; nothing was done \
          about either."
     );
-}
-
-/// A path's display name: the repository name if it is in the hub cache, else its last component.
-fn last(path: &str) -> String {
-    let name = || Path::new(path).file_name().map_or_else(|| path.to_owned(), |n| n.to_string_lossy().into_owned());
-    quorum_hub::named(path).unwrap_or_else(name)
 }
 
 fn known(value: &str) -> &str {

@@ -1,8 +1,11 @@
 //! What the user sees: progress while a run goes, a table and report.json at its end.
 
 pub mod card;
+pub(crate) mod json_lines;
 mod line;
 mod live;
+pub(crate) mod logs;
+mod measures;
 mod print;
 mod progress;
 mod report;
@@ -15,4 +18,3 @@ pub use print::{flush, print};
 pub use progress::{Progress, Start, Style};
 pub use report::{Report, report};
 pub use table::table;
-pub(crate) use table::{MEASURES, cell};

@@ -2,29 +2,13 @@
 
 use super::card::fields::rows_by_field;
 use super::line::wrapped;
+use super::measures::{MEASURES, cell};
 use super::report::Report;
 use quorum_core::text::{count, duration};
-use quorum_labels::evaluate::{EvalMetrics, Gain, Gains};
 use std::fmt::Write;
 
 /// Width at which prose is wrapped, in columns.
 const WIDTH: usize = 80;
-
-/// A measure: its name, its value with interval, and its change.
-pub(crate) type Measure = (&'static str, fn(&EvalMetrics) -> (f64, [f64; 2]), fn(&Gains) -> Gain);
-
-/// All measures, in the order they are shown.
-pub(crate) const MEASURES: [Measure; 4] = [
-    ("greedy", |f| (f.greedy, f.greedy_interval), |g| g.greedy),
-    ("mean of samples", |f| (f.mean, f.mean_interval), |g| g.mean),
-    ("mean, low temperature", |f| (f.mean_cool, f.mean_cool_interval), |g| g.mean_cool),
-    ("vote", |f| (f.vote, f.vote_interval), |g| g.vote),
-];
-
-pub(crate) fn cell(metrics: &EvalMetrics, get: fn(&EvalMetrics) -> (f64, [f64; 2])) -> String {
-    let (value, [low, high]) = get(metrics);
-    format!("{:5.1} [{:4.1}, {:4.1}]", 100.0 * value, 100.0 * low, 100.0 * high)
-}
 
 /// The table as text.
 pub fn table(report: &Report) -> String {
@@ -112,8 +96,9 @@ fn write_skipped(out: &mut String, report: &Report) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::report::EvalReport;
     use super::*;
+    use crate::show::report::EvalReport;
+    use quorum_labels::evaluate::EvalMetrics;
 
     #[test]
     fn the_table_shows_changes_in_points() {

@@ -2,8 +2,8 @@
 //! the pseudo-labels.
 
 use super::files::entries;
-use crate::commands::answer::rows::Row;
-use crate::commands::scratch::read_json;
+use crate::answers::rows::Row;
+use crate::runs::json::read_json;
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};

@@ -1,36 +1,18 @@
 //! With a schema, both models write an object for each image, and they are compared cell by cell.
 
+use super::cells::{FieldCells, ValidObjects, field_name};
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
-use crate::commands::answer::rows::Row;
-use crate::commands::eval::results::Mean;
+use crate::answers::results::Mean;
+use crate::answers::rows::Row;
 use quorum_data::schema::Schema;
 use quorum_data::{Dataset, Record};
-use quorum_labels::comparison::{Judgement, Tally};
+use quorum_labels::comparison::Tally;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::outcome::ONLY_FORMAT;
 use serde::Serialize;
 use std::collections::HashSet;
 use std::fmt::Write;
-
-/// The compared cells of one field.
-#[derive(Debug, Default)]
-pub(super) struct FieldCells {
-    pub name: String,
-    pub cells: usize,
-    /// Label-based judgements of those that have a label.
-    pub labelled: Vec<Judgement>,
-}
-
-/// How many responses are a JSON object with a fitting value for every field.
-#[derive(Debug, Clone, Copy, Serialize)]
-pub(super) struct ValidObjects {
-    images: usize,
-    start: usize,
-    candidate: usize,
-    both: usize,
-}
 
 /// The result on one field. Its interval is not widened for further looks or for the number of fields.
 #[derive(Debug, Serialize)]
@@ -44,11 +26,6 @@ pub(super) struct FieldResult {
     gain: Gain,
     start_accuracy: Option<Mean>,
     candidate_accuracy: Option<Mean>,
-}
-
-/// The name of the field that a cell belongs to.
-pub(super) fn field_name(record: &Record) -> Option<&str> {
-    record.field.as_ref().map(|question| question.field.name.as_str())
 }
 
 impl Comparison {
@@ -91,32 +68,6 @@ fn split_into_cells(schema: &Schema, images: &[Row]) -> Vec<Row> {
     cells
 }
 
-impl ValidObjects {
-    fn count(schema: &Schema, start: &[Row], candidate: &[Row]) -> Self {
-        let is_valid =
-            |row: &&Row| schema.read_labels(row.answer.as_deref().unwrap_or_default()).iter().all(Option::is_some);
-        let valid_rows = |rows: &[Row]| HashSet::<u64>::from_iter(rows.iter().filter(is_valid).map(|row| row.row));
-        let of_start = valid_rows(start);
-        let of_candidate = valid_rows(candidate);
-        Self {
-            images: candidate.iter().filter(|row| row.response.is_some()).count(),
-            start: of_start.len(),
-            candidate: of_candidate.len(),
-            both: of_start.intersection(&of_candidate).count(),
-        }
-    }
-
-    /// What the outcome's evidence adds.
-    pub fn describe(&self) -> String {
-        let Self { images, start, candidate, both } = *self;
-        let caveat = if both == 0 { format!(", and {ONLY_FORMAT}") } else { String::new() };
-        format!(
-            "each field of an image counts as an independent question; of {images} responses, {start} of the start \
-             model's and {candidate} of the trained model's are valid JSON{caveat}"
-        )
-    }
-}
-
 /// The result on each field, from a finished sample.
 pub(super) fn conclude(of: &Comparison, sample: &Sample) -> Vec<FieldResult> {
     let conclude_field = |field: &FieldCells| {
@@ -126,7 +77,7 @@ pub(super) fn conclude(of: &Comparison, sample: &Sample) -> Vec<FieldResult> {
             sample.pairs().iter().filter(|pair| is_own(&pair.record)).filter_map(|pair| sample.judgement(pair));
         let tally = Tally::of(field.cells, differing, judged);
         let [start_accuracy, candidate_accuracy] =
-            super::result::accuracies(&field.labelled).map(|mean| (sample.judged == Judged::Labels).then_some(mean));
+            super::accuracy::accuracies(&field.labelled).map(|mean| (sample.judged == Judged::Labels).then_some(mean));
         FieldResult {
             name: field.name.clone(),
             rows: tally.rows,

@@ -3,8 +3,8 @@
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::commands::eval::judge::{Judge, UNDECIDED, Undecided, prompt};
-use crate::commands::scratch::unless_stopped;
+use crate::answers::judge::{Judge, UNDECIDED, Undecided, prompt};
+use crate::runs::runtime::unless_stopped;
 use anyhow::{Context, anyhow, ensure};
 use quorum_chat::RETRIES;
 use quorum_cluster::logging::notify;
@@ -27,7 +27,7 @@ fn content(pair: &Pair, answer: &str) -> anyhow::Result<Value> {
         return Ok(prompt(&pair.question(), label, answer).into());
     }
     let text = unlabelled(&pair.question(), answer);
-    let urls = crate::commands::page::image_urls(&pair.record)?;
+    let urls = crate::forms::images::image_urls(&pair.record)?;
     if urls.is_empty() {
         return Ok(text.into());
     }

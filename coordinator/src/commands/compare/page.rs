@@ -2,7 +2,8 @@
 
 use super::pairs::Choice;
 use super::sample::Sample;
-use crate::commands::page::{Page, Session, image_urls};
+use crate::forms::images::image_urls;
+use crate::forms::page::{Page, Session};
 use quorum_core::text::count;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
-use super::fields::{FieldCells, ValidObjects, field_name};
-use crate::commands::answer::rows::Row;
-use crate::commands::sheet::LETTERS;
+use super::cells::{FieldCells, ValidObjects, field_name};
+use crate::answers::rows::Row;
+use crate::forms::sheet::LETTERS;
 use anyhow::ensure;
 use quorum_cluster::logging::notify;
 use quorum_core::answer::Grader;

@@ -1,16 +1,17 @@
 //! The result of a sample, as text and JSON. A finished sample's result becomes the outcome of its checkpoint.
 
-use super::fields::{self, FieldResult, ValidObjects};
+use super::accuracy::accuracies;
+use super::cells::ValidObjects;
+use super::fields::{self, FieldResult};
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
-use crate::commands::eval::results::{Mean, mean_of};
-use crate::commands::scratch::read_json;
+use crate::answers::results::Mean;
+use crate::runs::json::read_json;
 use quorum_cluster::logging::notify;
 use quorum_core::text::{count, hanging};
-use quorum_labels::comparison::{Judgement, Tally};
+use quorum_labels::comparison::Tally;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::forgetting::Forgetting;
-use quorum_labels::interval::SCORE;
 use quorum_labels::outcome::{Level, Outcome};
 use quorum_store::rundir::compared::{Compared, Comparisons};
 use quorum_store::rundir::forgetting::find_forgetting;
@@ -57,14 +58,6 @@ pub(super) struct Found {
     valid_json: Option<ValidObjects>,
     #[serde(skip_serializing_if = "Option::is_none")]
     forgetting: Option<Forgetting>,
-}
-
-/// The start model's and the candidate's share of right answers.
-pub(super) fn accuracies(labelled: &[Judgement]) -> [Mean; 2] {
-    let accuracy = |right: fn(&Judgement) -> bool| {
-        mean_of(&Vec::from_iter(labelled.iter().map(|judgement| f64::from(u8::from(right(judgement))))), SCORE)
-    };
-    [accuracy(|judgement| judgement.start_right), accuracy(|judgement| judgement.candidate_right)]
 }
 
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.

@@ -3,7 +3,7 @@
 
 use super::files::{entries, key};
 use super::pairs::{Comparison, Pair};
-use crate::commands::scratch::read_json;
+use crate::runs::json::read_json;
 use anyhow::Context;
 use quorum_core::seed::Stream;
 use quorum_labels::comparison::{JUDGEMENTS, Judgement, draw};

@@ -1,17 +1,20 @@
 //! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on
 //! training rows.
 
-use super::answers::Asked;
+use super::answers::{self, Asked};
 use super::files::key;
+use super::options::CompareOptions;
+use super::overlap;
 use super::pairs::Comparison;
-use super::{CompareOptions, answers, overlap};
-use crate::commands::answer::{rows::Row, rows::inputs, rows_of};
-use crate::commands::general::forgetting;
-use crate::commands::options::RunOptions;
-use crate::commands::scratch::{without_steps, written};
-use crate::commands::subject::Subject;
-use crate::commands::subrun::Subruns;
-use crate::commands::{at_rest, export};
+use crate::answers::generate::rows_of;
+use crate::answers::rows::{Row, inputs};
+use crate::general::forgetting;
+use crate::models::checkpoint;
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
+use crate::runs::scratch::{without_steps, written};
+use crate::runs::stored;
+use crate::runs::subrun::Subruns;
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
@@ -61,7 +64,7 @@ pub(super) struct Sides {
 impl Sides {
     pub fn open(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<Self> {
         let run_dir = &options.run_dir;
-        let (history, trained) = at_rest::opened(run_dir)?;
+        let (history, trained) = stored::opened(run_dir)?;
         let run_path = quorum_core::shell::path(run_dir);
         ensure!(
             !trained.model.path.is_empty(),
@@ -203,7 +206,7 @@ impl Sides {
         self.answers(known, work, || {
             let path = &self.config.model.path;
             let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-            export::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
+            checkpoint::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
             notify("the start model answers");
             Ok(self.config.clone())
         })
@@ -259,8 +262,8 @@ fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow
     let checkpoints = history.checkpoints();
     let run = options.run_dir.display();
     if options.step.is_some() || !(options.pseudo_labels || checkpoints.is_empty()) {
-        let (row, _) = export::choose(&options.run_dir, &checkpoints, options.step)?;
-        return Ok(Candidate::Checkpoint(Weights::new(&row, export::promised(history, &row))));
+        let (row, _) = checkpoint::choose(&options.run_dir, &checkpoints, options.step)?;
+        return Ok(Candidate::Checkpoint(Weights::new(&row, checkpoint::promised(history, &row))));
     }
     let labels = answers::pseudo_labels(history, pools)?;
     let lacks = if checkpoints.is_empty() { "no checkpoint yet, and " } else { "" };
@@ -284,7 +287,7 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
     }
     let moved = "if the training data has moved, give --set data.train=PATH";
     let mut data = opened.context(moved)?;
-    let same = at_rest::data_digest(history).is_none_or(|seen| seen == data.shown_digest());
+    let same = stored::data_digest(history).is_none_or(|seen| seen == data.shown_digest());
     ensure!(same, "{} holds other questions or images than the run had; {moved}", config.data.train);
     if by_labels && !config.data.train_labels.is_empty() {
         data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;

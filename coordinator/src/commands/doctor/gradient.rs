@@ -124,7 +124,7 @@ impl Trial<'_> {
             let log = std::fs::read_to_string(dir.join("logs/learner-0.log")).unwrap_or_default();
             log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(output, str::to_owned)
         })?;
-        let step: Value = super::super::scratch::read_json(&dir.join("metrics.jsonl")).map_err(|e| format!("{e:#}"))?;
+        let step: Value = crate::runs::json::read_json(&dir.join("metrics.jsonl")).map_err(|e| format!("{e:#}"))?;
         Ok(["loss", "grad_norm"].map(|name| step[name].as_f64().unwrap_or(f64::NAN)))
     }
 }

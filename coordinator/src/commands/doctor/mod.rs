@@ -4,8 +4,8 @@ mod check;
 mod driver;
 mod gradient;
 
-use super::options::RunOptions;
-use super::scratch::Scratch;
+use crate::options::RunOptions;
+use crate::runs::scratch::Scratch;
 use crate::show::print;
 use check::{Check, Deadline, Finding, together};
 use clap::Args;

@@ -1,20 +1,19 @@
 //! `quorum eval`: the accuracy of a model or a run's checkpoint on labelled questions. It uses a sample-only run in a
 //! directory that is removed afterwards.
 
-pub(super) mod judge;
-mod metric;
-pub(super) mod results;
+mod scorer;
 mod text;
 
-use super::options::RunOptions;
-use super::scratch::{Scratch, without_steps};
-use super::subject::Subject;
-use super::subrun::{Subruns, run_forwarding_signals};
+use crate::answers::judge::{Judge, JudgeOptions};
+use crate::answers::metric::Metric;
+use crate::answers::results::{self, Answered, Seen, json_lines};
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
+use crate::runs::scratch::{Scratch, without_steps};
+use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::columns;
 use anyhow::{Context, ensure};
 use clap::Args;
-use judge::{Judge, JudgeOptions};
-use metric::{Metric, Scorer};
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
@@ -23,7 +22,7 @@ use quorum_output::Output;
 use quorum_preflight::prepare::test_data;
 use quorum_store::ledger::{Ledger, recover};
 use quorum_store::rundir::LEDGER;
-use results::{Answered, Seen};
+use scorer::Scorer;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -106,10 +105,6 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     change.and(judged.transpose()).map(drop)
 }
 
-fn json_lines(answers: &[Answered]) -> serde_json::Result<String> {
-    answers.iter().map(|answer| Ok(serde_json::to_string(answer)? + "\n")).collect()
-}
-
 /// Hashes a question's images and label, to detect a different question in the same row of other data.
 fn digest(record: &Record) -> String {
     let parts: String = record.images.iter().map(|image| image.hash()).chain(record.answer.clone()).collect();
@@ -175,7 +170,7 @@ mod tests {
             ["preset=digits-grpo", "eval.samples=3", "data.suffix=Why?", "rollout.group_size=64", "vote.min_votes=16"];
         let config = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
         let c = without_steps(&config, Path::new("d"));
-        super::super::scratch::checked(&c).unwrap();
+        crate::runs::scratch::checked(&c).unwrap();
         assert_eq!((c.run.steps, c.eval.samples, c.data.suffix.as_str()), (0, 3, "Why?"));
         assert_eq!((&c.vote.extract, c.eval_tokens()), (&config.vote.extract, config.eval_tokens()));
     }

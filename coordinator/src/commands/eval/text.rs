@@ -1,6 +1,6 @@
 //! Formats an evaluation as human-readable text.
 
-use super::results::{Mean, Part, Seen};
+use crate::answers::results::{Mean, Part, Seen};
 use console::{Alignment, measure_text_width, pad_str};
 use quorum_cluster::foreign::printable;
 use std::collections::BTreeMap;

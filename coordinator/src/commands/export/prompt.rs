@@ -4,7 +4,7 @@
 //! one without images. These templates are instead made of the pieces that the model's template puts around the
 //! messages.
 
-use crate::show::card::quoted;
+use crate::show::card::text::quoted;
 use anyhow::Context;
 use quorum_data::IMAGE_PLACEHOLDER;
 use quorum_model::Processor;

@@ -2,9 +2,8 @@
 //! One table decides which of them a sub-command's help shows, and which get a warning.
 
 mod table;
-pub(super) mod typed;
 
-use super::options::RunOptions;
+use crate::options::RunOptions;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Parser};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! A run's ledger together with its questions, which every `quorum ledger` command reads.
 
 use super::entry::Entry;
-use crate::commands::view::{Looked, look};
+use crate::runs::contents::{Looked, look};
 use anyhow::{Context, ensure};
 use quorum_core::TaskKind;
 use quorum_labels::inputs::RunInputs;

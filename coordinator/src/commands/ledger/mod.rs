@@ -10,7 +10,7 @@ mod rescore;
 mod show;
 mod tally;
 
-use super::options::RunOptions;
+use crate::options::RunOptions;
 use anyhow::Context;
 use books::Books;
 use clap::{Args, Subcommand};

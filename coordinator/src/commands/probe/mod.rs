@@ -6,16 +6,17 @@ mod rehearsal;
 mod seen;
 mod text;
 
-use super::options::RunOptions;
-use super::scratch::Scratch;
-use super::subrun::{Subruns, run_forwarding_signals};
+use crate::options::RunOptions;
+use crate::runs::scratch::Scratch;
+use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::columns;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::probe::Outlook;
 use quorum_labels::sample_only::SampleOnly;
-use quorum_preflight::prepare::{RunRequest, configuration, fit::lacking};
+use quorum_preflight::prepare::fit::lacking;
+use quorum_preflight::prepare::{RunRequest, configuration};
 use rehearsal::Rehearsal;
 use std::process::ExitCode;
 

@@ -1,6 +1,6 @@
 //! Builds the sample-only run of `probe`: a temporary data set of its questions, and its configuration.
 
-use crate::commands::scratch::{cluster, section, written};
+use crate::runs::scratch::{cluster, section, written};
 use anyhow::Context;
 use quorum_core::RunConfig;
 use quorum_core::config::{AugmentationSection, CheckpointSection, ObjectiveKind, TeacherSection};
@@ -8,7 +8,8 @@ use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
 use quorum_data::decode::Limits;
 use quorum_data::{Record, blank, order, prompts_of_step};
-use quorum_preflight::prepare::{fit::fit, training_data};
+use quorum_preflight::prepare::fit::fit;
+use quorum_preflight::prepare::training_data;
 use std::path::Path;
 
 /// Name of the run directory inside the probe's scratch directory.

@@ -8,16 +8,15 @@ mod source;
 mod status;
 mod typed;
 
-use super::options::RunOptions;
-use super::page::Page;
-use super::work_dir;
+use crate::forms::page::Page;
+use crate::options::RunOptions;
+use crate::runs::work_dir;
 use anyhow::Context;
 use clap::{Args, value_parser};
 use desk::Desk;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
-use quorum_output::Inputs;
-use quorum_output::print;
+use quorum_output::{Inputs, print};
 use quorum_preflight::prepare::labels_file::find_run;
 use quorum_store::rundir::reviewed::REVIEW;
 use source::RunOnDisk;
@@ -48,7 +47,7 @@ fn share(text: &str) -> Result<f64, &'static str> {
 
 pub(super) fn review(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
     let dir = &find_run(&options.run)
-        .or_else(|| super::label::find_labelling(&options.run))
+        .or_else(|| crate::labelling::run_dir::find_labelling(&options.run))
         .unwrap_or_else(|| options.run.clone());
     let (mut on_disk, mut opened) = RunOnDisk::open(dir, run.data.as_deref())?;
     let protected = Inputs::of(&opened.inputs.config).run(dir);

@@ -1,7 +1,8 @@
 //! The review page's requests: the row that is due, the decisions, and each answer's images.
 
 use super::desk::Desk;
-use crate::commands::page::{Session, image_urls};
+use crate::forms::images::image_urls;
+use crate::forms::page::Session;
 use anyhow::Context;
 use quorum_core::text::one_line;
 use quorum_data::schema::ABSENT;

@@ -1,7 +1,7 @@
 //! The run under review as it is on disk, where a spreadsheet or another `label` may change it at any time.
 
-use crate::commands::at_rest::reopen;
-use crate::commands::label::{Update, update_file};
+use crate::labelling::update::{Update, update_file};
+use crate::runs::stored::reopen;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::shell;

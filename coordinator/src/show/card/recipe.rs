@@ -1,6 +1,7 @@
 //! The card's section with the run's settings.
 
-use super::{Facts, last};
+use super::facts::Facts;
+use super::text::last;
 use quorum_core::config::{RunConfig, to_table};
 use quorum_core::text::count;
 use quorum_store::record::escape::fenced;

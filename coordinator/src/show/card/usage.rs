@@ -1,6 +1,7 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
-use super::{Facts, quoted};
+use super::facts::Facts;
+use super::text::quoted;
 use quorum_core::RunConfig;
 use quorum_data::schema::Schema;
 use quorum_data::template::Template;

@@ -4,7 +4,7 @@ mod read;
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::commands::sheet;
+use crate::forms::sheet;
 use anyhow::{Context, bail};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;

@@ -1,7 +1,7 @@
 //! Reads the judgements of a filled-in CSV file. Only two columns matter, and both are ASCII.
 
 use crate::commands::compare::pairs::Choice;
-use crate::commands::sheet::{self, ITEM};
+use crate::forms::sheet::{self, ITEM};
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::foreign::printable;
 use std::collections::HashMap;

@@ -1,7 +1,7 @@
 //! Reads a converted file back. The converter reports success even if it has dropped tensors.
 
-use super::Part;
 use super::needs::{self, Block, Need};
+use super::part::Part;
 use anyhow::{anyhow, bail};
 use quorum_core::text::count;
 use quorum_model::error::GgufError;

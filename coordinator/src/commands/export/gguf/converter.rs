@@ -1,6 +1,7 @@
 //! Finds and runs llama.cpp's converter.
 
-use super::{Part, source};
+use super::part::Part;
+use super::source;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging::notify;
 use quorum_cluster::process::ask;

@@ -3,18 +3,21 @@
 mod check;
 mod converter;
 mod needs;
+mod part;
 mod serving;
-pub(super) mod source;
+mod source;
 
 use super::prompt::Pieces;
-use super::{Audience, Dtype, ExportOptions, Written, written};
-use crate::commands::scratch::unless_stopped;
+use crate::models::export::{Audience, Written, written};
+use crate::models::export_options::{Dtype, ExportOptions};
+use crate::runs::runtime::unless_stopped;
 use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card};
 use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use converter::Converter;
+use part::Part;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_core::{durable, shell};
@@ -22,26 +25,6 @@ use quorum_model::Checkpoint;
 use serving::Serving;
 use std::fs;
 use std::path::Path;
-
-/// One of the GGUF files of an export.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Part {
-    Decoder,
-    Vision,
-}
-
-impl Part {
-    fn all_of(model: &Checkpoint) -> &'static [Self] {
-        if model.config.sees() { &[Self::Decoder, Self::Vision] } else { &[Self::Decoder] }
-    }
-
-    fn file_name(self) -> &'static str {
-        match self {
-            Self::Decoder => "model.gguf",
-            Self::Vision => "mmproj.gguf",
-        }
-    }
-}
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     ensure!(!options.adapter, "--format gguf writes the merged model; remove --adapter");

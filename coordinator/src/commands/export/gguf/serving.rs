@@ -1,6 +1,6 @@
 //! The commands that serve a GGUF export as it was trained, and where they fall short.
 
-use super::Part;
+use super::part::Part;
 use crate::commands::export::prompt::Pieces;
 use quorum_core::RunConfig;
 use quorum_model::{Checkpoint, ImageProcessor};

@@ -1,8 +1,8 @@
 //! Adapts the temporary Hugging Face export to what llama.cpp's converter reads.
 
-use crate::commands::scratch::read_json;
+use crate::runs::json::read_json;
 use anyhow::Context;
-use quorum_model::{Checkpoint, Layout};
+use quorum_model::Checkpoint;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -10,22 +10,6 @@ use std::path::Path;
 const CONFIG: &str = "config.json";
 const PROCESSOR: &str = "processor_config.json";
 const PREPROCESSOR: &str = "preprocessor_config.json";
-
-/// The model's layout with the names that the converter looks for. It drops other spellings in silence.
-pub(in crate::commands::export) fn rename_tensors(model: &Checkpoint) -> Layout {
-    let family = model.config.family.model_type;
-    Layout::new(model.layout.entries().iter().map(|entry| (rename_tensor(family, &entry.name), entry.shape.clone())))
-}
-
-fn rename_tensor(family: &str, name: &str) -> String {
-    let bare = name.strip_prefix("model.").unwrap_or(name);
-    let is_vision = bare.starts_with("vision_tower.") || bare.starts_with("multi_modal_projector.");
-    match family {
-        "internvl" if is_vision => format!("model.{bare}"),
-        "gemma3" if is_vision => bare.to_owned(),
-        _ => name.to_owned(),
-    }
-}
 
 /// Puts the run's chat template and tiling, and the model's structure, where the converter reads them.
 pub(super) fn prepare(source: &Path, model: &Checkpoint, template: &str) -> anyhow::Result<()> {

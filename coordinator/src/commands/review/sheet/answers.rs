@@ -1,8 +1,9 @@
 //! What the cells of one line say: a confirmation, an answer or nothing.
 
+use super::cells::{AT_RANDOM, CONFIRMATIONS, is_answer, label_cell};
 use super::history::Entry;
-use super::{AT_RANDOM, CONFIRMATIONS, Desk, is_answer, label_cell};
-use crate::commands::sheet::plain;
+use crate::commands::review::desk::Desk;
+use crate::forms::sheet::plain;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;

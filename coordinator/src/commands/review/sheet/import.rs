@@ -1,9 +1,10 @@
 //! Reads a filled-in sheet. Only cells that are new since it was last read count, so that no later decision is undone.
 
 use super::answers::{Filled, Line, unguard};
+use super::cells::{CONFIRMATIONS, images_dir};
 use super::history::{History, Reading, SavedFile};
-use super::{CONFIRMATIONS, Desk, images_dir};
-use crate::commands::sheet::{self, ITEM, plain};
+use crate::commands::review::desk::Desk;
+use crate::forms::sheet::{self, ITEM, plain};
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;

@@ -1,12 +1,14 @@
 //! Reviewing in a spreadsheet: the next rows are written to a CSV file, filled in and read back.
 
 mod answers;
+mod cells;
 mod history;
 mod import;
 
 use super::desk::Desk;
-use crate::commands::sheet::{self, ITEM};
+use crate::forms::sheet::{self, ITEM};
 use anyhow::{Context, ensure};
+use cells::{AT_RANDOM, CONFIRMATIONS, images_dir, is_answer, label_cell};
 use history::{Entry, History};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
@@ -15,14 +17,10 @@ use quorum_labels::known::{KnownLabel, NONE_OF_THESE, Origin};
 use quorum_output::{Inputs, Output};
 use quorum_preflight::prepare::matching::item_as_letters;
 use quorum_store::record::images::{joined, names};
-use quorum_store::rundir::reviewed::REVIEW;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const COLUMNS: [&str; 9] =
     [ITEM, "image", "question", "pseudo_label", "alternatives", "answer", "chosen", "sheet", "file_name"];
-/// Each confirms a row's pseudo-label, unless it is an answer. A sheet asks for the first that is none.
-const CONFIRMATIONS: [&str; 3] = ["ok", "confirm", "as shown"];
-const AT_RANDOM: &str = "at random";
 const ALTERNATIVES: usize = 3;
 
 /// Writes the next `rows` to a new file, or imports the answers of a filled-in one.
@@ -94,17 +92,4 @@ fn cells(desk: &Desk, record: &Record, label: &KnownLabel, id: &str) -> anyhow::
         id.into(),
         file_name.or_else(|| record.id.clone()).unwrap_or_default(),
     ])
-}
-
-fn images_dir(desk: &Desk) -> PathBuf {
-    desk.dir.join(REVIEW).join("images")
-}
-
-fn label_cell(desk: &Desk, record: &Record, answer: Option<&str>) -> String {
-    answer.map_or(NONE_OF_THESE.into(), |answer| desk.spelled_out(record, answer))
-}
-
-/// Whether a text is one of the row's choices, or an answer that rows have.
-fn is_answer(desk: &Desk, record: &Record, text: &str) -> bool {
-    desk.inputs.grader(Some(record)).choice(text).is_some() || desk.inputs.answers_in_use().has(text)
 }

@@ -1,0 +1,273 @@
+//! Per-question evaluation results and their aggregate metrics. Pure, except for reading result files.
+
+use super::metric::Metric;
+use anyhow::{Context, ensure};
+use quorum_core::config::EvalSection;
+use quorum_labels::evaluate::average;
+use quorum_labels::interval::{DIFFERENCE, SCORE, interval};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+
+/// One question: a line of `eval-before.jsonl`, and its category.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Answered {
+    pub row: u64,
+    pub greedy: bool,
+    pub greedy_answer: Option<String>,
+    /// Number of correct responses among `samples` at `eval.temperature`.
+    pub correct: u32,
+    /// The same at `eval.cool_temperature`.
+    pub correct_cool: u32,
+    pub samples: u32,
+    pub vote: bool,
+    pub vote_answer: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub category: Option<String>,
+    /// Digest of the images and label. The text is excluded, because another evaluation may word it differently.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question_digest: Option<String>,
+    /// End of the greedy response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub greedy_tail: Option<String>,
+    /// Whether the judge found the greedy response correct. If `None`, the rule-based grade counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judged: Option<bool>,
+    /// The model that judged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judge: Option<String>,
+    /// Scores of the greedy answer by the requested metrics.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<Metric, f64>,
+    /// With a schema, an image has a line for each labelled field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
+    /// With a schema: whether the image's greedy response is a JSON object with a fitting value for every field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid: Option<bool>,
+}
+
+impl Answered {
+    fn score(&self, metric: Metric) -> f64 {
+        self.metrics.get(&metric).copied().unwrap_or(0.0)
+    }
+}
+
+/// A metric's name and its value for one question.
+pub(crate) type NamedMetric = (&'static str, fn(&Answered) -> f64);
+
+pub(crate) const BASE_METRICS: [NamedMetric; 5] = [
+    ("greedy", |a| f64::from(u8::from(a.greedy))),
+    ("mean", |a| f64::from(a.correct) / f64::from(a.samples.max(1))),
+    ("mean_cool", |a| f64::from(a.correct_cool) / f64::from(a.samples.max(1))),
+    ("vote", |a| f64::from(u8::from(a.vote))),
+    ("pass", |a| f64::from(u8::from(a.correct > 0))),
+];
+
+/// The additional metric when a judge is used.
+const JUDGED: NamedMetric = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
+
+/// The additional metric with a schema.
+const VALID: NamedMetric = ("valid", |a| f64::from(u8::from(a.valid == Some(true))));
+
+/// The additional metric for each `--metric`.
+const METRICS: [(Metric, NamedMetric); 3] = [
+    (Metric::Vqa, ("vqa", |a| a.score(Metric::Vqa))),
+    (Metric::Anls, ("anls", |a| a.score(Metric::Anls))),
+    (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
+];
+
+/// A mean over questions with its 95 % interval. Values are fractions, or differences of fractions.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(crate) struct Mean {
+    pub mean: f64,
+    pub interval: [f64; 2],
+}
+
+/// The metrics of a subset of the questions, by name.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct Part {
+    pub n: usize,
+    pub figures: BTreeMap<&'static str, Mean>,
+}
+
+/// The result, as it is printed.
+#[derive(Debug, Serialize)]
+pub(crate) struct Seen {
+    pub model: String,
+    pub test: String,
+    /// Responses per question used for `mean`, `mean_cool`, `vote` and `pass`.
+    pub samples: u32,
+    pub temperature: f32,
+    pub cool_temperature: f32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub judge: Option<String>,
+    pub all: Part,
+    pub categories: BTreeMap<String, Part>,
+    /// Paired difference: this evaluation minus the `--against` one.
+    pub change: Option<Part>,
+    /// With a schema, the metrics of each field. All others are then means over each image's fields.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, Part>,
+    /// The same for `change`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub field_changes: BTreeMap<String, Part>,
+}
+
+/// A mean with its interval.
+pub(crate) fn mean_of(values: &[f64], range: [f64; 2]) -> Mean {
+    Mean { mean: average(values), interval: interval(values, range) }
+}
+
+fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
+    // The fields of one image are right or wrong together, so an image counts once in an interval.
+    let rows = Vec::from_iter(questions.chunk_by(|a, b| a.row == b.row));
+    let mean = |of: fn(&Answered) -> f64| {
+        let of_row = |fields: &&[&Answered]| average(&Vec::from_iter(fields.iter().map(|a| value(a, of))));
+        mean_of(&Vec::from_iter(rows.iter().map(of_row)), range)
+    };
+    let valid = questions.iter().any(|a| a.valid.is_some()).then_some(&VALID);
+    let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
+    let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
+    let metrics = BASE_METRICS.iter().chain(judged).chain(valid).chain(scored.map(|(_, named)| named));
+    Part { n: rows.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
+}
+
+/// The answers that have a key, by that key.
+fn group_by(answers: &[Answered], key: fn(&Answered) -> Option<&String>) -> BTreeMap<String, Vec<&Answered>> {
+    let mut groups: BTreeMap<String, Vec<&Answered>> = BTreeMap::new();
+    for answered in answers {
+        if let Some(name) = key(answered) {
+            groups.entry(name.clone()).or_default().push(answered);
+        }
+    }
+    groups
+}
+
+impl Seen {
+    pub fn of(model: String, test: String, eval: &EvalSection, answers: &[Answered], change: Option<Part>) -> Self {
+        let alone = |a: &Answered, of: fn(&Answered) -> f64| of(a);
+        let parts = |key: fn(&Answered) -> Option<&String>| {
+            group_by(answers, key).into_iter().map(|(name, of)| (name, part(&of, SCORE, alone))).collect()
+        };
+        Self {
+            model,
+            test,
+            samples: eval.samples,
+            temperature: eval.temperature,
+            cool_temperature: eval.cool_temperature,
+            judge: answers.first().and_then(|a| a.judge.clone()),
+            all: part(&answers.iter().collect::<Vec<_>>(), SCORE, alone),
+            categories: parts(|a| a.category.as_ref()),
+            change,
+            fields: parts(|a| a.field.as_ref()),
+            field_changes: BTreeMap::new(),
+        }
+    }
+}
+
+/// `answers` minus those of another evaluation, question by question.
+///
+/// # Errors
+/// Fails if the other evaluation has different questions.
+pub(crate) fn change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<Part> {
+    let before: HashMap<_, &Answered> = other.iter().map(|a| ((a.row, &a.field), a)).collect();
+    ensure!(
+        before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&(a.row, &a.field))),
+        "--against has {} questions, this evaluation {}, and not in the same rows: evaluate both on the same data",
+        before.len(),
+        answers.len()
+    );
+    let all: Vec<&Answered> = answers.iter().collect();
+    let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&(a.row, &a.field)).map_or(0.0, |b| of(b)));
+    // Scores from different judges are not comparable: judges differ by more than most models do.
+    if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
+        change.figures.remove(JUDGED.0);
+    }
+    Ok(change)
+}
+
+/// [`change`] for each field of a schema whose questions are the same in both.
+pub(crate) fn changes_by_field(answers: &[Answered], other: &[Answered]) -> BTreeMap<String, Part> {
+    let of_field = |all: &[Answered], name: &String| {
+        Vec::from_iter(all.iter().filter(|a| a.field.as_ref() == Some(name)).cloned())
+    };
+    let names = group_by(answers, |a| a.field.as_ref()).into_keys();
+    names
+        .filter_map(|name| Some((name.clone(), change(&of_field(answers, &name), &of_field(other, &name)).ok()?)))
+        .collect()
+}
+
+pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let line = |(at, line): (usize, &str)| {
+        serde_json::from_str(line)
+            .with_context(|| format!("{}, line {}: this is not what `quorum eval --to` writes", path.display(), at + 1))
+    };
+    text.lines().enumerate().map(line).collect()
+}
+
+pub(crate) fn json_lines(answers: &[Answered]) -> serde_json::Result<String> {
+    answers.iter().map(|answer| Ok(serde_json::to_string(answer)? + "\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answered(row: u64, greedy: bool, correct: u32, category: &str) -> Answered {
+        Answered {
+            row,
+            greedy,
+            greedy_answer: None,
+            correct,
+            correct_cool: 4,
+            samples: 4,
+            vote: correct > 2,
+            vote_answer: Some("7".into()),
+            category: Some(category.into()),
+            greedy_tail: None,
+            judged: None,
+            question_digest: None,
+            judge: None,
+            metrics: BTreeMap::new(),
+            field: None,
+            valid: None,
+        }
+    }
+
+    fn seen(answers: &[Answered]) -> Seen {
+        Seen::of("m".into(), "t".into(), &EvalSection::default(), answers, None)
+    }
+
+    #[test]
+    fn figures_are_means_over_questions_and_differences_are_paired() {
+        let answers = [
+            answered(0, true, 4, "a"),
+            answered(1, false, 1, "a"),
+            answered(2, false, 0, "b"),
+            answered(5, true, 3, "b"),
+        ];
+        let all = seen(&answers);
+        let of = |part: &Part| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
+        assert_eq!(of(&all.all), [0.5, 0.5, 1.0, 0.5, 0.75]);
+        assert_eq!(of(&all.categories["b"]), [0.5, 0.375, 1.0, 0.5, 0.5]);
+        assert!(all.all.figures["greedy"].interval[0] < 0.5 && all.change.is_none());
+        let worse = answers.clone().map(|a| Answered { greedy: false, ..a });
+        let by = change(&answers, &worse).unwrap();
+        assert_eq!((by.n, of(&by)), (4, [0.5, 0.0, 0.0, 0.0, 0.0]));
+        let fewer = change(&answers, &worse[1..]).unwrap_err().to_string();
+        assert!(fewer.contains("3 questions") && fewer.contains("same data"), "{fewer}");
+    }
+
+    #[test]
+    fn what_is_written_is_read_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.jsonl");
+        let answers = vec![answered(3, true, 2, "a"), Answered { category: None, ..answered(4, false, 0, "") }];
+        std::fs::write(&path, json_lines(&answers).unwrap()).unwrap();
+        assert_eq!(read(&path).unwrap(), answers);
+        std::fs::write(&path, "{}\n").unwrap();
+        assert!(format!("{:#}", read(&path).unwrap_err()).contains("line 1"));
+    }
+}

@@ -1,0 +1,103 @@
+//! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until
+//! that is complete, so the same command resumes.
+
+use crate::answers::generate::{RUN, rows_of};
+use crate::answers::rows::{self, Row};
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
+use crate::runs::subrun::Subruns;
+use crate::runs::work_dir;
+use crate::show::print;
+use anyhow::ensure;
+use clap::Args;
+use quorum_cluster::logging;
+use quorum_core::TaskKind;
+use quorum_core::text::count;
+use quorum_data::schema::Schema;
+use quorum_output::table::TableFile;
+use quorum_store::ledger::{History, Ledger};
+use quorum_store::rundir::LEDGER;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Clone, Args)]
+pub struct AnswerOptions {
+    /// Use this run's checkpoint and settings instead of --model.
+    #[arg(value_name = "RUN_DIR")]
+    pub run_dir: Option<PathBuf>,
+    /// Step of the checkpoint. Default: the newest.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Also sample N responses to each question at eval.temperature, and write their majority vote and agreement.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub samples: u32,
+    /// Rollout workers to start on this machine. Default: 1.
+    #[arg(long, value_name = "N")]
+    pub workers: Option<u32>,
+}
+
+pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<()> {
+    ensure!(run.test.is_none(), "answer reads --data; to measure accuracy on --test, use `quorum eval`");
+    let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
+    // No bundled model and data by default.
+    let mut config = subject.configuration(&["data.train="])?;
+    ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
+    ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    config.data.test.clear();
+    // The output has a question column, so inside the data folder it would be read as another split.
+    let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+    let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
+    let config = run.fetched(config, false)?;
+    let work = options.to.with_added_extension("work");
+    let lock = work_dir::claim(&work, "answer", |_| false)?;
+    let schema = Schema::from_section(&config.data);
+    let write = |rows: &[Row]| match &schema {
+        Some(schema) => output.write(rows, &rows::field_columns(schema, options.samples > 0)),
+        None => output.write(rows, &rows::columns(rows, options.samples > 0)),
+    };
+    let rows = subject
+        .with_weights(config, &work)
+        .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
+        .and_then(|rows| write(&rows).map(|()| rows));
+    work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN).join(LEDGER)));
+    let advice = match schema {
+        Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
+        None if run.short_answers => None,
+        None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
+    };
+    summarize(&rows?, &options.to, advice)
+}
+
+/// A run that only checked its choices would stand in the way of a corrected list.
+fn is_worth_resuming(ledger: &Path) -> bool {
+    let only_spelled = |history: History| {
+        !history.evals.is_empty() && history.evals.iter().all(|answer| answer.purpose == TaskKind::Spell.name())
+    };
+    ledger.exists() && !Ledger::inspect(ledger).is_ok_and(only_spelled)
+}
+
+/// `advice` says what most responses have, and what to do, if they have no answer.
+fn summarize(rows: &[Row], to: &Path, advice: Option<&str>) -> anyhow::Result<()> {
+    let number = |is: fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
+    print(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
+    if let Some((row, error)) = rows.iter().find_map(|row| Some((row.row, row.error.as_ref()?))) {
+        let failed = count(number(|row| row.error.is_some()), "row");
+        logging::notify(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
+    }
+    let responses = number(|row| row.response.is_some());
+    let answers = number(|row| row.answer.is_some());
+    ensure!(responses > 0, "no row could be answered");
+    let cut_off = number(|row| row.finish_reason.as_deref() == Some("length"));
+    if cut_off > 0 {
+        logging::notify(&format!(
+            "{} reached the token limit; --set eval.max_new_tokens=N raises it",
+            count(cut_off, "response")
+        ));
+    }
+    if let Some(advice) = advice.filter(|_| 2 * answers < responses) {
+        logging::notify(&format!("{} of {responses} responses have {advice}", responses - answers));
+    }
+    Ok(())
+}

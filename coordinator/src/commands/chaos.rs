@@ -1,0 +1,267 @@
+//! `quorum chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must
+//! be bitwise identical.
+
+use crate::options::RunOptions;
+use crate::runs::runtime::unless_stopped;
+use crate::runs::scratch::{Scratch, cluster};
+use crate::runs::subrun::{Subruns, run_quietly};
+use crate::show::print;
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use quorum_cluster::os;
+use quorum_cluster::process::{Child, dies_with_us};
+use quorum_core::seed::Stream;
+use quorum_core::text::count;
+use quorum_core::{RunConfig, shell};
+use quorum_labels::program::last_line;
+use quorum_preflight::prepare::fit::lacking;
+use quorum_preflight::prepare::{RunRequest, configuration};
+use quorum_store::rundir::{CONFIG, REPORT};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+
+/// Exit status if the two runs' results differ.
+const APART: u8 = 4;
+/// A child that dies more often than this within a minute fails the run, so beyond this count the coordinator is killed
+/// instead.
+const DEATHS: u32 = 3;
+/// Maximum pause, in heartbeats. A process counts as lost after five.
+const STOPPED: f64 = 8.0;
+
+/// A fault injected into a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Blow {
+    Killed,
+    Stopped,
+    Slowed,
+}
+
+/// Faults are drawn uniformly from this list.
+const BLOWS: [Blow; 6] = [Blow::Killed, Blow::Killed, Blow::Killed, Blow::Killed, Blow::Stopped, Blow::Slowed];
+
+#[derive(Debug, Clone, Args)]
+pub struct ChaosOptions {
+    /// Maximum number of times a process is killed, paused or slowed.
+    #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub kills: u32,
+    /// Seed for the choice and timing of faults.
+    #[arg(long, default_value_t = 1, value_name = "S")]
+    pub seed: u64,
+    /// Keep the clean and the disturbed run here, or resume them. Default: a temporary directory, removed on success.
+    #[arg(long, value_name = "DIR")]
+    pub to: Option<PathBuf>,
+}
+
+pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode> {
+    let served = !run.engine_url.is_empty() || std::env::var_os("QUORUM_ENGINE_URL").is_some();
+    ensure!(
+        !served && run.device.iter().chain(&run.learner_device).all(|device| !device.contains("cuda")),
+        "runs on GPUs, or with inference servers, are not bitwise reproducible even without faults: use the CPU, with \
+         a small model"
+    );
+    ensure!(
+        run.resume.is_none(),
+        "chaos starts its own runs: --config RUN_DIR/{CONFIG} gives them the settings of an existing run"
+    );
+    let mut config = configuration(&RunRequest { resume: None, ..run.request() })?;
+    if let Some(line) = lacking(&config) {
+        bail!(line);
+    }
+    config = run.fetched(config, true)?;
+    let scratch = Scratch::new("chaos");
+    let dir = options.to.clone().unwrap_or_else(|| scratch.0.clone());
+    let dir = std::path::absolute(dir)?;
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    // Another run may be using the default ports.
+    config.cluster = cluster(&config.cluster);
+    config.run.mirror = String::new();
+    let test = Test {
+        subruns: Subruns::new(run, None),
+        dir: dir.clone(),
+        kills: options.kills,
+        pause: STOPPED * config.cluster.heartbeat_seconds,
+        random: Stream::named("chaos", &[options.seed]),
+        drawn: 0,
+        config,
+    };
+    let same = unless_stopped(move || test.run());
+    if options.to.is_some() || !matches!(same, Ok(true)) {
+        std::mem::forget(scratch);
+        print(&format!("both runs are in {}", shell::path(&dir)));
+    }
+    Ok(if same? { ExitCode::SUCCESS } else { ExitCode::from(APART) })
+}
+
+/// Two runs of one configuration.
+struct Test {
+    subruns: Subruns,
+    config: RunConfig,
+    dir: PathBuf,
+    kills: u32,
+    /// Maximum pause, in seconds.
+    pause: f64,
+    random: Stream,
+    drawn: u64,
+}
+
+impl Test {
+    /// Executes both runs, prints their results and returns whether they are identical.
+    fn run(mut self) -> anyhow::Result<bool> {
+        let alone = self.dir.join("undisturbed");
+        let hit = self.dir.join("disturbed");
+        print(&format!("the undisturbed run; to watch it: quorum status {} --watch", shell::path(&alone)));
+        let began = Instant::now();
+        run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
+        let seconds = began.elapsed().as_secs_f64();
+        let reference = End::of(&alone)?;
+        print(&format!("{reference}, {seconds:.0} s\nthe same, disturbed"));
+        let began = Instant::now();
+        let done = self.disturbed(&hit, seconds)?;
+        let end = End::of(&hit)?;
+        print(&format!("{end}, {:.0} s, after {}", began.elapsed().as_secs_f64(), describe_faults(&done)));
+        print(match end == reference {
+            true => "bitwise identical: the weights and the metrics of every step",
+            false => "NOT THE SAME",
+        });
+        Ok(end == reference)
+    }
+
+    fn command(&self, dir: &Path) -> anyhow::Result<Command> {
+        let mut config = self.config.clone();
+        config.run.dir = dir.display().to_string();
+        self.subruns.train(&config)
+    }
+
+    fn uniform(&mut self) -> f64 {
+        self.drawn += 1;
+        self.random.uniform(self.drawn)
+    }
+
+    /// Trains in `dir` while injecting faults, and returns the count of each.
+    /// `seconds` is the undisturbed run's duration.
+    fn disturbed(&mut self, dir: &Path, seconds: f64) -> anyhow::Result<BTreeMap<String, u32>> {
+        let mut done = BTreeMap::new();
+        let mut deaths = BTreeMap::<String, u32>::new();
+        let mut coordinator = self.start(dir)?;
+        for _ in 0..self.kills {
+            let pause = 2.0 * seconds / f64::from(self.kills) * self.uniform();
+            if let Some(end) = self.ended(&mut coordinator, dir, Duration::from_secs_f64(pause))? {
+                ensure!(end, "it is over, but has no report");
+                return Ok(done);
+            }
+            let family = members(coordinator.id());
+            let of = (self.uniform() * (family.len() + 1) as f64) as usize;
+            let (pid, mut name) = family.into_iter().nth(of).unwrap_or((coordinator.id(), "coordinator".to_owned()));
+            let blow = BLOWS[(self.uniform() * BLOWS.len() as f64) as usize];
+            // Any fault may be a death, because the coordinator kills a process that is paused for long.
+            let died = deaths.entry(name.clone()).or_default();
+            *died += 1;
+            let time = Duration::from_secs_f64(self.pause.min(seconds) * self.uniform());
+            if blow == Blow::Stopped {
+                stop(pid, time);
+            } else if blow == Blow::Slowed {
+                slow(pid, time);
+            } else if name == "coordinator" || *died > DEATHS {
+                "coordinator".clone_into(&mut name);
+                coordinator.kill_and_wait();
+                deaths.clear();
+                coordinator = self.start(dir)?;
+            } else {
+                signal(pid, libc::SIGKILL);
+            }
+            *done.entry(format!("{name} {blow:?}").to_lowercase()).or_default() += 1;
+        }
+        // Waiting without a limit is safe, because every wait inside the run has a deadline.
+        self.ended(&mut coordinator, dir, Duration::MAX)?;
+        Ok(done)
+    }
+
+    /// Starts or resumes the run in `dir`.
+    fn start(&self, dir: &Path) -> anyhow::Result<Child> {
+        let log = File::options().create(true).append(true).open(self.dir.join("disturbed.log"))?;
+        let mut command = self.command(dir)?;
+        // SIGKILL ends the child even while it is paused.
+        dies_with_us(&mut command, libc::SIGKILL);
+        command.stdout(log.try_clone()?).stderr(log);
+        Child::spawn(&mut command).context("cannot start this program again")
+    }
+
+    /// Waits for the run to exit and returns whether it wrote a report; `None` if it is still running after `within`.
+    fn ended(&self, run: &mut Child, dir: &Path, within: Duration) -> anyhow::Result<Option<bool>> {
+        let Some(status) = run.wait(within) else { return Ok(None) };
+        let message = last_line(&self.dir.join("disturbed.log"));
+        ensure!(status.success(), "disturbed, the run ended with {status}: {message}");
+        Ok(Some(dir.join(REPORT).exists()))
+    }
+}
+
+fn stop(pid: u32, time: Duration) {
+    signal(pid, libc::SIGSTOP);
+    std::thread::sleep(time);
+    signal(pid, libc::SIGCONT);
+}
+
+/// Slows a process to a twentieth of its speed for `time`.
+fn slow(pid: u32, time: Duration) {
+    let began = Instant::now();
+    let slice = Duration::from_millis(5);
+    while began.elapsed() < time {
+        stop(pid, 19 * slice);
+        std::thread::sleep(slice);
+    }
+}
+
+/// Id and name of the learners and workers that a coordinator has started. Its other children are short-lived helpers.
+fn members(coordinator: u32) -> Vec<(u32, String)> {
+    let dials = |child: &os::Process| os::arguments(child.pid).iter().any(|word| word == "--coordinator");
+    let mut found: Vec<_> = os::children(coordinator).into_iter().filter(dials).map(|p| (p.pid, p.name)).collect();
+    found.sort_unstable();
+    found
+}
+
+/// Signals one of the run's processes, ignoring one that has already exited.
+fn signal(pid: u32, signal: i32) {
+    if let Ok(pid) = i32::try_from(pid) {
+        // SAFETY: `kill` takes only integers, and the pid was identified as one of the run's processes a moment ago.
+        unsafe { libc::kill(pid, signal) };
+    }
+}
+
+fn describe_faults(done: &BTreeMap<String, u32>) -> String {
+    let each: Vec<String> = done.iter().map(|(what, n)| format!("{what} {}", count((*n).into(), "time"))).collect();
+    if each.is_empty() { "nothing: it was over before".into() } else { each.join(", ") }
+}
+
+/// The results that must be identical in both runs.
+#[derive(PartialEq)]
+struct End {
+    steps: u64,
+    weights: String,
+    /// The contents of metrics.jsonl.
+    metrics: String,
+}
+
+impl End {
+    fn of(dir: &Path) -> anyhow::Result<Self> {
+        let read = |name: &str| {
+            let path = dir.join(name);
+            std::fs::read_to_string(&path).with_context(|| path.display().to_string())
+        };
+        let report: Value = serde_json::from_str(&read(REPORT)?)?;
+        Ok(Self {
+            steps: report["steps"].as_u64().unwrap_or_default(),
+            weights: report["weights_sha256"].as_str().unwrap_or_default().to_owned(),
+            metrics: read("metrics.jsonl")?,
+        })
+    }
+}
+
+impl std::fmt::Display for End {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}, weights {}", count(self.steps, "step"), self.weights.get(..16).unwrap_or(&self.weights))
+    }
+}

@@ -1,0 +1,234 @@
+//! `quorum label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay
+//! beside the output until that is complete, so the same command resumes. Their answers are then kept as a run without
+//! steps, for `quorum review`.
+
+use crate::labelling::destination::Destination;
+use crate::labelling::rows::Lines;
+use crate::labelling::rules::warn_of_older_rules;
+use crate::labelling::run_dir::MARK;
+use crate::options::RunOptions;
+use crate::runs::runtime::unless_stopped;
+use crate::runs::scratch;
+use crate::runs::work_dir;
+use crate::show::{Style, print};
+use crate::voters::setup::VotingSetup;
+use crate::voters::voting::Panel;
+use anyhow::{Context, ensure};
+use clap::Args;
+use quorum_cluster::logging::notify;
+use quorum_core::config::{ClusterSection, to_toml};
+use quorum_core::{RunConfig, shell};
+use quorum_data::{DataError, Dataset};
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::known::Summary;
+use quorum_labels::pool::{pooled_and_fused, slow_note};
+use quorum_output::Inputs;
+use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
+use quorum_preflight::prepare::stored_run::StoredRun;
+use quorum_preflight::prepare::unusual::{of_choices, of_data};
+use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, labelled_run, schema, unlabelled_data};
+use quorum_store::ledger::Write;
+use quorum_store::record::voters;
+use quorum_store::rundir::LEDGER;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// A contrastive model never reads the question, so the data needs none if only such models vote.
+const UNREAD_QUESTION: &str = "What is this?";
+
+#[derive(Debug, Clone, Args)]
+pub struct LabelOptions {
+    /// A folder of images, or any other data. The same as --data.
+    #[arg(value_name = "IMAGES")]
+    pub images: Option<PathBuf>,
+    /// A new table (.csv, .xlsx, .jsonl or .parquet), tasks for Label Studio (.json), or a folder to sort copies of the
+    /// images into. The voters' answers and your review are kept in FILE.run.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Put symbolic links into class folders instead of copies.
+    #[arg(long)]
+    pub links: bool,
+    /// Print the result and all labels as JSON.
+    #[arg(long)]
+    pub json: bool,
+    /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start
+    /// yourself.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    pub workers: u32,
+}
+
+/// A labelling whose inputs have been checked.
+struct Job {
+    inputs: RunInputs,
+    panel: Panel,
+    setup: VotingSetup,
+    output: Destination,
+    /// For its ledger.
+    writes: Vec<Write>,
+}
+
+/// What a finished labelling has to say.
+struct Report {
+    lines: Lines,
+    /// Sentences for a person.
+    summary: Vec<String>,
+}
+
+pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
+    let job = Job::prepare(run, options)?;
+    let work = job.setup.work.clone();
+    let lock = work_dir::claim(&work, "label", |_| false)?;
+    let to = options.to.clone();
+    let written = unless_stopped(move || job.run(&to));
+    let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
+    work_dir::release(lock, &work, written.is_err() && begun);
+    written?.show(options, run.progress.resolved())
+}
+
+impl Report {
+    fn show(&self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
+        let run_dir = run_beside(&options.to);
+        if !options.json && style != Style::Json {
+            self.summary.iter().for_each(|line| print(line));
+            print(&format!("to check and correct them: quorum review {}", shell::path(&run_dir)));
+            return Ok(());
+        }
+        self.summary.iter().for_each(|line| notify(line));
+        let mut result = json!({
+            "event": "labelled",
+            "to": options.to.to_string_lossy(),
+            "run_dir": run_dir.to_string_lossy(),
+            "rows": self.lines.count(),
+            "unlabelled": self.lines.count_unlabelled(),
+        });
+        if options.json {
+            result["labels"] = self.lines.to_objects().into();
+        }
+        quorum_output::print::show(&format!("{result}\n"))
+    }
+}
+
+impl Job {
+    fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
+        ensure!(run.data.is_none() || options.images.is_none(), "the images are named twice; remove --data");
+        let data = options.images.clone().or_else(|| run.data.clone());
+        let run = RunOptions { workers: options.workers, data, ..run.clone() };
+        let work = std::path::absolute(options.to.with_added_extension("work"))?;
+        let mut config = settings(&run, options, &work)?;
+        continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
+        let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+        let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
+        let read = read.files(&run.schema);
+        let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
+        let output = Destination::new(&options.to, &read, options.links)?;
+        let mut config = run.fetched(config, false)?;
+        let panel = Panel::open(&config, &run)?;
+        let data = read_data(&mut config, &panel)?;
+        output.check(&data)?;
+        of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
+        let toml = to_toml(&config)?;
+        let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
+        let attached = known::attach(&mut inputs)?;
+        attached.notes.iter().for_each(|note| notify(note));
+        let setup = VotingSetup { within: work.clone(), work, trains: false, options: run };
+        Ok(Self { inputs, panel, setup, output, writes: attached.writes })
+    }
+
+    /// Asks the voters, and stores the run and the output.
+    fn run(mut self, to: &Path) -> anyhow::Result<Report> {
+        let inputs = &self.inputs;
+        let records = Vec::from_iter(inputs.train().records());
+        let votes = self.panel.consult(inputs, &records, &self.setup)?;
+        self.writes.push(votes.voter_keys);
+        let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(votes.answers));
+        if let Some(note) = slow_note(answered.len()) {
+            notify(&note);
+        }
+        let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
+        warn_of_older_rules(&inputs.config, &labelled);
+        let lines = Lines::new(inputs, &labelled)?;
+        let dir = Path::new(&inputs.config.run.dir);
+        work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;
+        // A spreadsheet may still hold the output of the run that this one replaces.
+        let mut revisions = match dir.join(LEDGER).is_file() {
+            true => Revisions::load(&StoredRun::open(dir, inputs.train())?)?,
+            false => Revisions::default(),
+        };
+        lines.record_in(&mut revisions);
+        revisions.publish(dir, || {
+            labelled_run::save_with(inputs, &answered, &labelled, self.writes)?;
+            self.output.write(inputs, &lines)
+        })?;
+        let mut summary = Vec::from_iter(labelled.fusion.iter().flat_map(voters::lines));
+        summary.extend(labelled.notes);
+        summary.extend(labelled.known.iter().flat_map(Summary::lines));
+        summary.push(self.output.describe(inputs, &lines, to));
+        Ok(Report { lines, summary })
+    }
+}
+
+fn read_data(config: &mut RunConfig, panel: &Panel) -> Result<Dataset, PrepareError> {
+    let data = unlabelled_data(config);
+    if let Err(PrepareError::Data { source, .. }) = &data
+        && lacks_questions(source)
+        && panel.is_contrastive()
+    {
+        config.data.template = UNREAD_QUESTION.into();
+        return unlabelled_data(config);
+    }
+    data
+}
+
+fn lacks_questions(error: &DataError) -> bool {
+    match error {
+        DataError::NoQuestions { .. } => true,
+        DataError::MissingColumn { missing, .. } => missing.ends_with("for the question"),
+        _ => false,
+    }
+}
+
+/// Puts the run in `dir`, and has it take up a person's labels from any earlier run there.
+fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
+    config.run.dir = dir.display().to_string();
+    let is_free = !dir.exists() || std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
+    ensure!(
+        is_free || dir.join(MARK).exists(),
+        "{} is needed for the voters' answers but holds other files; choose another --to",
+        dir.display()
+    );
+    let sources = &mut config.teacher.known_labels;
+    if let Some(kept) = known::labels_to_keep(dir)?
+        && !sources.iter().any(|source| Path::new(source) == kept)
+    {
+        sources.push(kept.display().to_string());
+    }
+    Ok(())
+}
+
+fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
+    ensure!(run.test.is_none(), "label reads --data; remove --test");
+    let mut request = RunOptions { resume: None, ..run.clone() }.request_of_voters();
+    if request.config.is_none() && run.preset.is_none() {
+        // No bundled model and data by default.
+        request.set.insert(0, "data.train=".to_owned());
+    }
+    if let Some(file) = &run.choices {
+        for interrupted in std::fs::read_dir(work).into_iter().flatten().flatten() {
+            file.keep_for(&interrupted.path(), &mut request);
+        }
+    }
+    let mut config = configuration(&request)?;
+    ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
+    ensure!(!config.data.train.is_empty(), "name the images or the data, as in `quorum label photos` or --data FILE");
+    schema::check(&config)?;
+    config.data.test.clear();
+    // Label every row; users can filter by the confidence column.
+    config.pool.keep = 1.0;
+    let cluster = &config.cluster;
+    let usual = ClusterSection::default();
+    if options.workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
+        // Use free ports, so that the command can run alongside a training run.
+        config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
+    }
+    Ok(config)
+}

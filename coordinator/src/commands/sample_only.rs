@@ -1,0 +1,97 @@
+//! A sample-only run from start to end: the coordinator and rollout workers, without a learner.
+//! Other commands start it through `subrun`.
+
+use crate::options::RunOptions;
+use crate::runs::lifecycle::{begun, complete, watch_over};
+use crate::runs::running::begin;
+use crate::runs::runtime::block_on;
+use crate::show::{Progress, Style};
+use anyhow::{Context, bail};
+use quorum_cluster::foreign;
+use quorum_cluster::member::StopSignals;
+use quorum_labels::program::last_line;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_preflight::prepare::{Prepared, configuration, prepare_as};
+use quorum_server::run::RunEnd;
+use quorum_server::service::bind;
+use quorum_server::{launcher, trace};
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::ENDPOINTS;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Minimum default lease deadline. The normal default scales with generated tokens, but short answers spend their time
+/// on the images.
+const LEASE_SECONDS: f64 = 3600.0;
+
+pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
+    let mut request = options.request();
+    request.resume = begun(&request)?;
+    let mut config = configuration(&request)?;
+    if config.cluster.lease_seconds <= 0.0 {
+        config.cluster.lease_seconds = config.lease_seconds().max(LEASE_SECONDS);
+    }
+    options.check_engines(&config)?;
+    launcher::check_workers(options.workers, &options.devices())?;
+    block_on(async {
+        let mut prepared = prepare_as(Some(kind), &request, config).await?;
+        Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
+        let inputs = prepared.material.clone();
+        let dir = prepared.dir.clone();
+        let done = prepared.recovery.recovered.done.len() / kind.task_kinds().len().max(1);
+        prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
+        if !complete(&prepared) {
+            drive(options, prepared).await?;
+        }
+        if kind.keeps_responses() && !kind.votes() {
+            crate::answers::rows::save(&inputs, &Ledger::inspect(&dir.ledger())?, &dir)?;
+        }
+        Ok(())
+    })
+}
+
+async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
+    let inputs = prepared.material.clone();
+    let dir = prepared.dir.clone();
+    let mut stop = StopSignals::watch()?;
+    // JSON progress would go to stdout, which is for the command's result.
+    let progress = Arc::new(Progress::new(match options.progress.resolved() {
+        Style::Json => Style::Plain,
+        style => style,
+    }));
+    let sockets = bind(&inputs.config.cluster)?;
+    let (_ledger, running) =
+        begin(options, &trace::TraceOptions::default(), prepared, sockets, progress.clone(), None)?;
+    let _watchdog = watch_over(&running.handle, &inputs.config, "the same command")?;
+    tokio::select! {
+        _ = running.handle.ended() => {}
+        _ = stop.next() => running.handle.stop(RunEnd::Stopped).await,
+    }
+    let end = running.handle.ended().await;
+    running.end(&end).await;
+    dir.remove(ENDPOINTS);
+    // Remove the parent's endpoints file too, so that members wait for the next run's address.
+    let _ = inputs.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
+    progress.close();
+    match end {
+        RunEnd::Complete => Ok(()),
+        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_log_lines(&dir.logs(), &reason)),
+        RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),
+    }
+}
+
+/// The last line of each log, for the error message, because the logs are deleted with their directory.
+/// Lines that repeat the `reason` are left out.
+fn last_log_lines(logs: &Path, reason: &str) -> String {
+    let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
+    files.sort();
+    let last = |path: &PathBuf| {
+        let line = Some(last_line(path)).filter(|line| !line.is_empty() && !line.contains(reason))?;
+        Some(format!(
+            "; {}: {}",
+            path.file_name()?.to_string_lossy(),
+            foreign::printable(line.trim_start_matches("error: "), 300)
+        ))
+    };
+    files.iter().filter_map(last).collect()
+}

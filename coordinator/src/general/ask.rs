@@ -1,0 +1,80 @@
+//! Asks a model general questions in a sample-only run.
+
+use crate::runs::scratch::{without_steps, written};
+use crate::runs::subrun::{Subruns, run_visibly};
+use anyhow::Context;
+use quorum_core::config::SHORT_ANSWERS;
+use quorum_core::{RunConfig, TaskKind};
+use quorum_data::Record;
+use quorum_labels::evaluate::Graded;
+use quorum_labels::general::Reply;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::LEDGER;
+use std::path::Path;
+
+/// The token limit of a response to a general question, which leaves room for a sentence.
+const RESPONSE_TOKENS: u32 = 24;
+
+/// The run's settings without its list of answers and its schema, which belong to its task.
+pub(super) fn without_task(run: &RunConfig) -> RunConfig {
+    let mut config = without_steps(run, Path::new(""));
+    config.data.choices.clear();
+    config.data.choice_ids.clear();
+    config.data.schema.clear();
+    config.eval.scores = false;
+    config.eval.questions = 0;
+    config.eval.samples = 1;
+    config
+}
+
+/// The same, with questions asked as they stand and responses read as `--short-answers` reads them.
+pub(super) fn for_short_answers(run: &RunConfig) -> anyhow::Result<RunConfig> {
+    let mut settings = Vec::from(SHORT_ANSWERS.map(str::to_owned));
+    settings.push("data.train=".to_owned());
+    let short = quorum_core::config::load(None, &settings)?;
+    let mut config = without_task(run);
+    config.data.suffix.clear();
+    config.vote = quorum_core::vote::VoteRule { open_thought: run.vote.open_thought, ..short.vote };
+    config.rollout.max_new_tokens = RESPONSE_TOKENS;
+    config.eval.max_new_tokens = 0;
+    Ok(config)
+}
+
+/// A model's greedy response to each record, or `None` where it cannot take one. Its run stays in `work`, so that
+/// asking again resumes. `within` is the run that remote workers move on to afterwards.
+pub(super) fn ask(
+    subruns: &Subruns,
+    model: &RunConfig,
+    records: &[Record],
+    work: &Path,
+    within: Option<&Path>,
+) -> anyhow::Result<Vec<Option<Reply>>> {
+    std::fs::create_dir_all(work).with_context(|| format!("cannot make {}", work.display()))?;
+    let file = work.join("questions.parquet");
+    quorum_data::writer::write_parquet(&file, records)?;
+    let dir = work.join("run");
+    let mut config = model.clone();
+    config.run.dir = dir.display().to_string();
+    config.data = written(&model.data, &file, records.iter().any(|record| !record.images.is_empty()));
+    let mut command = subruns.sample(&config, SampleOnly::Greedy)?;
+    if let Some(within) = within {
+        command.arg("--within").arg(within);
+    }
+    run_visibly(&mut command)?;
+    let mut replies = vec![None; records.len()];
+    let history = Ledger::inspect(&dir.join(LEDGER))?;
+    for answered in history.evals.iter().filter(|row| row.purpose == TaskKind::EvalGreedy.name()) {
+        let graded: Graded = answered.read()?;
+        let answer = graded.answers.into_iter().next().flatten();
+        let reply = replies.get_mut(answered.row as usize).context("the model answered a row that was not asked")?;
+        *reply = graded.tail.map(|text| Reply { text, answer, is_cut: graded.truncated > 0 });
+    }
+    Ok(replies)
+}
+
+pub(super) fn remove_work(work: &Path) {
+    if let Err(error) = std::fs::remove_dir_all(work) {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+}

@@ -1,0 +1,196 @@
+//! The check for forgetting: the start model and a checkpoint answer other questions than the task's. The result is
+//! stored in the run directory, where reports and cards find it. The rules are in [`quorum_labels::forgetting`].
+
+use super::ask::{ask, for_short_answers, remove_work, without_task};
+use crate::models::checkpoint;
+use crate::models::queried::Subject;
+use crate::options::RunOptions;
+use crate::runs::json::read_json;
+use crate::runs::scratch::written;
+use crate::runs::subrun::Subruns;
+use crate::runs::{stored, work_dir};
+use anyhow::{Context, ensure};
+use quorum_cluster::logging::notify;
+use quorum_core::RunConfig;
+use quorum_core::config::ForgettingSection;
+use quorum_core::text::count;
+use quorum_core::vote::VoteRecord;
+use quorum_data::{Dataset, Record, without_images};
+use quorum_labels::forgetting::{Forgetting, Question, TaskAnswers};
+use quorum_labels::general::Reply;
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_model::Checkpoint;
+use quorum_preflight::prepare::general::{checks_forgetting, open_bundled_check, open_own_check};
+use quorum_preflight::prepare::usable_training_data;
+use quorum_store::ledger::{Browser, History};
+use quorum_store::rundir::compared::Weights;
+use quorum_store::rundir::forgetting::{Check, FORGETTING};
+use quorum_store::rundir::{LEDGER, replace};
+use std::path::{Path, PathBuf};
+
+/// The task's answers are taken from the votes on at most this many of the last prompts.
+const RECENT_PROMPTS: u64 = 20_000;
+
+/// Whether a run with this configuration can be checked, and is to be.
+pub(crate) fn applies(config: &RunConfig) -> bool {
+    let is_checked = |model: Checkpoint| checks_forgetting(config, model.layout.total() as u64, model.config.sees());
+    config.forgetting.check && Checkpoint::open(config.model.path.as_ref()).is_ok_and(is_checked)
+}
+
+/// What to check, and on which workers.
+pub(crate) struct Request {
+    pub run_dir: PathBuf,
+    /// `None` for the newest checkpoint.
+    pub step: Option<u64>,
+    pub settings: ForgettingSection,
+    pub options: RunOptions,
+    pub workers: Option<u32>,
+}
+
+impl Request {
+    /// Checks the checkpoint, unless its result on the same questions is stored. A failure is only a warning, because
+    /// the model and the command's own result stand without the check.
+    pub fn check_or_warn(&self) {
+        if let Err(error) = self.check() {
+            notify(&format!("warning: the check for forgetting failed: {error:#}; `quorum compare` repeats it"));
+        }
+    }
+
+    fn check(&self) -> anyhow::Result<()> {
+        let (history, mut run) = stored::opened(&self.run_dir)?;
+        run.forgetting = self.settings.clone();
+        let (row, _) = checkpoint::choose(&self.run_dir, &history.checkpoints(), self.step)?;
+        let checkpoint = Weights::new(&row, checkpoint::promised(&history, &row));
+        let stored = Check::find(&self.run_dir, &checkpoint.weights_sha256);
+        let train = match usable_training_data(&run) {
+            Ok(train) => train,
+            // A result without the training images would say less than the stored one.
+            Err(_) if stored.is_some() && run.forgetting.questions.is_empty() => return Ok(()),
+            Err(error) => {
+                notify(&format!("warning: checking for forgetting without the training data: {error}"));
+                Dataset::absent(Path::new(""))
+            }
+        };
+        let exam = Exam::new(&run, &train)?;
+        if stored.is_some_and(|check| check.questions == exam.digest) {
+            return Ok(());
+        }
+        let dir = std::path::absolute(self.run_dir.join(FORGETTING))?;
+        let lock = work_dir::lock(&dir, "lock").with_context(|| format!("cannot write to {}", dir.display()))?;
+        ensure!(lock.is_some(), "another command is checking this run");
+        let questions = exam.list_questions(self.ask_start_model(&exam, &history, &dir)?);
+        let result = match Forgetting::find_unjudged(questions.iter().flatten()) {
+            Some(unjudged) => unjudged,
+            None => {
+                let replies = self.ask_checkpoint(&exam, &checkpoint, &dir)?;
+                let answered = questions.into_iter().zip(replies).filter_map(|(question, reply)| question.zip(reply));
+                let pairs = Vec::from_iter(answered);
+                ensure!(!pairs.is_empty(), "no question was answered by both models");
+                Forgetting::assess(&pairs, &self.collect_task_answers(&run, &train, row.steps)?, &run)
+            }
+        };
+        Ok(Check { checkpoint, questions: exam.digest, result }.save(&self.run_dir)?)
+    }
+
+    /// The start model's responses, which are kept for the run's other checkpoints.
+    fn ask_start_model(&self, exam: &Exam, history: &History, dir: &Path) -> anyhow::Result<Vec<Option<Reply>>> {
+        let name = format!("start-{}.json", exam.digest);
+        if let Ok(replies) = read_json(&dir.join(&name)) {
+            return Ok(replies);
+        }
+        let path = &exam.config.model.path;
+        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
+        checkpoint::check_base(&self.run_dir, history, path, &model, "check")?;
+        notify(&format!(
+            "checking for forgetting: the start model answers {} (to turn this off: --set forgetting.check=false)",
+            count(exam.records.len() as u64, "other question")
+        ));
+        let work = dir.join(&name).with_extension("work");
+        let replies = ask(&self.subruns(), &exam.config, &exam.records, &work, None)?;
+        replace(dir, &name, &serde_json::to_string(&replies)?)?;
+        remove_work(&work);
+        Ok(replies)
+    }
+
+    fn ask_checkpoint(&self, exam: &Exam, checkpoint: &Weights, dir: &Path) -> anyhow::Result<Vec<Option<Reply>>> {
+        notify("checking for forgetting: the trained model answers");
+        let options = RunOptions { model: None, config: None, ..self.options.clone() };
+        let subject = Subject::new(&options, Some(&self.run_dir), Some(checkpoint.step))?;
+        let work = dir.join(format!("{:.16}-{}.work", checkpoint.weights_sha256, exam.digest));
+        let (_, config) = subject.with_weights(exam.config.clone(), &work)?;
+        let replies = ask(&self.subruns(), &config, &exam.records, &work, None);
+        // It holds a whole model, so it is not kept for a second try.
+        remove_work(&work);
+        replies
+    }
+
+    fn subruns(&self) -> Subruns {
+        Subruns::new(&self.options, self.workers)
+    }
+
+    /// What the run taught in its first `steps` steps.
+    fn collect_task_answers(&self, run: &RunConfig, train: &Dataset, steps: u64) -> anyhow::Result<TaskAnswers> {
+        let mut answers = TaskAnswers::new(run);
+        let recent_steps = RECENT_PROMPTS.div_ceil(run.rollout.prompts_per_step.max(1).into());
+        for group in Browser::new(&self.run_dir.join(LEDGER)).groups(steps.saturating_sub(recent_steps), steps)? {
+            answers.add_vote(&serde_json::from_str::<VoteRecord>(&group.vote)?);
+        }
+        // Supervised training stores no votes.
+        let responses = train.records().iter().filter_map(|record| record.response.as_deref());
+        responses.filter_map(|response| run.vote.answer(response)).for_each(|answer| answers.add(&answer));
+        Ok(answers)
+    }
+}
+
+/// The questions, and the settings under which both models are asked them.
+struct Exam {
+    records: Vec<Record>,
+    config: RunConfig,
+    digest: String,
+}
+
+impl Exam {
+    fn new(run: &RunConfig, train: &Dataset) -> anyhow::Result<Self> {
+        let mut records = open_own_check(run)?;
+        let mut config = without_task(run);
+        if records.is_empty() {
+            records = open_bundled_check(run, train.input_rows().records())?;
+            config = for_short_answers(run)?;
+            // These questions need no detail, and tiles would cost many times as much.
+            config.data.tiles = false;
+            config.data.max_tiles = 0;
+        }
+        if run.train.lora.rank > 0 {
+            // Adapters are merged, and bf16 would round away what they learned.
+            config.train.precision = quorum_core::config::Precision::F32;
+        }
+        // Greedy responses depend on no seed.
+        config.run.seed = RunConfig::default().run.seed;
+        config.data = written(&config.data, Path::new(""), true);
+        let contents = Vec::from_iter(records.iter().map(|record| (record.content(), &record.answer)));
+        let asked = serde_json::json!([quorum_core::config::digest(&config), contents]);
+        let digest = format!("{:.16}", blake3::hash(asked.to_string().as_bytes()).to_hex());
+        Ok(Self { records, config, digest })
+    }
+
+    /// Each question with the start model's response; `None` where it has none.
+    fn list_questions(&self, start: Vec<Option<Reply>>) -> Vec<Option<Question>> {
+        let no_data = Dataset::absent(Path::new(""));
+        let inputs = RunInputs::new(self.config.clone(), String::new(), no_data, None, Model::default());
+        let is_bundled = self.config.forgetting.questions.is_empty();
+        let question = |(record, start): (&Record, Option<Reply>)| {
+            // The id of a bundled question begins with its kind.
+            let kind = record.id.as_deref().filter(|_| is_bundled).and_then(|id| id.split('-').next());
+            let image = record.images.first().and_then(|image| Path::new(image.path.as_ref()?).file_name());
+            Some(Question {
+                kind: kind.unwrap_or("own questions").to_owned(),
+                image: image.map(|name| name.to_string_lossy().into_owned()),
+                text: without_images(&record.question),
+                label: record.answer.clone(),
+                grader: inputs.grader(Some(record)),
+                start: start?,
+            })
+        };
+        self.records.iter().zip(start).map(question).collect()
+    }
+}

@@ -1,0 +1,7 @@
+//! The output of `quorum label`, which `review` updates and `export` converts.
+
+pub(crate) mod destination;
+pub(crate) mod rows;
+pub(crate) mod rules;
+pub(crate) mod run_dir;
+pub(crate) mod update;

@@ -1,0 +1,106 @@
+//! Writes a run's checkpoint as a model directory with a model card.
+
+use super::card_facts::facts;
+use super::card_facts::pool_steps;
+use super::checkpoint::{check_base, choose, weights};
+use super::export_options::ExportOptions;
+use super::tensor_names::rename_tensors;
+use crate::show::card::fields::schema_files;
+use crate::show::card::{Facts, card, rounding};
+use anyhow::Context;
+use quorum_core::config::RunConfig;
+use quorum_core::text::count;
+use quorum_labels::forgetting::Level;
+use quorum_model::rounding::retained_in_bf16;
+use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
+use quorum_preflight::prepare::MODEL_AS_GIVEN;
+use std::path::{Path, PathBuf};
+
+/// Parameters of a model that takes seconds to write.
+const SLOW_TO_WRITE: usize = 50_000_000;
+
+/// The consumer of an exported model directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// The files have the run's image, prompt and generation settings.
+    User,
+    /// Like `User`, but the tensors have the names that llama.cpp's converter looks for.
+    Converter,
+    /// The files have the base model's settings, so that `--set` can still change them.
+    Server,
+    /// Like `Server`, but the vision tower is left unchanged, so that its feature cache stays valid.
+    OwnEngine,
+}
+
+/// Writes the model directory and returns a one-line summary.
+pub(crate) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
+    let Written { facts, from, .. } = written(options, audience)?;
+    Ok(format!(
+        "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
+        count(facts.steps, "step"),
+        from.display(),
+        options.to.display(),
+        facts.weights_sha256
+    ))
+}
+
+/// What an export holds, and the checkpoint that it is from.
+pub(crate) struct Written {
+    pub facts: Facts,
+    pub config: RunConfig,
+    pub from: PathBuf,
+}
+
+pub(crate) fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Written> {
+    let run = &options.run_dir;
+    let as_trained = matches!(audience, Audience::User | Audience::Converter);
+    let (history, config) = crate::runs::stored::opened(run)?;
+    let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
+    let to = quorum_output::directory(&options.to).context("--to")?;
+    let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
+    // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
+    check_base(run, &history, &config.model.path, &checkpoint, "export")?;
+    if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
+        quorum_cluster::logging::notify(&format!("writing the model of step {} …", row.steps));
+    }
+    let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
+    let weights = weights(&history, &config, &row, &dir, &parts)?;
+    let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
+    let mut facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
+    if as_trained {
+        // This reads every pseudo-label, and only a user reads the card.
+        facts.pool_steps = config.pools().then(|| pool_steps(&history)).flatten();
+        checkpoint = checkpoint.configured(&config)?.with_greedy_decoding(config.eval_tokens())?;
+    }
+    if options.adapter {
+        let files = checkpoint.configured_files()?;
+        // With a config.json, the directory would pass for a whole model.
+        let processor = files.iter().filter(|(name, _)| *name != "config.json");
+        let texts = processor.map(|(name, bytes)| (name.as_str(), String::from_utf8_lossy(bytes).into_owned()));
+        let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).chain(schema_files(&config)).collect();
+        let base = quorum_hub::named(&config.model.path).or_else(|| history.meta.get(MODEL_AS_GIVEN).cloned());
+        let base = base.as_ref().unwrap_or(&config.model.path);
+        quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, base, &extra)?;
+    } else {
+        let (mut checkpoint, whole) = match audience {
+            Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
+            _ => quorum_model::merged(&checkpoint, &parts, &weights).map(|whole| (checkpoint, whole))?,
+        };
+        facts.update_kept = (dtype == SaveDtype::Bf16).then(|| retained_in_bf16(&checkpoint, &whole)).transpose()?;
+        if audience == Audience::Converter {
+            checkpoint.layout = rename_tensors(&checkpoint).into();
+        }
+        let extra = [vec![("README.md", card(&config, &facts))], schema_files(&config)].concat();
+        checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
+    }
+    if let Some(worse) = facts.worse().filter(|_| as_trained) {
+        quorum_cluster::logging::notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
+    }
+    if let Some(result) = facts.forgetting.as_ref().filter(|result| as_trained && result.level == Level::Warning) {
+        quorum_cluster::logging::notify(&format!("other questions: {}", result.line));
+    }
+    if let Some(loss) = rounding(&config, &facts) {
+        quorum_cluster::logging::notify(&format!("warning: {loss}"));
+    }
+    Ok(Written { facts, config, from: dir })
+}

@@ -1,0 +1,46 @@
+//! `--schema FILE`, and the settings that follow from it.
+
+use anyhow::Context;
+use quorum_core::config::SHORT_ANSWERS;
+use quorum_data::schema::Schema;
+use serde_json::Value;
+use std::path::Path;
+
+/// A schema as its file has it.
+#[derive(Debug, Clone)]
+pub struct SchemaFile {
+    schema: Schema,
+    /// Without its layout, so that reformatting the file changes no run.
+    pub(crate) compact: String,
+}
+
+impl SchemaFile {
+    pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
+        let text = std::fs::read_to_string(file).context("cannot read it as UTF-8 text")?;
+        let schema = Schema::parse(&text).map_err(anyhow::Error::msg)?;
+        let compact = serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}'))?.to_string();
+        Ok(Self { schema, compact })
+    }
+
+    /// The settings that it implies. `writes_objects` is false if only voters answer, which they do field by field.
+    pub(super) fn settings(&self, has_voters: bool, writes_objects: bool) -> Vec<String> {
+        let mut settings = Vec::from(SHORT_ANSWERS.map(str::to_owned));
+        settings.push(format!("data.schema={}", toml::Value::from(self.compact.as_str())));
+        let field_tokens = self.schema.max_field_tokens();
+        let response_tokens = if writes_objects { self.schema.max_object_tokens() } else { field_tokens };
+        settings.push(format!("rollout.max_new_tokens={response_tokens}"));
+        if has_voters {
+            settings.push("teacher.scores=true".to_owned());
+        }
+        if has_voters && writes_objects {
+            settings.push(format!("teacher.max_new_tokens={field_tokens}"));
+        }
+        if self.schema.has_open_fields() {
+            // Small print needs tiles.
+            settings.push("data.tiles=true".to_owned());
+            // A few samples show how sure a model is of a reading, and more would cost as much as the image itself.
+            settings.extend(has_voters.then(|| "teacher.samples=4".to_owned()));
+        }
+        settings
+    }
+}

@@ -1,0 +1,12 @@
+//! Starts runs, in this process or as children, and reads stored ones.
+
+pub(crate) mod contents;
+pub(crate) mod json;
+pub(crate) mod lifecycle;
+pub(crate) mod running;
+pub(crate) mod runtime;
+pub(crate) mod scratch;
+pub(crate) mod stored;
+pub(crate) mod subrun;
+pub(crate) mod token;
+pub(crate) mod work_dir;

@@ -1,0 +1,300 @@
+//! A run under way: its servers, children and observers, from their start to their end.
+
+use crate::options::RunOptions;
+use crate::show::{Progress, Start};
+use anyhow::Context;
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use quorum_cluster::logging::{self, LogSpec};
+use quorum_cluster::member::cores;
+use quorum_core::config::ClusterSection;
+use quorum_core::metric;
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::reader::Reader;
+use quorum_labels::reward_program::RewardProgram;
+use quorum_preflight::prepare::Prepared;
+use quorum_server::launcher::{self, ChildEvent, Hung, LaunchSpec, Launcher, Roster};
+use quorum_server::run::{Handle, Parts, RunEnd, start};
+use quorum_server::service::{Server, Shared, Sockets, serve};
+use quorum_server::trace::{self, Trace};
+use quorum_server::weights::WeightStore;
+use quorum_store::ledger::Ledger;
+use quorum_store::mirror::Mirror;
+use quorum_store::record::hook::Hook;
+use quorum_store::record::{Event, Observer};
+use quorum_store::rundir::{ENDPOINTS, REPORT, RunDir, replace};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Grace period for children to exit after the run, and the timeout for the final mirror copy of an incomplete run.
+pub(crate) const FAREWELL: Duration = Duration::from_secs(5);
+/// Assumed write speed of a slow disk, in bytes per second.
+const SLOW_DISK: u64 = 50_000_000;
+
+/// The services that run alongside the run's owner task.
+pub(crate) struct Running {
+    pub handle: Handle,
+    server: Server,
+    launcher: Option<Launcher>,
+    trace: Option<Arc<Trace>>,
+    hook: Option<Arc<Hook>>,
+    /// Whether another run follows, in which case local workers do not exit by themselves.
+    followed: bool,
+}
+
+/// Starts the run, its servers, its observers and its child processes.
+pub(crate) fn begin(
+    options: &RunOptions,
+    traces: &trace::TraceOptions,
+    prepared: Prepared,
+    sockets: Sockets,
+    progress: Arc<Progress>,
+    mirror: Option<Mirror>,
+) -> anyhow::Result<(Ledger, Running)> {
+    let page = install_metrics()?;
+    let grpc = sockets.grpc.local_addr()?;
+    let http = sockets.http.local_addr()?;
+    show_start(&progress, &prepared, grpc, http);
+    let shown = Arc::downgrade(&progress);
+    tokio::spawn(async move {
+        while shown.upgrade().map(|progress| progress.tick()).is_some() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
+    let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
+    let weights = WeightStore::new(inputs.config.rollout.max_lag);
+    // Locate the child executables first, so that a missing one fails before the run starts.
+    let launches = match options.workers {
+        0 => Vec::new(),
+        n if inputs.sample_only.is_some() => launcher::plan_workers(&launch_spec(options, &inputs, grpc, n))?,
+        n => launcher::plan(&launch_spec(options, &inputs, grpc, if has_leases(&inputs) { n } else { 0 }))?,
+    };
+    let (hung, inbox) = launcher::hung();
+    logging::about_run(&run_id, "coordinator", false);
+    let trace = Trace::start(traces, dir.path(), &run_id, epoch, inputs.config.run.steps)?.map(Arc::new);
+    let hook = options.exec_on_step.as_deref().map(|command| Hook::start(command, dir.path(), &run_id)).transpose();
+    let hook = hook.context("cannot start the thread of --exec-on-step")?.map(Arc::new);
+    let watch = Watch { progress, hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
+    let observer: Arc<dyn Observer> = Arc::new(watch);
+    let children = Roster::default();
+    let parts = Parts {
+        material: inputs.clone(),
+        ledger: ledger.clone(),
+        dir: dir.clone(),
+        weights: weights.clone(),
+        recovery,
+        observer: observer.clone(),
+        run_id: run_id.clone(),
+        epoch,
+        children: children.clone(),
+    };
+    let handle = start(parts);
+    if let Some(mirror) = mirror {
+        let handle = handle.clone();
+        tokio::spawn(async move {
+            handle.stop(RunEnd::Failed(mirror.fenced().await)).await;
+        });
+    }
+    let config = &inputs.config;
+    let logs = dir.logs();
+    let reader = Reader::of(config, &logs);
+    let reward_program = RewardProgram::of(config, &logs);
+    let shared =
+        Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
+    let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
+    let launcher = match launches.is_empty() {
+        true => None,
+        false => Some(Launcher::start(launches, dir.logs(), children, inbox, reporter(handle.clone(), observer))?),
+    };
+    announce(&dir, &inputs, grpc, http)?;
+    Ok((ledger, Running { handle, server, launcher, trace, hook, followed: inputs.within.is_some() }))
+}
+
+fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
+    let Prepared { material: inputs, dir, recovery, notes, .. } = prepared;
+    let (train_skipped, questions_skipped) = inputs.skipped_counts();
+    let opening = Start {
+        run_dir: &dir.path().display().to_string(),
+        grpc: &grpc.to_string(),
+        http: &http.to_string(),
+        tls: !inputs.config.cluster.tls_cert.is_empty(),
+        steps: (recovery.recovered.committed, inputs.config.run.steps),
+        train: inputs.train_len() as u64,
+        train_aside: train_skipped,
+        questions: u64::from(inputs.questions()),
+        questions_aside: questions_skipped,
+        notes,
+    };
+    match inputs.sample_only {
+        Some(kind) => progress.start_sampling(&opening, kind.task_kinds().len()),
+        None => progress.start(&opening),
+    }
+}
+
+/// Writes the endpoints file, through which remote processes find the run.
+/// Called last, once startup can no longer fail.
+fn announce(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+    let cluster = &inputs.config.cluster;
+    let endpoints = serde_json::json!({
+        "grpc": grpc.to_string(),
+        "http": http.to_string(),
+        "url": url(cluster, grpc, &quorum_cluster::os::hostname()),
+        "pid": std::process::id(),
+    });
+    // Remove the stale report of a run that resumes after its sentinel halted it.
+    dir.remove(REPORT);
+    inputs.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
+    Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
+}
+
+impl Running {
+    /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
+    pub async fn end(self, end: &RunEnd) {
+        let notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
+        let timeout = if notified { FAREWELL } else { Duration::ZERO };
+        let deadline = tokio::time::Instant::now() + timeout;
+        while tokio::time::Instant::now() < deadline && self.members().await > 0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        if let Some(launcher) = self.launcher {
+            let left = deadline.saturating_duration_since(tokio::time::Instant::now());
+            let left = if self.followed { Duration::ZERO } else { left };
+            if let Err(e) = tokio::task::spawn_blocking(move || launcher.finish(left)).await {
+                tracing::error!("{e}");
+            }
+        }
+        self.server.farewell().await;
+        self.server.stop().await;
+        if let Some(hook) = self.hook
+            && let Err(e) = tokio::task::spawn_blocking(move || hook.finish()).await
+        {
+            tracing::error!("{e}");
+        }
+        if let Some(trace) = self.trace
+            && let Err(e) = tokio::task::spawn_blocking(move || trace.close()).await
+        {
+            tracing::error!("{e}");
+        }
+    }
+
+    async fn members(&self) -> usize {
+        let status = self.handle.status().await.unwrap_or_default();
+        status.get("members").and_then(serde_json::Value::as_array).map_or(0, Vec::len)
+    }
+}
+
+/// Whether workers have anything to answer.
+fn has_leases(inputs: &RunInputs) -> bool {
+    let config = &inputs.config;
+    !inputs.supervised() || config.teacher.votes() || (config.eval.enabled && inputs.questions() > 0)
+}
+
+fn launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, workers: u32) -> LaunchSpec {
+    let cluster = &inputs.config.cluster;
+    let here = if !cluster.tls_cert.is_empty() {
+        "localhost"
+    } else if grpc.is_ipv4() {
+        "127.0.0.1"
+    } else {
+        "[::1]"
+    };
+    // The other ranks wait while rank 0 writes f32 weights and two moments.
+    let checkpoint_bytes =
+        12 * inputs.weights_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
+    LaunchSpec {
+        workers,
+        ranks: inputs.config.learner.ranks,
+        torch: inputs.config.learner.uses_torch(),
+        group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK),
+        devices: options.devices(),
+        engines: options.engine_url.clone(),
+        engine_launch: options.engine_launch.clone(),
+        engine_flags: options.engine_flags(),
+        url: url(cluster, grpc, here),
+        cores: cores(),
+        learner_threads: inputs.config.learner.threads,
+        token_file: cluster.token_file.clone(),
+        tls_ca: cluster.tls_ca.clone(),
+        tls_cert: cluster.tls_member_cert.clone(),
+        tls_key: cluster.tls_member_key.clone(),
+        log: child_log(&options.log).to_string(),
+    }
+}
+
+/// Children log to files rather than the terminal, so they default to `info` instead of `warn`.
+fn child_log(own: &LogSpec) -> LogSpec {
+    let filter = own.filter.as_deref().filter(|f| *f != "warn").unwrap_or("info");
+    LogSpec { filter: Some(filter.to_owned()), ..own.clone() }
+}
+
+/// How to dial the coordinator; `any` is the host if it listens on every address.
+fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
+    let scheme = if cluster.tls_cert.is_empty() { "http" } else { "https" };
+    let host = match grpc.ip() {
+        ip if ip.is_unspecified() => any.to_owned(),
+        // Certificates carry names.
+        ip if ip.is_loopback() && scheme == "https" => "localhost".to_owned(),
+        ip if ip.is_ipv6() => format!("[{ip}]"),
+        ip => ip.to_string(),
+    };
+    format!("{scheme}://{host}:{}", grpc.port())
+}
+
+/// Forwards events to the progress display, mirror, trace and hook, and has unresponsive children killed.
+struct Watch {
+    progress: Arc<Progress>,
+    hung: Hung,
+    mirror: Option<Mirror>,
+    trace: Option<Arc<Trace>>,
+    hook: Option<Arc<Hook>>,
+}
+
+impl Observer for Watch {
+    fn traces(&self) -> bool {
+        self.trace.is_some()
+    }
+
+    fn event(&self, event: &Event) {
+        if let Event::Lost { pid, .. } = event {
+            self.hung.process(*pid);
+        }
+        if let (Event::Checkpoint(row), Some(mirror)) = (event, &self.mirror) {
+            mirror.offer(row);
+        }
+        if let Some(trace) = &self.trace {
+            trace.event(event);
+        }
+        if let Some(hook) = &self.hook {
+            hook.event(event);
+        }
+        self.progress.event(event);
+    }
+}
+
+/// Returns a callback that forwards child process events to the run.
+fn reporter(handle: Handle, observer: Arc<dyn Observer>) -> impl Fn(ChildEvent) + Send + 'static {
+    let runtime = tokio::runtime::Handle::current();
+    move |event| match event {
+        ChildEvent::Gone { pid } => handle.process_gone(pid),
+        ChildEvent::GroupGone => handle.group_gone(),
+        ChildEvent::Restart { name, why } => {
+            tracing::info!(name, why, "child died");
+            observer.event(&Event::Note(format!("{name} died by {why}; starting it again")));
+        }
+        ChildEvent::GaveUp { reason } => {
+            let handle = handle.clone();
+            runtime.spawn(async move { handle.stop(RunEnd::Failed(reason)).await });
+        }
+    }
+}
+
+fn install_metrics() -> anyhow::Result<PrometheusHandle> {
+    let mut page = PrometheusBuilder::new();
+    for m in metric::ALL.iter().filter(|m| m.kind == metric::Kind::Histogram) {
+        page = page.set_buckets_for_metric(Matcher::Full(m.name.into()), metric::buckets(m))?;
+    }
+    let page = page.install_recorder()?;
+    metric::describe();
+    metric::announce(&[]);
+    Ok(page)
+}

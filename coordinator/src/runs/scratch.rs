@@ -1,0 +1,125 @@
+//! Directories and configurations of the runs that commands start for themselves.
+
+use quorum_core::RunConfig;
+use quorum_core::config::{
+    AnswerForm, CheckpointSection, ClusterSection, ConfigError, DataSection, ImagePlacement, LoraSection,
+    ObjectiveSection, OptimSection, PoolSection, ReplaySection, RolloutSection, RunSection, SentinelSection,
+    TeacherSection, from_toml, to_toml,
+};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// A temporary directory that is removed on drop.
+pub(crate) struct Scratch(pub PathBuf);
+
+impl Scratch {
+    /// Chooses a path for the command `name`, without creating the directory.
+    pub fn new(name: &str) -> Self {
+        // Add the time, because containers reuse pids and a killed process may have left its directory behind.
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        Self(std::env::temp_dir().join(format!("quorum-{name}-{}-{now}", std::process::id())))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // Best effort: anything left over is in the system's temporary directory.
+        for _ in 0..50 {
+            // An interrupted export may still be writing.
+            if std::fs::remove_dir_all(&self.0).is_ok() || !self.0.exists() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// Cluster settings with free loopback ports, and the deadlines and limits of `given`.
+pub(crate) fn cluster(given: &ClusterSection) -> ClusterSection {
+    ClusterSection {
+        listen: "127.0.0.1:0".into(),
+        http: "127.0.0.1:0".into(),
+        lease_seconds: given.lease_seconds,
+        heartbeat_seconds: given.heartbeat_seconds,
+        join_seconds: given.join_seconds,
+        step_seconds: given.step_seconds,
+        prompts_per_lease: given.prompts_per_lease,
+        max_message_bytes: given.max_message_bytes,
+        ..ClusterSection::default()
+    }
+}
+
+/// The `run` section for a run in `dir`, with the seed of `given`.
+pub(crate) fn section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
+    RunSection { seed: given.run.seed, steps, epochs: 0.0, dir: dir.display().to_string(), ..RunSection::default() }
+}
+
+/// Data settings for fully rendered prompts written by `write_parquet`.
+/// Limits, suffix and paraphrases come from `given`.
+pub(crate) fn written(given: &DataSection, data: &Path, images: bool) -> DataSection {
+    DataSection {
+        train: data.display().to_string(),
+        question_column: "problem".into(),
+        image_column: if images { "images" } else { "none" }.into(),
+        answer_column: "none".into(),
+        response_column: "none".into(),
+        id_column: "none".into(),
+        image_placement: ImagePlacement::AsWritten,
+        // The template was applied before the questions were written.
+        template: "{question}".into(),
+        answer_form: AnswerForm::AsWritten,
+        train_labels: String::new(),
+        test: String::new(),
+        preset: String::new(),
+        image_root: String::new(),
+        ..given.clone()
+    }
+}
+
+/// The configuration of a sample-only run: training settings are reset, so that they neither affect it nor keep it from
+/// resuming.
+pub(crate) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> RunConfig {
+    let mut c = given.clone();
+    c.run = section(given, dir, steps);
+    c.rollout = RolloutSection {
+        max_new_tokens: given.rollout.max_new_tokens,
+        max_prompt_tokens: given.rollout.max_prompt_tokens,
+        // Also the timeout of the answer extraction program.
+        reward_seconds: given.rollout.reward_seconds,
+        ..RolloutSection::default()
+    };
+    c.vote.min_votes = 1;
+    c.vote.min_answered = 0.0;
+    c.view.count = 1;
+    c.teacher = TeacherSection::default();
+    c.pool = PoolSection::default();
+    c.objective = ObjectiveSection { beta: 0.0, skip_flat_groups: true, ..ObjectiveSection::default() };
+    c.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
+    c.train.freeze.clear();
+    c.train.lora = LoraSection::default();
+    c.replay = ReplaySection::default();
+    c.checkpoint = CheckpointSection::default();
+    // Without training, there is no collapse to detect.
+    c.sentinel = SentinelSection::default();
+    c.learner.ranks = 1;
+    c.cluster = cluster(&given.cluster);
+    c
+}
+
+/// Like `without_learning`, for a run that has no steps and only evaluates.
+pub(crate) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
+    let mut c = without_learning(given, dir, 0);
+    c.data.train_labels.clear();
+    c.eval.enabled = true;
+    c.eval.every = 0;
+    c
+}
+
+/// Serialises the configuration to TOML and validates it, so that errors surface here rather than in the members.
+///
+/// # Errors
+/// Lists every invalid setting.
+pub(crate) fn checked(config: &RunConfig) -> Result<String, ConfigError> {
+    let text = to_toml(config)?;
+    from_toml(&text, "the run that asks").map(|_| text)
+}

@@ -1,0 +1,32 @@
+//! Read-only access to a run directory, without a running coordinator.
+
+use anyhow::ensure;
+use quorum_core::RunConfig;
+use quorum_preflight::prepare::labelled_run::Reopened;
+use quorum_store::ledger::{History, Ledger};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use std::path::Path;
+
+/// Reads a run's ledger history and resolved configuration.
+pub(crate) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
+    RunDir::check(run_dir)?;
+    let ledger = run_dir.join(LEDGER);
+    ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
+    let history = Ledger::inspect(&ledger)?;
+    Ok((history, quorum_hub::bundled::located(quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?)))
+}
+
+/// Opens a run's pseudo-labels on its present data, which is at `data` if it has moved.
+pub(crate) fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
+    let (history, mut config) = opened(dir)?;
+    if let Some(data) = data {
+        config.data.train = data.display().to_string();
+    }
+    Ok(Reopened::open(dir, history, config)?)
+}
+
+/// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known
+/// here.
+pub(crate) fn data_digest(history: &History) -> Option<&str> {
+    history.meta.get("set_aside").filter(|n| *n == "0").and(history.meta.get("data_shown")).map(String::as_str)
+}

@@ -1,0 +1,16 @@
+//! Random tokens that give access to a cluster or a page.
+
+use anyhow::{Context, ensure};
+use std::fs;
+
+/// Bytes of randomness in a token.
+pub(crate) const SECRET: usize = 32;
+
+/// Returns a random token from `/dev/urandom`, in hex.
+pub(crate) fn secret() -> anyhow::Result<String> {
+    let mut bytes = [0u8; SECRET];
+    let mut random = fs::File::open("/dev/urandom").context("/dev/urandom")?;
+    std::io::Read::read_exact(&mut random, &mut bytes).context("/dev/urandom")?;
+    ensure!(bytes.iter().any(|b| *b != 0), "/dev/urandom gives zeros only");
+    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+}

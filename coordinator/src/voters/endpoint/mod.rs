@@ -1,0 +1,125 @@
+//! A voter behind an OpenAI-compatible chat endpoint. Only the coordinator calls it, which keeps the key and the rate
+//! limit in one process.
+
+mod job;
+mod object;
+mod request;
+mod stored;
+
+use anyhow::ensure;
+use job::{Job, Question};
+use quorum_chat::{Chat, ChatSettings, Fields, is_loopback};
+use quorum_cluster::logging::notify;
+use quorum_core::RunConfig;
+use quorum_core::fusion::voter::{endpoint, extra_body, host};
+use quorum_core::text::count;
+use quorum_data::{ImageBytes, Record};
+use quorum_labels::ballot::{Ballot, Ballots};
+use quorum_labels::inputs::RunInputs;
+use request::Prompt;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::Path;
+use std::time::Duration;
+use stored::Replies;
+
+/// Environment variable for the bearer token. Not `OPENAI_API_KEY`, which would leak to whatever URL is given.
+const KEY: &str = "QUORUM_VOTER_KEY";
+
+pub(super) struct Endpoint {
+    chat: Chat,
+    model: String,
+}
+
+impl Endpoint {
+    pub fn new(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<Self> {
+        ensure!(reqwest::Url::parse(url).is_ok(), "--voter {url}: this is no URL; give https://HOST/v1#MODEL");
+        ensure!(
+            url.starts_with("https://") || is_loopback(url) || config.cluster.insecure,
+            "--voter {url}: images and key would travel unencrypted; use https, or give --insecure"
+        );
+        let extra = extra_body(config).map_err(anyhow::Error::msg)?;
+        let settings = ChatSettings {
+            key_variable: find_key_variable(url, model, config)?,
+            timeout: Duration::try_from_secs_f64(config.teacher.timeout_seconds)?,
+            fields: Fields::new(Some(request::default_limit(config)), extra),
+            rate_remedy: "repeat the command with a lower teacher.requests",
+            timeout_remedy: "raise teacher.timeout_seconds, or lower teacher.requests",
+        };
+        Ok(Self { chat: Chat::new(url, model, settings), model: model.to_owned() })
+    }
+
+    /// Collects ballots, and asks only for replies that are not stored. They are stored in the cache directory, or in
+    /// `work` if there is none.
+    pub fn ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+        let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work) };
+        let rows = BTreeSet::from_iter(records.iter().map(|cell| schema.image_row(cell.row)));
+        let images = Vec::from_iter(rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row)));
+        let by_image = self.ask(inputs, &images, work)?;
+        let split = |image: &&Record| Some(object::split(inputs, schema, image, by_image.get(&image.row)?));
+        Ok(images.iter().filter_map(split).flatten().collect())
+    }
+
+    /// The same for rows of the input, of which each is one request.
+    fn ask(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+        let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
+        let replies = Replies::open(&dir, self.chat.url(), &self.model)?;
+        let mut keys = Vec::new();
+        let mut seen = HashSet::new();
+        let mut questions = Vec::new();
+        for &record in records {
+            let prompt = Prompt { inputs, record };
+            let key = prompt.key(self.chat.fields().extra());
+            if seen.insert(key.clone()) {
+                let stored = self.find_stored(&replies, &key, &prompt);
+                questions.push(Question { key: key.clone(), prompt, stored });
+            }
+            keys.push(key);
+        }
+        self.announce(&questions, &replies);
+        let by_key: HashMap<String, Ballot> =
+            Job::new(&self.chat, &self.model, questions, replies).run(inputs.config.teacher.requests)?;
+        Ok(records.iter().zip(keys).filter_map(|(record, key)| Some((record.row, by_key.get(&key)?.clone()))).collect())
+    }
+
+    /// The ballot of a reply that has been paid for already.
+    fn find_stored(&self, replies: &Replies, key: &str, prompt: &Prompt) -> Option<Ballot> {
+        if let Some(reply) = replies.get(key) {
+            return Some(reply.to_ballot(prompt));
+        }
+        if replies.is_empty() || !self.chat.fields().extra().is_empty() {
+            return None;
+        }
+        let mut released = prompt.released_keys().filter_map(|key| replies.get(&key));
+        released.find(|reply| reply.is_still_usable(prompt)).map(|reply| reply.to_ballot(prompt))
+    }
+
+    /// Says what will be sent where, before anything is.
+    fn announce(&self, questions: &[Question], replies: &Replies) {
+        let new = Vec::from_iter(questions.iter().filter(|question| question.stored.is_none()));
+        let images: HashSet<_> =
+            new.iter().flat_map(|question| &question.prompt.record.images).map(ImageBytes::hash).collect();
+        let url = self.chat.url();
+        let go = if is_loopback(url) { "will be sent, on this machine, to" } else { "will leave this machine for" };
+        notify(&format!(
+            "{} {go} {}, in {}; answers are stored in {} and never asked for again",
+            count(images.len() as u64, "image"),
+            host(url),
+            count(new.len() as u64, "request"),
+            replies.path.display()
+        ));
+    }
+}
+
+/// The name of the environment variable that holds this voter's API key.
+fn find_key_variable(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<String> {
+    let all = Vec::from_iter(config.teacher.voters.iter().map(|voter| endpoint(voter)));
+    let numbered = format!("{KEY}_{}", all.iter().position(|&other| other == Some((url, model))).unwrap_or(0) + 1);
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    let one_host = all.iter().flatten().all(|(other, _)| host(other) == host(url));
+    ensure!(
+        one_host || !is_set(KEY),
+        "the voters are at several hosts, and {KEY} would go to all of them: unset it, and put this one's key in \
+         {numbered}"
+    );
+    Ok(if is_set(&numbered) || !one_host { numbered } else { KEY.to_owned() })
+}

@@ -1,0 +1,13 @@
+//! Collects each voter's ballots in turn. Answers are saved, so the same command resumes.
+
+mod ballots;
+mod captions;
+mod digest;
+mod endpoint;
+mod file;
+mod local;
+mod recorded;
+pub(crate) mod setup;
+pub(crate) mod train;
+mod unfinished;
+pub(crate) mod voting;
