@@ -2,7 +2,7 @@
 //! The judge gets the question, without which it cannot know that "B" and "12 cm" are the same answer.
 
 use super::results::Answered;
-use crate::runs::runtime::unless_stopped;
+use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES};
@@ -20,7 +20,7 @@ const KEY: &str = "QUORUM_JUDGE_KEY";
 /// For one verdict, thinking included.
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// At most one in this many responses may be left without a verdict.
-pub(crate) const UNDECIDED: usize = 10;
+pub(crate) const RESPONSES_PER_UNDECIDED: usize = 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct JudgeOptions {
@@ -44,7 +44,7 @@ impl JudgeOptions {
 
 /// The judge's prompt, as published in docs/evaluation.md.
 /// Changing it makes metrics incomparable across Quorum versions.
-pub(crate) fn prompt(question: &str, label: &str, tail: &str) -> String {
+pub(crate) fn build_prompt(question: &str, label: &str, tail: &str) -> String {
     format!(
         "Grade a response against the reference answer. Do not solve the question yourself.
 
@@ -87,13 +87,13 @@ pub(crate) struct Judge {
 impl Judge {
     /// Returns the judge that the options name, if any, after checking that it can tell a right response from a wrong
     /// one.
-    pub fn tried(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
+    pub fn from_options(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
         let named = options.judge_url.as_ref().zip(options.judge_model.clone());
-        named.map(|(url, model)| Self::at(url, model, options.judge_calls)).transpose()
+        named.map(|(url, model)| Self::connect(url, model, options.judge_calls)).transpose()
     }
 
     /// Creates and checks a judge for `model` at `url`, with up to `calls` concurrent requests.
-    pub fn at(url: &str, model: String, calls: u8) -> anyhow::Result<Self> {
+    pub fn connect(url: &str, model: String, calls: u8) -> anyhow::Result<Self> {
         ensure!(
             url.starts_with("http://") || url.starts_with("https://"),
             "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
@@ -107,8 +107,9 @@ impl Judge {
         };
         let judge = Self { chat: Chat::new(url, &model, settings), model, calls: calls.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
-            let accepted =
-                judge.ask(&prompt("What is 2 + 3?", "5", tail).into(), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
+            let accepted = judge
+                .ask(&build_prompt("What is 2 + 3?", "5", tail).into(), 1)?
+                .map_err(|Undecided(why)| anyhow!(why))?;
             let called = if accepted { "right" } else { "wrong" };
             ensure!(
                 accepted == right,
@@ -125,12 +126,15 @@ impl Judge {
         let of = |answered: &Answered| {
             let record = by_row.get(&answered.row)?;
             let tail = answered.greedy_tail.as_ref()?;
-            Some((record.row, prompt(record.question.replace("<image>", "").trim(), record.answer.as_ref()?, tail)))
+            Some((
+                record.row,
+                build_prompt(record.question.replace("<image>", "").trim(), record.answer.as_ref()?, tail),
+            ))
         };
         let prompts = answers.iter().map(of).collect::<Vec<_>>();
         let model = self.model.clone();
         quorum_cluster::logging::notify(&format!("{model} judges {} responses", prompts.len()));
-        let judgements = unless_stopped(move || {
+        let judgements = run_interruptibly(move || {
             let failed = AtomicBool::new(false);
             let one = |i: usize| {
                 // A question without a response counts as wrong, as in every other metric.
@@ -148,7 +152,10 @@ impl Judge {
         if let Some((row, Undecided(why))) = undecided.first() {
             let outcome =
                 format!("no clear reply on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
-            ensure!(undecided.len() * UNDECIDED <= answers.len(), "{outcome}; take another --judge-model");
+            ensure!(
+                undecided.len() * RESPONSES_PER_UNDECIDED <= answers.len(),
+                "{outcome}; take another --judge-model"
+            );
             quorum_cluster::logging::notify(&format!("{outcome}; the rules grade these"));
         }
         for (answered, judgement) in answers.iter_mut().zip(judgements) {
@@ -197,6 +204,6 @@ mod tests {
 
     #[test]
     fn the_prompt_is_the_published_one() {
-        assert!(include_str!("../../../docs/evaluation.md").contains(&prompt("{question}", "{label}", "{tail}")));
+        assert!(include_str!("../../../docs/evaluation.md").contains(&build_prompt("{question}", "{label}", "{tail}")));
     }
 }

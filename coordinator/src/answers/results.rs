@@ -86,14 +86,14 @@ pub(crate) struct Mean {
 
 /// The metrics of a subset of the questions, by name.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Part {
+pub(crate) struct SubsetMetrics {
     pub n: usize,
     pub figures: BTreeMap<&'static str, Mean>,
 }
 
 /// The result, as it is printed.
 #[derive(Debug, Serialize)]
-pub(crate) struct Seen {
+pub(crate) struct EvalSummary {
     pub model: String,
     pub test: String,
     /// Responses per question used for `mean`, `mean_cool`, `vote` and `pass`.
@@ -102,35 +102,39 @@ pub(crate) struct Seen {
     pub cool_temperature: f32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub judge: Option<String>,
-    pub all: Part,
-    pub categories: BTreeMap<String, Part>,
+    pub all: SubsetMetrics,
+    pub categories: BTreeMap<String, SubsetMetrics>,
     /// Paired difference: this evaluation minus the `--against` one.
-    pub change: Option<Part>,
+    pub change: Option<SubsetMetrics>,
     /// With a schema, the metrics of each field. All others are then means over each image's fields.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub fields: BTreeMap<String, Part>,
+    pub fields: BTreeMap<String, SubsetMetrics>,
     /// The same for `change`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub field_changes: BTreeMap<String, Part>,
+    pub field_changes: BTreeMap<String, SubsetMetrics>,
 }
 
 /// A mean with its interval.
-pub(crate) fn mean_of(values: &[f64], range: [f64; 2]) -> Mean {
+pub(crate) fn estimate_mean(values: &[f64], range: [f64; 2]) -> Mean {
     Mean { mean: average(values), interval: interval(values, range) }
 }
 
-fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
+fn part(
+    questions: &[&Answered],
+    range: [f64; 2],
+    value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64,
+) -> SubsetMetrics {
     // The fields of one image are right or wrong together, so an image counts once in an interval.
     let rows = Vec::from_iter(questions.chunk_by(|a, b| a.row == b.row));
     let mean = |of: fn(&Answered) -> f64| {
         let of_row = |fields: &&[&Answered]| average(&Vec::from_iter(fields.iter().map(|a| value(a, of))));
-        mean_of(&Vec::from_iter(rows.iter().map(of_row)), range)
+        estimate_mean(&Vec::from_iter(rows.iter().map(of_row)), range)
     };
     let valid = questions.iter().any(|a| a.valid.is_some()).then_some(&VALID);
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
     let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
     let metrics = BASE_METRICS.iter().chain(judged).chain(valid).chain(scored.map(|(_, named)| named));
-    Part { n: rows.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
+    SubsetMetrics { n: rows.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
 }
 
 /// The answers that have a key, by that key.
@@ -144,8 +148,14 @@ fn group_by(answers: &[Answered], key: fn(&Answered) -> Option<&String>) -> BTre
     groups
 }
 
-impl Seen {
-    pub fn of(model: String, test: String, eval: &EvalSection, answers: &[Answered], change: Option<Part>) -> Self {
+impl EvalSummary {
+    pub fn new(
+        model: String,
+        test: String,
+        eval: &EvalSection,
+        answers: &[Answered],
+        change: Option<SubsetMetrics>,
+    ) -> Self {
         let alone = |a: &Answered, of: fn(&Answered) -> f64| of(a);
         let parts = |key: fn(&Answered) -> Option<&String>| {
             group_by(answers, key).into_iter().map(|(name, of)| (name, part(&of, SCORE, alone))).collect()
@@ -170,7 +180,7 @@ impl Seen {
 ///
 /// # Errors
 /// Fails if the other evaluation has different questions.
-pub(crate) fn change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<Part> {
+pub(crate) fn compute_change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<SubsetMetrics> {
     let before: HashMap<_, &Answered> = other.iter().map(|a| ((a.row, &a.field), a)).collect();
     ensure!(
         before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&(a.row, &a.field))),
@@ -187,14 +197,16 @@ pub(crate) fn change(answers: &[Answered], other: &[Answered]) -> anyhow::Result
     Ok(change)
 }
 
-/// [`change`] for each field of a schema whose questions are the same in both.
-pub(crate) fn changes_by_field(answers: &[Answered], other: &[Answered]) -> BTreeMap<String, Part> {
+/// [`compute_change`] for each field of a schema whose questions are the same in both.
+pub(crate) fn compute_changes_by_field(answers: &[Answered], other: &[Answered]) -> BTreeMap<String, SubsetMetrics> {
     let of_field = |all: &[Answered], name: &String| {
         Vec::from_iter(all.iter().filter(|a| a.field.as_ref() == Some(name)).cloned())
     };
     let names = group_by(answers, |a| a.field.as_ref()).into_keys();
     names
-        .filter_map(|name| Some((name.clone(), change(&of_field(answers, &name), &of_field(other, &name)).ok()?)))
+        .filter_map(|name| {
+            Some((name.clone(), compute_change(&of_field(answers, &name), &of_field(other, &name)).ok()?))
+        })
         .collect()
 }
 
@@ -207,7 +219,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
     text.lines().enumerate().map(line).collect()
 }
 
-pub(crate) fn json_lines(answers: &[Answered]) -> serde_json::Result<String> {
+pub(crate) fn to_json_lines(answers: &[Answered]) -> serde_json::Result<String> {
     answers.iter().map(|answer| Ok(serde_json::to_string(answer)? + "\n")).collect()
 }
 
@@ -236,8 +248,8 @@ mod tests {
         }
     }
 
-    fn seen(answers: &[Answered]) -> Seen {
-        Seen::of("m".into(), "t".into(), &EvalSection::default(), answers, None)
+    fn seen(answers: &[Answered]) -> EvalSummary {
+        EvalSummary::new("m".into(), "t".into(), &EvalSection::default(), answers, None)
     }
 
     #[test]
@@ -249,14 +261,14 @@ mod tests {
             answered(5, true, 3, "b"),
         ];
         let all = seen(&answers);
-        let of = |part: &Part| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
+        let of = |part: &SubsetMetrics| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
         assert_eq!(of(&all.all), [0.5, 0.5, 1.0, 0.5, 0.75]);
         assert_eq!(of(&all.categories["b"]), [0.5, 0.375, 1.0, 0.5, 0.5]);
         assert!(all.all.figures["greedy"].interval[0] < 0.5 && all.change.is_none());
         let worse = answers.clone().map(|a| Answered { greedy: false, ..a });
-        let by = change(&answers, &worse).unwrap();
+        let by = compute_change(&answers, &worse).unwrap();
         assert_eq!((by.n, of(&by)), (4, [0.5, 0.0, 0.0, 0.0, 0.0]));
-        let fewer = change(&answers, &worse[1..]).unwrap_err().to_string();
+        let fewer = compute_change(&answers, &worse[1..]).unwrap_err().to_string();
         assert!(fewer.contains("3 questions") && fewer.contains("same data"), "{fewer}");
     }
 
@@ -265,7 +277,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.jsonl");
         let answers = vec![answered(3, true, 2, "a"), Answered { category: None, ..answered(4, false, 0, "") }];
-        std::fs::write(&path, json_lines(&answers).unwrap()).unwrap();
+        std::fs::write(&path, to_json_lines(&answers).unwrap()).unwrap();
         assert_eq!(read(&path).unwrap(), answers);
         std::fs::write(&path, "{}\n").unwrap();
         assert!(format!("{:#}", read(&path).unwrap_err()).contains("line 1"));

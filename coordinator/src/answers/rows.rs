@@ -66,7 +66,7 @@ impl AsRef<Self> for Row {
 }
 
 /// The columns of the file that `answer` writes.
-pub(crate) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
+pub(crate) fn answer_columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
     let text = |of: fn(&Row) -> &Option<String>| Column::text(move |row| of(row).clone());
     let mut columns = input_columns();
     columns.extend([("response", text(|r| &r.response)), ("answer", text(|r| &r.answer))]);
@@ -86,7 +86,7 @@ pub(crate) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'s
 
 /// The same with a schema: a typed column for each field instead of `question` and `answer`.
 pub(crate) fn field_columns<'a>(schema: &'a Schema, votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
-    let mut all: Vec<(&str, Column<Row>)> = columns(&[], votes);
+    let mut all: Vec<(&str, Column<Row>)> = answer_columns(&[], votes);
     // A field takes the place of a column with its name.
     let is_field = |name: &str| schema.fields.iter().any(|field| field.name == name);
     all.retain(|(name, _)| !["question", "answer"].contains(name) && !is_field(name));
@@ -109,7 +109,7 @@ pub(crate) fn wide(p: f32) -> Option<f64> {
 
 /// Writes the rows of a complete run.
 pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> anyhow::Result<()> {
-    let mut rows = run_inputs.test().map(inputs).unwrap_or_default();
+    let mut rows = run_inputs.test().map(list_input_rows).unwrap_or_default();
     let mut coverage = Vec::new();
     for failed in &history.quarantine {
         rows.entry(failed.row).and_modify(|row| row.error = Some(skipped::quarantined(run_inputs, failed).reason));
@@ -176,7 +176,7 @@ pub(crate) fn load(run_dir: &Path) -> anyhow::Result<Vec<Row>> {
 }
 
 /// All rows of the data, usable or not.
-pub(crate) fn inputs(data: &Dataset) -> BTreeMap<u64, Row> {
+pub(crate) fn list_input_rows(data: &Dataset) -> BTreeMap<u64, Row> {
     let input = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
         let image = joined(images.iter().map(|name| relative(name, data.path())));
         let question = question.map(|text| text.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());

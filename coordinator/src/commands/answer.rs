@@ -1,9 +1,9 @@
 //! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until
 //! that is complete, so the same command resumes.
 
-use crate::answers::generate::{RUN, rows_of};
+use crate::answers::generate::{RUN_SUBDIR, generate_answers};
 use crate::answers::rows::{self, Row};
-use crate::models::queried::Subject;
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
 use crate::runs::work_dir;
@@ -38,30 +38,30 @@ pub struct AnswerOptions {
     pub workers: Option<u32>,
 }
 
-pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<()> {
+pub(super) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<()> {
     ensure!(run.test.is_none(), "answer reads --data; to measure accuracy on --test, use `quorum eval`");
-    let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
+    let queried = QueriedModel::new(run, options.run_dir.as_deref(), options.step)?;
     // No bundled model and data by default.
-    let mut config = subject.configuration(&["data.train="])?;
+    let mut config = queried.configuration(&["data.train="])?;
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
     // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
-    let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
-    let config = run.fetched(config, false)?;
+    let output = TableFile::new(&options.to, &queried.inputs(&config).data(folder))?;
+    let config = run.fetch_inputs(config, false)?;
     let work = options.to.with_added_extension("work");
     let lock = work_dir::claim(&work, "answer", |_| false)?;
     let schema = Schema::from_section(&config.data);
     let write = |rows: &[Row]| match &schema {
         Some(schema) => output.write(rows, &rows::field_columns(schema, options.samples > 0)),
-        None => output.write(rows, &rows::columns(rows, options.samples > 0)),
+        None => output.write(rows, &rows::answer_columns(rows, options.samples > 0)),
     };
-    let rows = subject
-        .with_weights(config, &work)
-        .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
+    let rows = queried
+        .prepare_weights(config, &work)
+        .and_then(|(_, config)| generate_answers(&Subruns::new(run, options.workers), &config, options.samples, &work))
         .and_then(|rows| write(&rows).map(|()| rows));
-    work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN).join(LEDGER)));
+    work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN_SUBDIR).join(LEDGER)));
     let advice = match schema {
         Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
         None if run.short_answers => None,

@@ -1,9 +1,9 @@
 //! `quorum ask`: one question, answered as a data set of one row.
 
-use crate::answers::generate::rows_of;
-use crate::models::queried::Subject;
+use crate::answers::generate::generate_answers;
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
-use crate::runs::scratch::{Scratch, written};
+use crate::runs::scratch::{ScratchDir, make_rendered_data_section};
 use crate::runs::subrun::Subruns;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -33,20 +33,20 @@ pub struct AskOptions {
     pub workers: Option<u32>,
 }
 
-pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
+pub(super) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
     ensure!(run.data.is_none(), "ask takes one question; for --data use `quorum answer`");
     let (run_dir, question) = run_and_question(&options.words, run.question.as_deref())?;
-    let subject = Subject::new(run, run_dir, options.step)?;
+    let queried = QueriedModel::new(run, run_dir, options.step)?;
     // By default, use no bundled model and add no suffix to the question.
-    let mut config = subject.configuration(&["data.train=", "data.suffix="])?;
+    let mut config = queried.configuration(&["data.train=", "data.suffix="])?;
     ensure!(
         !config.model.path.is_empty(),
         "give a model: quorum ask --model MODEL QUESTION, or quorum ask RUN_DIR QUESTION"
     );
-    let scratch = Scratch::new("ask");
+    let scratch = ScratchDir::new("ask");
     config.data = one_row(&config.data, question, &options.image, &scratch.0)?;
-    let (_, config) = subject.with_weights(run.fetched(config, false)?, &scratch.0)?;
-    let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &scratch.0)?.pop().unwrap_or_default();
+    let (_, config) = queried.prepare_weights(run.fetch_inputs(config, false)?, &scratch.0)?;
+    let row = generate_answers(&Subruns::new(run, options.workers), &config, 0, &scratch.0)?.pop().unwrap_or_default();
     let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
     if row.finish_reason.as_deref() == Some("length") {
         logging::notify("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
@@ -86,7 +86,7 @@ fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) 
     let row = serde_json::json!({"problem": question, "images": names});
     fs::write(&file, format!("{row}\n")).with_context(unwritable)?;
     // A schema would replace the question.
-    Ok(DataSection { schema: String::new(), ..written(given, &file, !images.is_empty()) })
+    Ok(DataSection { schema: String::new(), ..make_rendered_data_section(given, &file, !images.is_empty()) })
 }
 
 /// Reads an image file and checks that it decodes.

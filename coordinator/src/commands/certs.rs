@@ -1,7 +1,7 @@
 //! `quorum certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
 //! The CA's key is never saved, so no further certificate can be issued. To renew, create a new directory.
 
-use crate::runs::token::secret;
+use crate::runs::token::generate_token;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
@@ -49,7 +49,7 @@ pub struct CertsOptions {
     pub keep: bool,
 }
 
-struct Pair {
+struct CertAndKey {
     cert: String,
     key: String,
 }
@@ -79,7 +79,7 @@ fn sides(workers: &[String]) -> anyhow::Result<Vec<Side>> {
     Ok(sides)
 }
 
-pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
+pub(super) fn run(options: &CertsOptions) -> anyhow::Result<()> {
     let mut sides = sides(&options.workers)?;
     sides.retain(|side| side.role.is_none() || !options.no_roles);
     let files =
@@ -98,7 +98,7 @@ pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
     let hosts = options.hosts.iter().map(|h| host(h)).collect::<anyhow::Result<Vec<_>>>()?;
     let names: Vec<String> = LOCAL.iter().map(|n| (*n).to_owned()).chain(hosts.iter().cloned()).collect();
     let (ca, pairs) = make(&sides, &names, options.days)?;
-    let token = secret()?;
+    let token = generate_token()?;
     for dir in sides.iter().map(|side| options.dir.join(&side.folder)) {
         fs::create_dir_all(&dir).with_context(|| dir.display().to_string())?;
     }
@@ -130,7 +130,7 @@ fn host(text: &str) -> anyhow::Result<String> {
 }
 
 /// Returns the CA certificate and a certificate and key per side. `names` are the coordinator's host names.
-fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, Vec<Pair>)> {
+fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, Vec<CertAndKey>)> {
     let mut params = CertificateParams::default();
     params.distinguished_name = name("Quorum run authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -139,14 +139,14 @@ fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, 
     let key = KeyPair::generate()?;
     let ca = params.self_signed(&key)?.pem();
     let issuer = Issuer::new(params, key);
-    let signed = |who: &str, names: &[String], uses: &[ExtendedKeyUsagePurpose]| -> anyhow::Result<Pair> {
+    let signed = |who: &str, names: &[String], uses: &[ExtendedKeyUsagePurpose]| -> anyhow::Result<CertAndKey> {
         let mut params = CertificateParams::new(names.to_vec())?;
         params.distinguished_name = name(who);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = uses.to_vec();
         period(&mut params, days)?;
         let key = KeyPair::generate()?;
-        Ok(Pair { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
+        Ok(CertAndKey { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     };
     let client = ExtendedKeyUsagePurpose::ClientAuth;
     let server = ExtendedKeyUsagePurpose::ServerAuth;
@@ -233,7 +233,7 @@ quorum --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runs::token::SECRET;
+    use crate::runs::token::TOKEN_BYTES;
     use std::os::unix::fs::PermissionsExt;
 
     fn options(dir: &Path) -> CertsOptions {
@@ -251,25 +251,25 @@ mod tests {
     fn secrets_are_private_and_nothing_is_overwritten() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("certs");
-        certs(&options(&dir)).unwrap();
+        run(&options(&dir)).unwrap();
         let mode = |file: &str| fs::metadata(dir.join(file)).unwrap().permissions().mode() & 0o777;
         for secret in ["coordinator/key.pem", "coordinator/token", "member/key.pem", "member/token"] {
             assert_eq!(mode(secret) & 0o077, 0, "{secret} can be read by others");
         }
         let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap();
         assert_eq!(read("coordinator/token"), read("member/token"));
-        assert_eq!(read("coordinator/token").trim().len(), 2 * SECRET);
+        assert_eq!(read("coordinator/token").trim().len(), 2 * TOKEN_BYTES);
         assert_eq!(read("coordinator/ca.pem"), read("member/ca.pem"));
         assert_ne!(read("coordinator/key.pem"), read("member/key.pem"));
         let keys = ["coordinator", "member"].map(|d| fs::read_dir(dir.join(d)).unwrap().count());
         assert_eq!((keys, fs::read_dir(&dir).unwrap().count()), ([5, 4], 6), "the authority's key is not kept");
 
-        assert!(certs(&options(&dir)).unwrap_err().to_string().contains("exists"));
+        assert!(run(&options(&dir)).unwrap_err().to_string().contains("exists"));
         let before = read("member/token");
-        certs(&CertsOptions { keep: true, ..options(&dir) }).unwrap();
+        run(&CertsOptions { keep: true, ..options(&dir) }).unwrap();
         assert_eq!(read("member/token"), before);
         fs::remove_file(dir.join("member/token")).unwrap();
-        assert!(certs(&CertsOptions { keep: true, ..options(&dir) }).is_err(), "half a set is not kept");
+        assert!(run(&CertsOptions { keep: true, ..options(&dir) }).is_err(), "half a set is not kept");
     }
 
     #[test]
@@ -301,9 +301,8 @@ mod tests {
             "*.a",
             "10.0.0.300",
         ] {
-            let e = certs(&CertsOptions { hosts: vec!["good".into(), odd.into()], ..options(&dir) })
-                .unwrap_err()
-                .to_string();
+            let e =
+                run(&CertsOptions { hosts: vec!["good".into(), odd.into()], ..options(&dir) }).unwrap_err().to_string();
             assert!(e.contains("--host") && e.contains(odd) && !dir.exists(), "{odd:?}: {e}");
         }
         let text = commands(Path::new("/x/it's a place"), "fd00::7", true);

@@ -2,8 +2,8 @@
 //! be bitwise identical.
 
 use crate::options::RunOptions;
-use crate::runs::runtime::unless_stopped;
-use crate::runs::scratch::{Scratch, cluster};
+use crate::runs::runtime::run_interruptibly;
+use crate::runs::scratch::{ScratchDir, make_loopback_cluster};
 use crate::runs::subrun::{Subruns, run_quietly};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
@@ -56,7 +56,7 @@ pub struct ChaosOptions {
     pub to: Option<PathBuf>,
 }
 
-pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode> {
+pub fn run(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     let served = !run.engine_url.is_empty() || std::env::var_os("QUORUM_ENGINE_URL").is_some();
     ensure!(
         !served && run.device.iter().chain(&run.learner_device).all(|device| !device.contains("cuda")),
@@ -71,13 +71,13 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
     if let Some(line) = lacking(&config) {
         bail!(line);
     }
-    config = run.fetched(config, true)?;
-    let scratch = Scratch::new("chaos");
+    config = run.fetch_inputs(config, true)?;
+    let scratch = ScratchDir::new("chaos");
     let dir = options.to.clone().unwrap_or_else(|| scratch.0.clone());
     let dir = std::path::absolute(dir)?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
     // Another run may be using the default ports.
-    config.cluster = cluster(&config.cluster);
+    config.cluster = make_loopback_cluster(&config.cluster);
     config.run.mirror = String::new();
     let test = Test {
         subruns: Subruns::new(run, None),
@@ -88,7 +88,7 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
         drawn: 0,
         config,
     };
-    let same = unless_stopped(move || test.run());
+    let same = run_interruptibly(move || test.run());
     if options.to.is_some() || !matches!(same, Ok(true)) {
         std::mem::forget(scratch);
         print(&format!("both runs are in {}", shell::path(&dir)));
@@ -117,11 +117,11 @@ impl Test {
         let began = Instant::now();
         run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
         let seconds = began.elapsed().as_secs_f64();
-        let reference = End::of(&alone)?;
+        let reference = End::read(&alone)?;
         print(&format!("{reference}, {seconds:.0} s\nthe same, disturbed"));
         let began = Instant::now();
         let done = self.disturbed(&hit, seconds)?;
-        let end = End::of(&hit)?;
+        let end = End::read(&hit)?;
         print(&format!("{end}, {:.0} s, after {}", began.elapsed().as_secs_f64(), describe_faults(&done)));
         print(match end == reference {
             true => "bitwise identical: the weights and the metrics of every step",
@@ -246,7 +246,7 @@ struct End {
 }
 
 impl End {
-    fn of(dir: &Path) -> anyhow::Result<Self> {
+    fn read(dir: &Path) -> anyhow::Result<Self> {
         let read = |name: &str| {
             let path = dir.join(name);
             std::fs::read_to_string(&path).with_context(|| path.display().to_string())

@@ -1,11 +1,11 @@
 //! `quorum config`: the configuration as a run would use it, with the meaning of every key, or one key explained.
 
 use crate::options::RunOptions;
-use crate::show::columns;
+use crate::show::terminal_width;
 use quorum_preflight::prepare::configuration;
 
-pub(super) fn config(options: &RunOptions, explained: Option<&str>, json: bool) -> anyhow::Result<()> {
-    let width = columns(&console::Term::stdout());
+pub(super) fn run(options: &RunOptions, explained: Option<&str>, json: bool) -> anyhow::Result<()> {
+    let width = terminal_width(&console::Term::stdout());
     if let Some(name) = explained {
         return quorum_output::print::show(&quorum_core::config::explain(name, width)?);
     }

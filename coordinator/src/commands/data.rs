@@ -1,6 +1,6 @@
 //! `quorum data show`: rows as the model will get them, read by the same functions as in a run.
 
-use crate::models::queried::Subject;
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
@@ -40,7 +40,7 @@ pub struct ShowOptions {
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct ShownRow<'a> {
     /// `train` or `test`.
     set: &'a str,
     row: u64,
@@ -56,8 +56,8 @@ struct Row<'a> {
     response: Option<&'a str>,
 }
 
-pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -> anyhow::Result<()> {
-    let mut config = Subject::new(run, None, None)?.configuration(&[])?;
+pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) -> anyhow::Result<()> {
+    let mut config = QueriedModel::new(run, None, None)?.configuration(&[])?;
     ensure!(!config.model.path.is_empty(), "give the model whose prompts to show: --model MODEL");
     match (&run.data, &run.test) {
         (None, Some(_)) => config.data.train.clear(),
@@ -81,7 +81,7 @@ pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -
         let Some(data) = data else { continue };
         Ruler::new(&config, &processor).narrow(data, followed);
         for record in data.records().iter().take(limit) {
-            let row = Row::of(set, record, data.path(), &config, &processor)?;
+            let row = ShownRow::new(set, record, data.path(), &config, &processor)?;
             show(&(if options.json { serde_json::to_string(&row)? } else { row.text() } + "\n"))?;
         }
         notes.extend(summary(data, limit));
@@ -98,8 +98,8 @@ pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -
     Ok(())
 }
 
-impl<'a> Row<'a> {
-    fn of(
+impl<'a> ShownRow<'a> {
+    fn new(
         set: &'a str,
         record: &'a Record,
         root: &Path,

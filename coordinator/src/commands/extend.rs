@@ -26,7 +26,7 @@ pub struct ExtendOptions {
     pub workers: Option<u32>,
 }
 
-pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
+pub(super) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
     let dir = &options.run_dir;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;

@@ -1,6 +1,6 @@
 //! `quorum grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
 
-use crate::show::json_lines::each;
+use crate::show::json_lines::transform_file;
 use quorum_core::answer;
 use quorum_core::vote::VoteRule;
 use std::path::Path;
@@ -15,30 +15,32 @@ pub(super) fn run(pairs_file: Option<&Path>, responses_file: Option<&Path>, rule
 
 /// Prints each pair of answers and whether they are equivalent.
 fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade_by(line, rule)?))
+    transform_file(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
 /// Prints each response, its extracted answer and whether that matches the reference.
 fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade_response_by(line, rule)?))
+    transform_file(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::show::json_lines::judged;
+    use crate::show::json_lines::transform_lines;
     use quorum_core::answer::{self, ExtractRule, Notation};
     use quorum_core::vote::VoteRule;
 
     fn pairs(text: &str) -> anyhow::Result<String> {
         let mut out = Vec::new();
-        judged(text.as_bytes(), &mut out, "pairs.jsonl", |line| Ok(answer::grade(line, Notation::Common)?))?;
+        transform_lines(text.as_bytes(), &mut out, "pairs.jsonl", |line| Ok(answer::grade(line, Notation::Common)?))?;
         Ok(String::from_utf8(out)?)
     }
 
     fn responses(text: &str, extract: &ExtractRule) -> anyhow::Result<String> {
         let mut out = Vec::new();
         let notation = VoteRule::default().notation;
-        judged(text.as_bytes(), &mut out, "responses.jsonl", |l| Ok(answer::grade_response(l, extract, notation)?))?;
+        transform_lines(text.as_bytes(), &mut out, "responses.jsonl", |l| {
+            Ok(answer::grade_response(l, extract, notation)?)
+        })?;
         Ok(String::from_utf8(out)?)
     }
 

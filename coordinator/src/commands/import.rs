@@ -5,7 +5,7 @@ use crate::show::print;
 use quorum_model::gguf;
 use std::path::Path;
 
-pub(super) fn import(file: &Path, to: &Path, dtype: Dtype) -> anyhow::Result<()> {
+pub(super) fn run(file: &Path, to: &Path, dtype: Dtype) -> anyhow::Result<()> {
     dtype.check_for_transformers()?;
     let found = gguf::import(file, &quorum_output::directory(to)?, dtype.into())?;
     let types: Vec<String> = found.types.iter().map(|(quant, count)| format!("{count} {quant}")).collect();

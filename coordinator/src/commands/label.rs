@@ -3,16 +3,15 @@
 //! steps, for `quorum review`.
 
 use crate::labelling::destination::Destination;
-use crate::labelling::rows::Lines;
+use crate::labelling::rows::LabelTable;
 use crate::labelling::rules::warn_of_older_rules;
-use crate::labelling::run_dir::MARK;
+use crate::labelling::run_dir::MARKER_FILE;
 use crate::options::RunOptions;
-use crate::runs::runtime::unless_stopped;
-use crate::runs::scratch;
-use crate::runs::work_dir;
+use crate::runs::runtime::run_interruptibly;
+use crate::runs::{scratch, work_dir};
 use crate::show::{Style, print};
 use crate::voters::setup::VotingSetup;
-use crate::voters::voting::Panel;
+use crate::voters::voting::Voters;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging::notify;
@@ -58,9 +57,9 @@ pub struct LabelOptions {
 }
 
 /// A labelling whose inputs have been checked.
-struct Job {
+struct LabelJob {
     inputs: RunInputs,
-    panel: Panel,
+    voters: Voters,
     setup: VotingSetup,
     output: Destination,
     /// For its ledger.
@@ -68,24 +67,24 @@ struct Job {
 }
 
 /// What a finished labelling has to say.
-struct Report {
-    lines: Lines,
+struct LabelReport {
+    lines: LabelTable,
     /// Sentences for a person.
     summary: Vec<String>,
 }
 
-pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
-    let job = Job::prepare(run, options)?;
+pub(super) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
+    let job = LabelJob::prepare(run, options)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let to = options.to.clone();
-    let written = unless_stopped(move || job.run(&to));
+    let written = run_interruptibly(move || job.run(&to));
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
     work_dir::release(lock, &work, written.is_err() && begun);
     written?.show(options, run.progress.resolved())
 }
 
-impl Report {
+impl LabelReport {
     fn show(&self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
         let run_dir = run_beside(&options.to);
         if !options.json && style != Style::Json {
@@ -108,7 +107,7 @@ impl Report {
     }
 }
 
-impl Job {
+impl LabelJob {
     fn prepare(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<Self> {
         ensure!(run.data.is_none() || options.images.is_none(), "the images are named twice; remove --data");
         let data = options.images.clone().or_else(|| run.data.clone());
@@ -121,9 +120,9 @@ impl Job {
         let read = read.files(&run.schema);
         let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
         let output = Destination::new(&options.to, &read, options.links)?;
-        let mut config = run.fetched(config, false)?;
-        let panel = Panel::open(&config, &run)?;
-        let data = read_data(&mut config, &panel)?;
+        let mut config = run.fetch_inputs(config, false)?;
+        let voters = Voters::open(&config, &run)?;
+        let data = read_data(&mut config, &voters)?;
         output.check(&data)?;
         of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
         let toml = to_toml(&config)?;
@@ -131,14 +130,14 @@ impl Job {
         let attached = known::attach(&mut inputs)?;
         attached.notes.iter().for_each(|note| notify(note));
         let setup = VotingSetup { within: work.clone(), work, trains: false, options: run };
-        Ok(Self { inputs, panel, setup, output, writes: attached.writes })
+        Ok(Self { inputs, voters, setup, output, writes: attached.writes })
     }
 
     /// Asks the voters, and stores the run and the output.
-    fn run(mut self, to: &Path) -> anyhow::Result<Report> {
+    fn run(mut self, to: &Path) -> anyhow::Result<LabelReport> {
         let inputs = &self.inputs;
         let records = Vec::from_iter(inputs.train().records());
-        let votes = self.panel.consult(inputs, &records, &self.setup)?;
+        let votes = self.voters.collect_votes(inputs, &records, &self.setup)?;
         self.writes.push(votes.voter_keys);
         let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(votes.answers));
         if let Some(note) = slow_note(answered.len()) {
@@ -146,9 +145,9 @@ impl Job {
         }
         let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
         warn_of_older_rules(&inputs.config, &labelled);
-        let lines = Lines::new(inputs, &labelled)?;
+        let lines = LabelTable::new(inputs, &labelled)?;
         let dir = Path::new(&inputs.config.run.dir);
-        work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;
+        work_dir::lock(dir, MARKER_FILE).with_context(|| format!("cannot write to {}", dir.display()))?;
         // A spreadsheet may still hold the output of the run that this one replaces.
         let mut revisions = match dir.join(LEDGER).is_file() {
             true => Revisions::load(&StoredRun::open(dir, inputs.train())?)?,
@@ -163,15 +162,15 @@ impl Job {
         summary.extend(labelled.notes);
         summary.extend(labelled.known.iter().flat_map(Summary::lines));
         summary.push(self.output.describe(inputs, &lines, to));
-        Ok(Report { lines, summary })
+        Ok(LabelReport { lines, summary })
     }
 }
 
-fn read_data(config: &mut RunConfig, panel: &Panel) -> Result<Dataset, PrepareError> {
+fn read_data(config: &mut RunConfig, voters: &Voters) -> Result<Dataset, PrepareError> {
     let data = unlabelled_data(config);
     if let Err(PrepareError::Data { source, .. }) = &data
         && lacks_questions(source)
-        && panel.is_contrastive()
+        && voters.is_contrastive()
     {
         config.data.template = UNREAD_QUESTION.into();
         return unlabelled_data(config);
@@ -192,7 +191,7 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
     config.run.dir = dir.display().to_string();
     let is_free = !dir.exists() || std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
     ensure!(
-        is_free || dir.join(MARK).exists(),
+        is_free || dir.join(MARKER_FILE).exists(),
         "{} is needed for the voters' answers but holds other files; choose another --to",
         dir.display()
     );
@@ -207,7 +206,7 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
 
 fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
-    let mut request = RunOptions { resume: None, ..run.clone() }.request_of_voters();
+    let mut request = RunOptions { resume: None, ..run.clone() }.request_for_voters();
     if request.config.is_none() && run.preset.is_none() {
         // No bundled model and data by default.
         request.set.insert(0, "data.train=".to_owned());
@@ -228,7 +227,7 @@ fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Re
     let usual = ClusterSection::default();
     if options.workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
         // Use free ports, so that the command can run alongside a training run.
-        config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
+        config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::make_loopback_cluster(cluster) };
     }
     Ok(config)
 }

@@ -38,7 +38,7 @@ pub use help::parse_or_exit;
 
 use crate::models::export_options::{Dtype, ExportOptions};
 use crate::options::{RunOptions, typed_words};
-use crate::runs::subrun::Reported;
+use crate::runs::subrun::ReportedFailure;
 use answer::AnswerOptions;
 use ask::AskOptions;
 use certs::CertsOptions;
@@ -66,7 +66,7 @@ use table::TableOptions;
 /// Quorum improves a vision-language model on your images, without labels.
 #[derive(Debug, Parser)]
 #[command(name = help::program_name(), version, max_term_width = 110)]
-#[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)), by_task())]
+#[command(mut_args(help::share_option), mut_subcommands(|command| help::organize("", command)), by_task())]
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
     #[command(flatten)]
@@ -248,7 +248,7 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
         cli.run.read_schema()?;
     }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
-    execute(cli).or_else(|error| error.downcast().map(|Reported(status)| status.into()))
+    execute(cli).or_else(|error| error.downcast().map(|ReportedFailure(status)| status.into()))
 }
 
 fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
@@ -260,41 +260,39 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Some(Command::Grade { pairs, responses }) => {
             grade::run(pairs.as_deref(), responses.as_deref(), &vote_rule(&cli.run)?).map(done)
         }
-        Some(Command::Vote { groups }) => vote::groups(&groups, &vote_rule(&cli.run)?).map(done),
-        Some(Command::Export(options)) => export::export(&options).map(done),
-        Some(Command::Extend(options)) => extend::extend(cli.run, &options),
-        Some(Command::Rewind { run_dir, older }) => rewind::rewind(&run_dir, older).map(done),
-        Some(Command::Import { file, to, dtype }) => import::import(&file, &to, dtype).map(done),
-        Some(Command::Status(options)) => status::status(&options),
-        Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),
-        Some(Command::Certs(options)) => certs::certs(&options).map(done),
-        Some(Command::Data(command)) => data::data(&cli.run, &command).map(done),
-        Some(Command::Doctor(options)) => doctor::doctor(&cli.run, &options),
+        Some(Command::Vote { groups }) => vote::run(&groups, &vote_rule(&cli.run)?).map(done),
+        Some(Command::Export(options)) => export::run(&options).map(done),
+        Some(Command::Extend(options)) => extend::run(cli.run, &options),
+        Some(Command::Rewind { run_dir, older }) => rewind::run(&run_dir, older).map(done),
+        Some(Command::Import { file, to, dtype }) => import::run(&file, &to, dtype).map(done),
+        Some(Command::Status(options)) => status::run(&options),
+        Some(Command::Chaos(options)) => chaos::run(&cli.run, &options),
+        Some(Command::Certs(options)) => certs::run(&options).map(done),
+        Some(Command::Data(command)) => data::run(&cli.run, &command).map(done),
+        Some(Command::Doctor(options)) => doctor::run(&cli.run, &options),
         Some(Command::Plan(options)) => plan::run(&cli.run, &options),
-        Some(Command::View { run_dirs, http, data }) => view::view(&run_dirs, &http, data.as_deref()).map(done),
-        Some(Command::Report { run_dir, to, data }) => {
-            report::report(&run_dir, to.as_deref(), data.as_deref()).map(done)
-        }
-        Some(Command::Ledger(options)) => ledger::ledger(&cli.run, &options).map(done),
-        Some(Command::Ask(options)) => ask::ask(&cli.run, &options).map(done),
-        Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
-        Some(Command::SampleOnly { kind, within }) => sample_only::sample(&cli.run, kind, within).map(done),
-        Some(Command::Label(options)) => label::label(&cli.run, &options).map(done),
-        Some(Command::Review(options)) => review::review(&cli.run, &options).map(done),
-        Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
-        Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
-        Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
-        Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
-        Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
-        Some(Command::Probe(options)) => probe::probe(&cli.run, &options),
-        Some(Command::Config { explain, json }) => config::config(&cli.run, explain.as_deref(), json).map(done),
+        Some(Command::View { run_dirs, http, data }) => view::run(&run_dirs, &http, data.as_deref()).map(done),
+        Some(Command::Report { run_dir, to, data }) => report::run(&run_dir, to.as_deref(), data.as_deref()).map(done),
+        Some(Command::Ledger(options)) => ledger::run(&cli.run, &options).map(done),
+        Some(Command::Ask(options)) => ask::run(&cli.run, &options).map(done),
+        Some(Command::Answer(options)) => answer::run(&cli.run, &options).map(done),
+        Some(Command::SampleOnly { kind, within }) => sample_only::run(&cli.run, kind, within).map(done),
+        Some(Command::Label(options)) => label::run(&cli.run, &options).map(done),
+        Some(Command::Review(options)) => review::run(&cli.run, &options).map(done),
+        Some(Command::Eval(options)) => eval::run(&cli.run, &options).map(done),
+        Some(Command::Compare(options)) => compare::run(&cli.run, &options).map(done),
+        Some(Command::Synthesize(options)) => synthesize::run(&cli.run, &options).map(done),
+        Some(Command::Peers(options)) => peers::run(&cli.run, &options).map(done),
+        Some(Command::Table(options)) => table::run(&cli.run, &options).map(done),
+        Some(Command::Probe(options)) => probe::run(&cli.run, &options),
+        Some(Command::Config { explain, json }) => config::run(&cli.run, explain.as_deref(), json).map(done),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::models::export_options::size;
+    use crate::models::export_options::parse_size;
 
     #[test]
     fn the_command_line_is_well_formed() {
@@ -310,8 +308,8 @@ mod tests {
         let cli = Cli::parse_from(["coordinator", "config", "--set", "run.steps=3"]);
         assert!(matches!(cli.command, Some(Command::Config { explain: None, json: false })));
         assert_eq!(cli.run.set, ["run.steps=3"]);
-        assert_eq!(["5GB", "12 kb", "7"].map(|s| size(s).unwrap()), [5_000_000_000, 12_000, 7]);
-        assert!(["", "GB", "0", "1.5GB", "3TB"].iter().all(|s| size(s).is_err()));
+        assert_eq!(["5GB", "12 kb", "7"].map(|s| parse_size(s).unwrap()), [5_000_000_000, 12_000, 7]);
+        assert!(["", "GB", "0", "1.5GB", "3TB"].iter().all(|s| parse_size(s).is_err()));
         let line = ["coordinator", "--set", "a=1", "eval", "--set=b=2", "--json", "--set", "c=3"].map(str::to_owned);
         assert_eq!(settings(line), ["a=1", "b=2", "c=3"], "before and behind a sub-command");
         let cli = Cli::parse_from(["coordinator", "plan", "--workers", "2", "--json"]);

@@ -3,8 +3,8 @@
 //! any interruption.
 
 use crate::options::RunOptions;
-use crate::runs::lifecycle::HALTED;
-use crate::runs::subrun::{Reported, Subruns, run_visibly};
+use crate::runs::lifecycle::EXIT_HALTED;
+use crate::runs::subrun::{ReportedFailure, Subruns, run_visibly};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -28,7 +28,7 @@ pub struct PeersOptions {
 /// The two models' names in directories and messages.
 const NAMES: [&str; 2] = ["first", "second"];
 
-pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
+pub fn run(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     ensure!(
         run.resume.is_none() && !run.answers_only,
         "--resume and --answers-only are for a single run; to resume peers, repeat the command"
@@ -38,8 +38,8 @@ pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     check(&config)?;
     let mut second = config.clone();
     second.model.path.clone_from(&options.with);
-    let config = run.fetched(config, true)?;
-    let second = run.fetched(second, true)?;
+    let config = run.fetch_inputs(config, true)?;
+    let second = run.fetch_inputs(second, true)?;
     let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
     let questions = common_questions(&config, &second)?;
     let (config, _) = fit(config, questions);
@@ -131,7 +131,7 @@ impl Generation<'_> {
         config.run.dir = dir.display().to_string();
         config.teacher.run = teacher.map(|run| run.display().to_string()).unwrap_or_default();
         match run_visibly(self.subruns.train(&config)?.args(teacher.is_none().then_some("--answers-only"))) {
-            Err(error) if !matches!(error.downcast_ref(), Some(Reported(HALTED))) => {
+            Err(error) if !matches!(error.downcast_ref(), Some(ReportedFailure(EXIT_HALTED))) => {
                 bail!("{} did not finish ({error}); the same command resumes it", dir.display())
             }
             ended => ended,

@@ -1,7 +1,7 @@
 //! `quorum plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
 
 use crate::options::RunOptions;
-use crate::show::columns;
+use crate::show::terminal_width;
 use clap::Args;
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_preflight::plan::{Setting, in_short, plan, text};
@@ -43,7 +43,7 @@ pub(super) fn run(run: &RunOptions, options: &PlanOptions) -> anyhow::Result<Exi
     quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&plan)? + "\n"
     } else {
-        quorum_cluster::typed::reword(&text(&plan, columns(&console::Term::stdout())))
+        quorum_cluster::typed::reword(&text(&plan, terminal_width(&console::Term::stdout())))
     })?;
     Ok(match in_short(&plan) {
         None => ExitCode::SUCCESS,

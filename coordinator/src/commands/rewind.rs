@@ -1,6 +1,6 @@
 //! `quorum rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
 
-use crate::runs::stored::opened;
+use crate::runs::stored::read_run;
 use anyhow::anyhow;
 use quorum_cluster::logging;
 use quorum_core::shell;
@@ -9,7 +9,7 @@ use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
 
-pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
+pub(super) fn run(dir: &Path, older: bool) -> anyhow::Result<()> {
     let (retained, gone) =
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(take_back(dir, older))?;
     let done = match gone {
@@ -32,7 +32,7 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
 /// written.
 pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
     let run_dir = RunDir::open(dir)?;
-    let (history, _) = opened(dir)?;
+    let (history, _) = read_run(dir)?;
     let named = history.checkpoints();
     let to = named.get(usize::from(older));
     if let Some(row) = to {

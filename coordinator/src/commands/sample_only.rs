@@ -2,8 +2,8 @@
 //! Other commands start it through `subrun`.
 
 use crate::options::RunOptions;
-use crate::runs::lifecycle::{begun, complete, watch_over};
-use crate::runs::running::begin;
+use crate::runs::active::start_run;
+use crate::runs::lifecycle::{find_run_to_continue, is_complete, start_watchdog};
 use crate::runs::runtime::block_on;
 use crate::show::{Progress, Style};
 use anyhow::{Context, bail};
@@ -24,9 +24,9 @@ use std::sync::Arc;
 /// on the images.
 const LEASE_SECONDS: f64 = 3600.0;
 
-pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
+pub(super) fn run(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
     let mut request = options.request();
-    request.resume = begun(&request)?;
+    request.resume = find_run_to_continue(&request)?;
     let mut config = configuration(&request)?;
     if config.cluster.lease_seconds <= 0.0 {
         config.cluster.lease_seconds = config.lease_seconds().max(LEASE_SECONDS);
@@ -40,7 +40,7 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<Path
         let dir = prepared.dir.clone();
         let done = prepared.recovery.recovered.done.len() / kind.task_kinds().len().max(1);
         prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
-        if !complete(&prepared) {
+        if !is_complete(&prepared) {
             drive(options, prepared).await?;
         }
         if kind.keeps_responses() && !kind.votes() {
@@ -61,8 +61,8 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     }));
     let sockets = bind(&inputs.config.cluster)?;
     let (_ledger, running) =
-        begin(options, &trace::TraceOptions::default(), prepared, sockets, progress.clone(), None)?;
-    let _watchdog = watch_over(&running.handle, &inputs.config, "the same command")?;
+        start_run(options, &trace::TraceOptions::default(), prepared, sockets, progress.clone(), None)?;
+    let _watchdog = start_watchdog(&running.handle, &inputs.config, "the same command")?;
     tokio::select! {
         _ = running.handle.ended() => {}
         _ = stop.next() => running.handle.stop(RunEnd::Stopped).await,

@@ -1,13 +1,13 @@
-//! `coordinator`: a run from preparation to report.
+//! `quorum train`: a run from preparation to report.
 
 use crate::general::{forgetting, replay};
 use crate::options::RunOptions;
-use crate::runs::lifecycle::{HALTED, begun, complete, watch_over};
-use crate::runs::running::{FAREWELL, begin};
+use crate::runs::active::{GRACE_PERIOD, start_run};
+use crate::runs::lifecycle::{EXIT_HALTED, find_run_to_continue, is_complete, start_watchdog};
 use crate::runs::runtime::block_on;
 use crate::show::{Progress, Report, Style, print, report, table};
 use crate::voters;
-use crate::voters::voting::Panel;
+use crate::voters::voting::Voters;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
@@ -53,7 +53,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     ensure!(!options.stay || !options.answers_only, "--stay cannot be used with --answers-only");
     let mut request = options.request();
     if options.go_on {
-        request.resume = begun(&request)?;
+        request.resume = find_run_to_continue(&request)?;
     }
     request.resume = request.resume.clone().or_else(|| voters::train::find_interrupted(&request));
     from_mirror(options, &mut request).await?;
@@ -76,11 +76,11 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     check_flags(options, &config)?;
     quorum_preflight::prepare::schema::check(&config)?;
     let bucket = mirror::configured_bucket(&config.run.mirror).context("run.mirror")?;
-    let config = options.fetched(config, true)?;
+    let config = options.fetch_inputs(config, true)?;
     let mut sockets = bind(&config.cluster)?;
     // Validate the voters before creating the run.
     let is_new = config.teacher.has_voters() && request.resume.is_none();
-    let panel = is_new.then(|| Panel::open(&config, options)).transpose()?;
+    let voters = is_new.then(|| Voters::open(&config, options)).transpose()?;
     let replay_sources = ReplaySources::open(&config)?;
     if config.forgetting.check {
         // A mistake in these would otherwise show only after the last step.
@@ -94,7 +94,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
             .for_each(|note| logging::notify(&format!("note: {note}")));
     }
     let needs_replay = replay::is_unanswered(&prepared) && !options.answers_only;
-    let needs_ballots = !voters::train::unanswered(&prepared).is_empty();
+    let needs_ballots = !voters::train::list_unanswered(&prepared).is_empty();
     if needs_replay || needs_ballots {
         // The runs in which these models answer listen at the same addresses.
         drop(sockets);
@@ -106,7 +106,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
                 prepared = replay::collect(prepared, &replay_sources, options).await?;
             }
             if needs_ballots {
-                prepared = voters::train::consulted(prepared, panel, options).await?;
+                prepared = voters::train::collect_ballots(prepared, voters, options).await?;
             }
             anyhow::Ok(prepared)
         };
@@ -129,7 +129,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     let inputs = prepared.material.clone();
     let dir = prepared.dir.clone();
-    if complete(&prepared) && !options.stay {
+    if is_complete(&prepared) && !options.stay {
         conclude(&check_and_finish(&inputs, &dir, options).await?, style);
         return Ok(ExitCode::SUCCESS);
     }
@@ -138,8 +138,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         Some(bucket) => Some(mirror_to(bucket, &prepared).await?),
         None => None,
     };
-    let (ledger, running) = begin(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
-    let watchdog = watch_over(&running.handle, &inputs.config, &resuming(&dir, options))?;
+    let (ledger, running) = start_run(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
+    let watchdog = start_watchdog(&running.handle, &inputs.config, &resuming(&dir, options))?;
     let (end, signal, preempted) = wait(&running.handle, &mut give_back, options.answers_only).await?;
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
@@ -187,9 +187,9 @@ fn better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs)
 /// Timeout for the final copy to the mirror. `notice` is the time that a preempted run has left, in seconds.
 fn time_for_last_copy(over: bool, notice: Option<f64>) -> Duration {
     match notice {
-        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().max(FAREWELL),
+        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().max(GRACE_PERIOD),
         None if over => mirror::LONGEST_COPY,
-        None => FAREWELL,
+        None => GRACE_PERIOD,
     }
 }
 
@@ -215,7 +215,7 @@ fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
 fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Result<ExitCode> {
     match end {
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
-        RunEnd::Halted(_) => Ok(ExitCode::from(HALTED)),
+        RunEnd::Halted(_) => Ok(ExitCode::from(EXIT_HALTED)),
         RunEnd::Failed(reason) if !dir.ledger().exists() || reason.ends_with(START_AGAIN) => Err(anyhow!("{reason}")),
         RunEnd::Failed(reason) => Err(anyhow!("{reason}; resume with: {again}")),
         RunEnd::Preempted => {
@@ -315,7 +315,7 @@ async fn check_and_finish(inputs: &RunInputs, dir: &RunDir, options: &RunOptions
     let report = finish(inputs, dir)?;
     let config = &inputs.config;
     let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty();
-    if !(is_trained && checks_at_end(config) && forgetting::applies(config)) {
+    if !(is_trained && checks_at_end(config) && forgetting::is_applicable(config)) {
         return Ok(report);
     }
     // The workers of such a run have left, and this machine may be far too small for the model.
@@ -325,7 +325,7 @@ async fn check_and_finish(inputs: &RunInputs, dir: &RunDir, options: &RunOptions
         }
         return Ok(report);
     }
-    let request = forgetting::Request {
+    let request = forgetting::CheckRequest {
         run_dir: dir.path().to_owned(),
         step: None,
         settings: config.forgetting.clone(),
@@ -363,6 +363,6 @@ mod tests {
     fn the_last_copy_gets_all_the_time_there_is() {
         assert_eq!(time_for_last_copy(true, None), mirror::LONGEST_COPY);
         assert_eq!(time_for_last_copy(false, Some(900.0)).as_secs(), 900);
-        assert_eq!([None, Some(-1.0)].map(|notice| time_for_last_copy(false, notice)), [FAREWELL; 2]);
+        assert_eq!([None, Some(-1.0)].map(|notice| time_for_last_copy(false, notice)), [GRACE_PERIOD; 2]);
     }
 }

@@ -1,7 +1,7 @@
 //! `quorum view`: serves the dashboard for a run directory, without a coordinator.
 
-use crate::options::address::loopback;
-use crate::runs::contents::source;
+use crate::options::address::parse_loopback;
+use crate::runs::contents::load_dashboard_source;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::listen::{Listener, ListenerKind};
 use quorum_server::web::{Caller, Plain, Source, local_names, router, welcoming};
@@ -11,10 +11,11 @@ use std::sync::Arc;
 /// Maximum runs on one page, limited by the number of distinguishable colours.
 const MOST: usize = 6;
 
-pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> anyhow::Result<()> {
-    let address = loopback(http, "127.0.0.1:7071", ", and the dashboard has no token: use a loopback address")?;
+pub(super) fn run(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> anyhow::Result<()> {
+    let address = parse_loopback(http, "127.0.0.1:7071", ", and the dashboard has no token: use a loopback address")?;
     ensure!(run_dirs.len() <= MOST, "{} runs are too many to compare; give at most {MOST}", run_dirs.len());
-    let mut sources = run_dirs.iter().map(|dir| source(dir, data)).collect::<anyhow::Result<Vec<_>>>()?.into_iter();
+    let mut sources =
+        run_dirs.iter().map(|dir| load_dashboard_source(dir, data)).collect::<anyhow::Result<Vec<_>>>()?.into_iter();
     let first = sources.next().ok_or_else(|| anyhow!("give the directory of a run"))?;
     let further: Vec<Arc<Source>> = sources.collect();
     let runtime = tokio::runtime::Builder::new_multi_thread()

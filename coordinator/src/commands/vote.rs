@@ -1,6 +1,6 @@
 //! `quorum vote`: applies a run's majority vote to user-supplied groups of responses.
 
-use crate::show::json_lines::each;
+use crate::show::json_lines::transform_file;
 use anyhow::{Context, bail};
 use quorum_core::answer::grader_of_line;
 use quorum_core::vote::{VoteRule, vote_with};
@@ -8,8 +8,8 @@ use serde_json::Value;
 use std::path::Path;
 
 /// Prints each group with its extracted answers and vote record.
-pub(super) fn groups(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| voted(line, rule))
+pub(super) fn run(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+    transform_file(file, |line| voted(line, rule))
 }
 
 /// Adds `extracted` (one entry per response, null if it has no answer) and `vote` to the line.

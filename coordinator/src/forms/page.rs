@@ -4,8 +4,7 @@ use anyhow::Context;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::IntoResponse;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use quorum_cluster::listen::{Listener, ListenerKind};
@@ -62,7 +61,7 @@ pub(crate) struct Page(TcpListener);
 
 impl Page {
     pub fn bind(http: Option<&str>) -> anyhow::Result<Self> {
-        let address = crate::options::address::loopback(http.unwrap_or(USUAL), USUAL, ": use one")?;
+        let address = crate::options::address::parse_loopback(http.unwrap_or(USUAL), USUAL, ": use one")?;
         // The default port may be in use by another run's page.
         let listener = TcpListener::bind(address)
             .or_else(|e| if http.is_none() { TcpListener::bind((address.ip(), 0)) } else { Err(e) });
@@ -74,7 +73,7 @@ impl Page {
     /// Serves until the session is over, a stop signal arrives, or the idle timeout expires.
     /// Announces `task`, and returns what `end` makes of the session.
     pub fn serve<S: Session, T>(self, session: S, task: &str, end: impl FnOnce(&mut S) -> T) -> anyhow::Result<T> {
-        let token = crate::runs::token::secret()?;
+        let token = crate::runs::token::generate_token()?;
         let secret = blake3::hash(token.as_bytes());
         let used = Notify::new();
         let closing = watch::Sender::new(false);

@@ -17,12 +17,12 @@ pub(crate) const ITEM: &str = "item";
 const ZIP: &[u8] = b"PK\x03\x04";
 
 /// The file of `--csv`.
-pub(crate) enum File {
+pub(crate) enum SheetFile {
     New(Output),
     Filled(Vec<u8>),
 }
 
-impl File {
+impl SheetFile {
     pub fn open(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
         if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
             return Output::fresh(path, inputs).map(Self::New).context("--csv");
@@ -40,9 +40,9 @@ pub(crate) fn write(output: &Output, columns: &[&str], rows: Vec<Vec<String>>) -
 }
 
 /// A row's cell of image paths. The images are copied to `dir`, because they may be embedded in the data file.
-pub(crate) fn images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<String> {
+pub(crate) fn copy_images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<String> {
     let mut files = Vec::new();
-    for (at, (kind, bytes)) in super::images::images(record)?.into_iter().enumerate() {
+    for (at, (kind, bytes)) in super::images::load_images(record)?.into_iter().enumerate() {
         let file = dir.join(format!("{item}-{}.{}", at + 1, kind.strip_prefix("image/").unwrap_or("bin")));
         let written = fs::create_dir_all(dir).and_then(|()| fs::write(&file, bytes));
         written.with_context(|| format!("cannot write {}", file.display()))?;
@@ -68,11 +68,15 @@ pub(crate) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyho
     })?;
     let pick =
         |(line, cells): Cells| (line, std::array::from_fn(|i| cells.get(indices[i]).cloned().unwrap_or_default()));
-    Ok(rows.into_iter().map(pick).filter(|(_, cells): &(_, [String; N])| plain(&cells[0]) != ITEM).collect())
+    Ok(rows
+        .into_iter()
+        .map(pick)
+        .filter(|(_, cells): &(_, [String; N])| normalize_keyword(&cells[0]) != ITEM)
+        .collect())
 }
 
 /// A cell that holds a keyword, trimmed and in lower case.
-pub(crate) fn plain(cell: &str) -> String {
+pub(crate) fn normalize_keyword(cell: &str) -> String {
     cell.trim_matches(|c: char| !c.is_ascii_graphic() && !c.is_alphanumeric() || "'\".".contains(c)).to_lowercase()
 }
 
@@ -105,7 +109,8 @@ fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
 /// Returns the indices of the columns, and the rows below the header.
 fn below_header(mut rows: Vec<Cells>, columns: &[&[&str]]) -> Option<(Vec<usize>, Vec<Cells>)> {
     let indices = |(at, (_, cells)): (usize, &Cells)| {
-        let index_of = |names: &&[&str]| cells.iter().position(|cell| names.contains(&plain(cell).as_str()));
+        let index_of =
+            |names: &&[&str]| cells.iter().position(|cell| names.contains(&normalize_keyword(cell).as_str()));
         Some((at, columns.iter().map(index_of).collect::<Option<_>>()?))
     };
     let (at, indices) = rows.iter().enumerate().find_map(indices)?;

@@ -1,6 +1,6 @@
 //! Asks a model general questions in a sample-only run.
 
-use crate::runs::scratch::{without_steps, written};
+use crate::runs::scratch::{make_eval_config, make_rendered_data_section};
 use crate::runs::subrun::{Subruns, run_visibly};
 use anyhow::Context;
 use quorum_core::config::SHORT_ANSWERS;
@@ -18,7 +18,7 @@ const RESPONSE_TOKENS: u32 = 24;
 
 /// The run's settings without its list of answers and its schema, which belong to its task.
 pub(super) fn without_task(run: &RunConfig) -> RunConfig {
-    let mut config = without_steps(run, Path::new(""));
+    let mut config = make_eval_config(run, Path::new(""));
     config.data.choices.clear();
     config.data.choice_ids.clear();
     config.data.schema.clear();
@@ -56,7 +56,8 @@ pub(super) fn ask(
     let dir = work.join("run");
     let mut config = model.clone();
     config.run.dir = dir.display().to_string();
-    config.data = written(&model.data, &file, records.iter().any(|record| !record.images.is_empty()));
+    config.data =
+        make_rendered_data_section(&model.data, &file, records.iter().any(|record| !record.images.is_empty()));
     let mut command = subruns.sample(&config, SampleOnly::Greedy)?;
     if let Some(within) = within {
         command.arg("--within").arg(within);

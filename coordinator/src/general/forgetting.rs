@@ -3,10 +3,10 @@
 
 use super::ask::{ask, for_short_answers, remove_work, without_task};
 use crate::models::checkpoint;
-use crate::models::queried::Subject;
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::json::read_json;
-use crate::runs::scratch::written;
+use crate::runs::scratch::make_rendered_data_section;
 use crate::runs::subrun::Subruns;
 use crate::runs::{stored, work_dir};
 use anyhow::{Context, ensure};
@@ -32,13 +32,13 @@ use std::path::{Path, PathBuf};
 const RECENT_PROMPTS: u64 = 20_000;
 
 /// Whether a run with this configuration can be checked, and is to be.
-pub(crate) fn applies(config: &RunConfig) -> bool {
+pub(crate) fn is_applicable(config: &RunConfig) -> bool {
     let is_checked = |model: Checkpoint| checks_forgetting(config, model.layout.total() as u64, model.config.sees());
     config.forgetting.check && Checkpoint::open(config.model.path.as_ref()).is_ok_and(is_checked)
 }
 
 /// What to check, and on which workers.
-pub(crate) struct Request {
+pub(crate) struct CheckRequest {
     pub run_dir: PathBuf,
     /// `None` for the newest checkpoint.
     pub step: Option<u64>,
@@ -47,7 +47,7 @@ pub(crate) struct Request {
     pub workers: Option<u32>,
 }
 
-impl Request {
+impl CheckRequest {
     /// Checks the checkpoint, unless its result on the same questions is stored. A failure is only a warning, because
     /// the model and the command's own result stand without the check.
     pub fn check_or_warn(&self) {
@@ -57,10 +57,10 @@ impl Request {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        let (history, mut run) = stored::opened(&self.run_dir)?;
+        let (history, mut run) = stored::read_run(&self.run_dir)?;
         run.forgetting = self.settings.clone();
         let (row, _) = checkpoint::choose(&self.run_dir, &history.checkpoints(), self.step)?;
-        let checkpoint = Weights::new(&row, checkpoint::promised(&history, &row));
+        let checkpoint = Weights::new(&row, checkpoint::recorded_digest(&history, &row));
         let stored = Check::find(&self.run_dir, &checkpoint.weights_sha256);
         let train = match usable_training_data(&run) {
             Ok(train) => train,
@@ -100,7 +100,7 @@ impl Request {
         }
         let path = &exam.config.model.path;
         let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-        checkpoint::check_base(&self.run_dir, history, path, &model, "check")?;
+        checkpoint::check_start_model(&self.run_dir, history, path, &model, "check")?;
         notify(&format!(
             "checking for forgetting: the start model answers {} (to turn this off: --set forgetting.check=false)",
             count(exam.records.len() as u64, "other question")
@@ -115,9 +115,9 @@ impl Request {
     fn ask_checkpoint(&self, exam: &Exam, checkpoint: &Weights, dir: &Path) -> anyhow::Result<Vec<Option<Reply>>> {
         notify("checking for forgetting: the trained model answers");
         let options = RunOptions { model: None, config: None, ..self.options.clone() };
-        let subject = Subject::new(&options, Some(&self.run_dir), Some(checkpoint.step))?;
+        let queried = QueriedModel::new(&options, Some(&self.run_dir), Some(checkpoint.step))?;
         let work = dir.join(format!("{:.16}-{}.work", checkpoint.weights_sha256, exam.digest));
-        let (_, config) = subject.with_weights(exam.config.clone(), &work)?;
+        let (_, config) = queried.prepare_weights(exam.config.clone(), &work)?;
         let replies = ask(&self.subruns(), &config, &exam.records, &work, None);
         // It holds a whole model, so it is not kept for a second try.
         remove_work(&work);
@@ -166,7 +166,7 @@ impl Exam {
         }
         // Greedy responses depend on no seed.
         config.run.seed = RunConfig::default().run.seed;
-        config.data = written(&config.data, Path::new(""), true);
+        config.data = make_rendered_data_section(&config.data, Path::new(""), true);
         let contents = Vec::from_iter(records.iter().map(|record| (record.content(), &record.answer)));
         let asked = serde_json::json!([quorum_core::config::digest(&config), contents]);
         let digest = format!("{:.16}", blake3::hash(asked.to_string().as_bytes()).to_hex());

@@ -1,6 +1,6 @@
 //! Where labels go. The name decides between a table, Label Studio's tasks and class folders.
 
-use super::rows::Lines;
+use super::rows::LabelTable;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
@@ -42,7 +42,7 @@ impl Destination {
         }
     }
 
-    pub fn write(&self, inputs: &RunInputs, lines: &Lines) -> anyhow::Result<()> {
+    pub fn write(&self, inputs: &RunInputs, lines: &LabelTable) -> anyhow::Result<()> {
         match self {
             Self::Table(file) => lines.write(file)?,
             Self::LabelStudio(tasks) => {
@@ -69,7 +69,7 @@ impl Destination {
     }
 
     /// Says what has been written to `path`.
-    pub fn describe(&self, inputs: &RunInputs, lines: &Lines, path: &Path) -> String {
+    pub fn describe(&self, inputs: &RunInputs, lines: &LabelTable, path: &Path) -> String {
         let written = match self {
             Self::Table(_) => count(lines.count(), "row"),
             Self::LabelStudio(_) => count(inputs.train().input_rows().records().len() as u64, "Label Studio task"),
@@ -80,7 +80,7 @@ impl Destination {
 }
 
 /// The listed answers and those that a person added. Without a list, there are none.
-fn list_choices(inputs: &RunInputs, lines: &Lines) -> Vec<String> {
+fn list_choices(inputs: &RunInputs, lines: &LabelTable) -> Vec<String> {
     let mut choices = Vec::from_iter(inputs.config.data.choices.iter().filter_map(|names| names.first().cloned()));
     if choices.is_empty() {
         return choices;

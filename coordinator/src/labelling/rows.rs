@@ -1,6 +1,6 @@
 //! The rows and columns of a new labels' file.
 
-use crate::answers::rows::{Row, input_columns, inputs as input_rows};
+use crate::answers::rows::{Row, input_columns, list_input_rows};
 use anyhow::Context;
 use quorum_data::schema::{Schema, SchemaField, is_ambiguous};
 use quorum_labels::ballot::Ballot;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 
 /// A row of the input. One that cannot be read has no key, label or ballots.
-struct Line {
+struct LabelRow {
     input: Row,
     key: Option<RowKey>,
     cells: Cells,
@@ -23,14 +23,14 @@ struct Line {
     ambiguous: Option<String>,
 }
 
-impl AsRef<Row> for Line {
+impl AsRef<Row> for LabelRow {
     fn as_ref(&self) -> &Row {
         &self.input
     }
 }
 
-pub(crate) struct Lines {
-    lines: Vec<Line>,
+pub(crate) struct LabelTable {
+    lines: Vec<LabelRow>,
     voters: Vec<String>,
     /// The name of each voter's column.
     voter_columns: Vec<String>,
@@ -41,7 +41,7 @@ pub(crate) struct Lines {
     pub credit: String,
 }
 
-impl Lines {
+impl LabelTable {
     pub fn new(inputs: &RunInputs, labelled: &Labelled) -> anyhow::Result<Self> {
         let fusion = labelled.fusion.as_ref().context("there are no voters")?;
         let answers: HashMap<_, _> = labelled.lessons.iter().map(|(row, answer)| (*row, answer)).collect();
@@ -51,7 +51,7 @@ impl Lines {
             if answer.is_none() {
                 input.error.get_or_insert_with(|| "the voters were not asked about it".into());
             }
-            Line {
+            LabelRow {
                 key: keys.remove(&input.row),
                 cells: answer.map(|answer| Cells::new(answer, &inputs.config.data)).unwrap_or_default(),
                 runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
@@ -66,7 +66,7 @@ impl Lines {
         };
         Ok(Self {
             voter_columns: fusion.voters.iter().enumerate().map(plain).collect(),
-            lines: input_rows(inputs.train()).into_values().map(line).collect(),
+            lines: list_input_rows(inputs.train()).into_values().map(line).collect(),
             voters: fusion.voters.clone(),
             has_ids: !inputs.config.data.choice_ids.is_empty(),
             schema: inputs.train().schema().cloned(),
@@ -116,25 +116,26 @@ impl Lines {
         self.lines.iter().map(|line| to_object(line, &columns)).collect()
     }
 
-    fn columns(&self) -> Vec<(&str, Column<'_, Line>)> {
+    fn columns(&self) -> Vec<(&str, Column<'_, LabelRow>)> {
         let mut columns = input_columns();
-        columns.push(("label", Column::text(|line: &Line| line.cells.label.clone())));
+        columns.push(("label", Column::text(|line: &LabelRow| line.cells.label.clone())));
         if self.has_ids {
-            columns.push(("label_id", Column::text(|line: &Line| line.cells.label_id.clone())));
+            columns.push(("label_id", Column::text(|line: &LabelRow| line.cells.label_id.clone())));
         }
         columns.push(("confidence", Column::Real(|line| line.cells.confidence)));
         for (index, name) in self.voter_columns.iter().enumerate() {
-            columns.push((name, Column::text(move |line: &Line| Some(line.ballots.get(index)?.answer()?.to_owned()))));
+            columns
+                .push((name, Column::text(move |line: &LabelRow| Some(line.ballots.get(index)?.answer()?.to_owned()))));
         }
-        columns.push(("source", Column::text(|line: &Line| line.cells.source(&self.credit).map(str::to_owned))));
-        columns.push(("error", Column::text(|line: &Line| self.errors(line))));
-        columns.push(("image_hash", Column::text(|line: &Line| line.key.as_ref()?.image_hash.clone())));
-        columns.push(("runner_up", Column::text(|line: &Line| line.runner_up.clone())));
+        columns.push(("source", Column::text(|line: &LabelRow| line.cells.source(&self.credit).map(str::to_owned))));
+        columns.push(("error", Column::text(|line: &LabelRow| self.errors(line))));
+        columns.push(("image_hash", Column::text(|line: &LabelRow| line.key.as_ref()?.image_hash.clone())));
+        columns.push(("runner_up", Column::text(|line: &LabelRow| line.runner_up.clone())));
         columns
     }
 
     /// The cells of each image. One that cannot be read has a single line.
-    fn images(&self, schema: &Schema) -> impl Iterator<Item = &[Line]> {
+    fn images(&self, schema: &Schema) -> impl Iterator<Item = &[LabelRow]> {
         self.lines.chunk_by(|a, b| schema.image_row(a.input.row) == schema.image_row(b.input.row))
     }
 
@@ -167,15 +168,15 @@ impl Lines {
     }
 
     /// Why some of an image's fields have no label.
-    fn explain_gaps(&self, schema: &Schema, lines: &[Line]) -> Option<String> {
-        let explain = |(field, lines): (&SchemaField, &[Line])| {
+    fn explain_gaps(&self, schema: &Schema, lines: &[LabelRow]) -> Option<String> {
+        let explain = |(field, lines): (&SchemaField, &[LabelRow])| {
             let line = lines.iter().find(|line| line.cells.label.is_none())?;
             Some(format!("{}: {}", field.name, line.ambiguous.clone().or_else(|| self.errors(line))?))
         };
         schema.by_field(lines).filter_map(explain).reduce(|all, one| all + "; " + &one)
     }
 
-    fn errors(&self, line: &Line) -> Option<String> {
+    fn errors(&self, line: &LabelRow) -> Option<String> {
         let ballots = line.ballots.iter().zip(&self.voters);
         let of_voters = ballots.filter_map(|(ballot, name)| Some(format!("{name}: {}", ballot.error.as_ref()?)));
         let unfit = line.cells.fits_nothing.then(|| NO_ANSWER_FITS.to_owned());

@@ -1,6 +1,6 @@
 //! Keeps a labels' file and its run's review in step. A person's edits reach the journal before the file is replaced.
 
-use super::rows::Lines;
+use super::rows::LabelTable;
 use super::rules::warn_of_older_rules;
 use quorum_cluster::logging::notify;
 use quorum_output::Inputs;
@@ -10,40 +10,40 @@ use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions};
 use std::path::Path;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Update {
+pub(crate) enum UpdateWhen {
     Always,
     IfEdited,
 }
 
 /// Reads the corrections in the run's labels' file, and writes the labels that follow from all decisions into it.
-pub(crate) fn update_file(opened: &mut Reopened, when: Update) -> anyhow::Result<()> {
+pub(crate) fn update_file(opened: &mut Reopened, when: UpdateWhen) -> anyhow::Result<()> {
     let Some(mut file) = LabelsFile::open(&opened.run)? else {
         return opened
             .run
             .labels_file()
-            .filter(|_| when == Update::Always)
+            .filter(|_| when == UpdateWhen::Always)
             .map_or(Ok(()), |path| write_anew(opened, &path));
     };
-    let edits = file.edits(&opened.inputs, &opened.rows, &standing(opened)?.labels)?;
+    let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels)?;
     file.take_up(&edits, &opened.inputs.known_labels)?;
     edits.notes.iter().for_each(|note| notify(note));
-    if when == Update::IfEdited && edits.labels.is_empty() {
+    if when == UpdateWhen::IfEdited && edits.labels.is_empty() {
         return Ok(());
     }
-    let labels = standing(opened)?.labels;
+    let labels = read_current_labels(opened)?.labels;
     let labelled = opened.relabel(&labels)?;
     warn_of_older_rules(&opened.run.config, &labelled);
     Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
 }
 
-pub(crate) fn standing(opened: &Reopened) -> anyhow::Result<Standing> {
+pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing> {
     Ok(Standing::read(&opened.run.dir, &opened.inputs, &opened.rows)?)
 }
 
 fn write_anew(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let output = TableFile::new(path, &Inputs::of(&opened.inputs.config))?;
-    let labelled = opened.relabel(&standing(opened)?.labels)?;
-    let lines = Lines::new(&opened.inputs, &labelled)?;
+    let labelled = opened.relabel(&read_current_labels(opened)?.labels)?;
+    let lines = LabelTable::new(&opened.inputs, &labelled)?;
     let mut revisions = Revisions::load(&opened.run)?;
     lines.record_in(&mut revisions);
     revisions.publish(&opened.run.dir, || lines.write(&output))

@@ -1,6 +1,6 @@
 //! Collects the facts for a model card from a run's ledger.
 
-use super::checkpoint::promised;
+use super::checkpoint::recorded_digest;
 use crate::show::card::Facts;
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
@@ -13,7 +13,7 @@ use quorum_store::rundir::forgetting::find_forgetting;
 use std::path::Path;
 
 /// Collects the facts for the model card.
-pub(super) fn facts(
+pub(super) fn collect_facts(
     run: &Path,
     history: &History,
     row: &CheckpointRow,
@@ -35,7 +35,7 @@ pub(super) fn facts(
         steps: row.steps,
         rollbacks: Rollbacks::of(recovery.points.get(..row.steps as usize).unwrap_or_default()).all().to_vec(),
         samples: recovery.samples,
-        weights_sha256: promised(history, row).to_owned(),
+        weights_sha256: recorded_digest(history, row).to_owned(),
         start_sha256: meta("start_weights"),
         config_digest: meta("config_digest"),
         run_id: meta("run_id"),
@@ -48,8 +48,8 @@ pub(super) fn facts(
         before: metrics(0),
         after: metrics(row.steps),
         gain,
-        compared: Comparisons::shown(run).of_weights(promised(history, row)),
-        forgetting: find_forgetting(run, promised(history, row)),
+        compared: Comparisons::shown(run).of_weights(recorded_digest(history, row)),
+        forgetting: find_forgetting(run, recorded_digest(history, row)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
         pool_steps: None,

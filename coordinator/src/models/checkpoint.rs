@@ -31,12 +31,12 @@ pub(crate) fn choose(
 }
 
 /// The digest that the ledger records for a checkpoint's weights.
-pub(crate) fn promised<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
+pub(crate) fn recorded_digest<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
     history.steps.iter().find(|s| s.version == row.steps).map(|s| s.digest.as_str()).unwrap_or_default()
 }
 
 /// Fails if the start model (`checkpoint`, at `path`) has changed since the run began. `verb` is for the error message.
-pub(crate) fn check_base(
+pub(crate) fn check_start_model(
     run: &Path,
     history: &History,
     path: &str,
@@ -54,7 +54,7 @@ pub(crate) fn check_base(
 
 /// Loads a checkpoint's trained weights. Only their digest is checked against the ledger, so damage to other files does
 /// not matter.
-pub(super) fn weights(
+pub(super) fn load_weights(
     history: &History,
     config: &RunConfig,
     row: &CheckpointRow,
@@ -75,10 +75,10 @@ pub(super) fn weights(
         false => quorum_core::digest::policy_digest(&weights, parts.precision),
     };
     ensure!(
-        digest == promised(history, row),
+        digest == recorded_digest(history, row),
         "{} is damaged: it holds weights {digest}, the ledger says {}; {another}",
         path.display(),
-        promised(history, row)
+        recorded_digest(history, row)
     );
     Ok(weights)
 }

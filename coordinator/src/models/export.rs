@@ -1,12 +1,11 @@
 //! Writes a run's checkpoint as a model directory with a model card.
 
-use super::card_facts::facts;
-use super::card_facts::pool_steps;
-use super::checkpoint::{check_base, choose, weights};
+use super::card_facts::{collect_facts, pool_steps};
+use super::checkpoint::{check_start_model, choose, load_weights};
 use super::export_options::ExportOptions;
 use super::tensor_names::rename_tensors;
 use crate::show::card::fields::schema_files;
-use crate::show::card::{Facts, card, rounding};
+use crate::show::card::{Facts, card, describe_rounding_loss};
 use anyhow::Context;
 use quorum_core::config::RunConfig;
 use quorum_core::text::count;
@@ -33,8 +32,8 @@ pub(crate) enum Audience {
 }
 
 /// Writes the model directory and returns a one-line summary.
-pub(crate) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
-    let Written { facts, from, .. } = written(options, audience)?;
+pub(crate) fn export_and_summarize(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
+    let ExportedModel { facts, from, .. } = export_checkpoint(options, audience)?;
     Ok(format!(
         "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
         count(facts.steps, "step"),
@@ -45,28 +44,29 @@ pub(crate) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
 }
 
 /// What an export holds, and the checkpoint that it is from.
-pub(crate) struct Written {
+pub(crate) struct ExportedModel {
     pub facts: Facts,
     pub config: RunConfig,
     pub from: PathBuf,
 }
 
-pub(crate) fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Written> {
+pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> anyhow::Result<ExportedModel> {
     let run = &options.run_dir;
     let as_trained = matches!(audience, Audience::User | Audience::Converter);
-    let (history, config) = crate::runs::stored::opened(run)?;
+    let (history, config) = crate::runs::stored::read_run(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
     let to = quorum_output::directory(&options.to).context("--to")?;
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
-    check_base(run, &history, &config.model.path, &checkpoint, "export")?;
+    check_start_model(run, &history, &config.model.path, &checkpoint, "export")?;
     if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
         quorum_cluster::logging::notify(&format!("writing the model of step {} …", row.steps));
     }
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
-    let weights = weights(&history, &config, &row, &dir, &parts)?;
+    let weights = load_weights(&history, &config, &row, &dir, &parts)?;
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
-    let mut facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
+    let mut facts =
+        Facts { adapter: options.adapter, ..collect_facts(run, &history, &row, &config, &checkpoint, dtype)? };
     if as_trained {
         // This reads every pseudo-label, and only a user reads the card.
         facts.pool_steps = config.pools().then(|| pool_steps(&history)).flatten();
@@ -99,8 +99,8 @@ pub(crate) fn written(options: &ExportOptions, audience: Audience) -> anyhow::Re
     if let Some(result) = facts.forgetting.as_ref().filter(|result| as_trained && result.level == Level::Warning) {
         quorum_cluster::logging::notify(&format!("other questions: {}", result.line));
     }
-    if let Some(loss) = rounding(&config, &facts) {
+    if let Some(loss) = describe_rounding_loss(&config, &facts) {
         quorum_cluster::logging::notify(&format!("warning: {loss}"));
     }
-    Ok(Written { facts, config, from: dir })
+    Ok(ExportedModel { facts, config, from: dir })
 }

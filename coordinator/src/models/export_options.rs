@@ -50,7 +50,7 @@ pub enum Format {
 }
 
 /// `5GB`, `500MB`, `1000000`: powers of 1000, as the Python ecosystem counts them.
-pub(crate) fn size(text: &str) -> Result<usize, String> {
+pub(crate) fn parse_size(text: &str) -> Result<usize, String> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -97,6 +97,6 @@ pub struct ExportOptions {
     #[arg(long)]
     pub adapter: bool,
     /// Maximum size of a weights file, in bytes, KB, MB or GB.
-    #[arg(long, default_value = "5GB", value_parser = size, value_name = "SIZE")]
+    #[arg(long, default_value = "5GB", value_parser = parse_size, value_name = "SIZE")]
     pub max_shard_size: usize,
 }

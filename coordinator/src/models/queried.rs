@@ -4,7 +4,7 @@
 use super::export::Audience;
 use super::export_options::{Dtype, ExportOptions};
 use crate::options::RunOptions;
-use crate::runs::runtime::unless_stopped;
+use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
@@ -14,7 +14,7 @@ use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::iter::once;
 use std::path::{Path, PathBuf};
 
-pub(crate) struct Subject {
+pub(crate) struct QueriedModel {
     request: RunRequest,
     choices: Option<PathBuf>,
     schema: Option<PathBuf>,
@@ -24,7 +24,7 @@ pub(crate) struct Subject {
     audience: Audience,
 }
 
-impl Subject {
+impl QueriedModel {
     /// `--model` may name a run directory, too.
     pub fn new(options: &RunOptions, run_dir: Option<&Path>, step: Option<u64>) -> anyhow::Result<Self> {
         let mut options = RunOptions { resume: None, ..options.clone() };
@@ -40,7 +40,7 @@ impl Subject {
         }
         Ok(Self {
             audience: if options.engine_url.is_empty() { Audience::OwnEngine } else { Audience::Server },
-            request: options.request_scoring("eval.scores"),
+            request: options.request_with_scoring("eval.scores"),
             choices: options.choices.map(|file| file.path),
             schema: options.schema,
             run_dir,
@@ -51,7 +51,7 @@ impl Subject {
     /// The settings. The command's own `defaults` (`key=value`) apply unless a run, a file or a preset is named.
     pub fn configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
         if let Some(run_dir) = &self.run_dir {
-            let mut config = of_run(run_dir, &self.request)?;
+            let mut config = load_run_config(run_dir, &self.request)?;
             // A list that is given now is read, and put to the model, by today's rules.
             if self.choices.is_some() && !self.sets("data.rules=") {
                 config.data.upgrade_rules();
@@ -77,9 +77,9 @@ impl Subject {
 
     /// The model's name, and `config` with its weights as `model.path`.
     /// A checkpoint is exported into `scratch` for that.
-    pub fn with_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
+    pub fn prepare_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
         let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
-        let (history, _) = crate::runs::stored::opened(run_dir)?;
+        let (history, _) = crate::runs::stored::read_run(run_dir)?;
         let (row, _) = super::checkpoint::choose(run_dir, &history.checkpoints(), self.step)?;
         let export_dir = scratch.join("export");
         // An interrupted command may have left another checkpoint, or half of one.
@@ -101,7 +101,7 @@ impl Subject {
         };
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
         let audience = self.audience;
-        unless_stopped(move || super::export::write(&export, audience))?;
+        run_interruptibly(move || super::export::export_and_summarize(&export, audience))?;
         // Adapters are merged, and bf16 would round away what they learned.
         if config.train.lora.rank > 0 && !self.sets("train.precision=") {
             config.train.precision = Precision::F32;
@@ -111,7 +111,7 @@ impl Subject {
 }
 
 /// The run's configuration, with the request's overrides for test data and evaluation.
-fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
+fn load_run_config(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     RunDir::check(run_dir)?;
     // A run that trained with --int8 is measured as it is exported, unless the flag is given again.
     let set = Vec::from_iter(once("model.int8=false".into()).chain(request.set.iter().flat_map(|set| laid_out(set))));

@@ -4,7 +4,7 @@ use anyhow::{anyhow, ensure};
 use std::net::{SocketAddr, ToSocketAddrs};
 
 /// Parses `--http`, which must be a loopback address. `example` and `advice` complete the errors.
-pub(crate) fn loopback(http: &str, example: &str, advice: &str) -> anyhow::Result<SocketAddr> {
+pub(crate) fn parse_loopback(http: &str, example: &str, advice: &str) -> anyhow::Result<SocketAddr> {
     let address = http.to_socket_addrs().ok().and_then(|mut all| all.next());
     let address = address.ok_or_else(|| anyhow!("--http {http} is no address; give HOST:PORT, e.g. {example}"))?;
     ensure!(

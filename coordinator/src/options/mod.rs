@@ -268,7 +268,7 @@ impl RunOptions {
 
     /// Downloads the model and data if needed, and returns the configuration with local paths.
     /// Fails if the backends do not support the model.
-    pub(crate) fn fetched(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
+    pub(crate) fn fetch_inputs(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
         let devices = self.devices();
         let learner = (trains && !config.learner.uses_torch()).then_some(&devices.learner[..]);
         // Remote workers may sample through inference servers, so their backend is unknown.
@@ -316,17 +316,17 @@ impl RunOptions {
     /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command
     /// line.
     pub fn request(&self) -> RunRequest {
-        self.request_scoring("teacher.scores")
+        self.request_with_scoring("teacher.scores")
     }
 
     /// Like `request`, but `--choices` enables `key`.
-    pub(crate) fn request_scoring(&self, key: &str) -> RunRequest {
+    pub(crate) fn request_with_scoring(&self, key: &str) -> RunRequest {
         let of_schema = self.schema_file.as_ref().map(|file| file.settings(!self.voter.is_empty(), true));
         self.build_request(key, of_schema.unwrap_or_default())
     }
 
     /// Like `request`, for a command in which only voters answer.
-    pub(crate) fn request_of_voters(&self) -> RunRequest {
+    pub(crate) fn request_for_voters(&self) -> RunRequest {
         let of_schema = self.schema_file.as_ref().map(|file| file.settings(true, false));
         self.build_request("teacher.scores", of_schema.unwrap_or_default())
     }

@@ -32,7 +32,7 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
     typed::set_words(words);
 }
 
-pub(crate) fn pass_on(child: &mut Command) {
+pub(crate) fn pass_to_child(child: &mut Command) {
     let mut words = typed::words().cloned().unwrap_or_default();
     // The child's model may be a voter or a checkpoint.
     words.remove(MODEL);

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The contents of a run directory, and the run's questions if they are available.
-pub(crate) struct Looked {
+pub(crate) struct RunContents {
     pub history: History,
     pub recovery: Recovery,
     /// Includes the teacher's votes, if the run has a teacher.
@@ -21,8 +21,8 @@ pub(crate) struct Looked {
 
 /// Loads a run directory and its training data, printing a note if the data is missing.
 /// `data` and `labels` override the run's `data.train` and `data.train_labels`.
-pub(crate) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<Looked> {
-    let (history, mut config) = super::stored::opened(run_dir)?;
+pub(crate) fn load_run(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<RunContents> {
+    let (history, mut config) = super::stored::read_run(run_dir)?;
     if let Some(data) = data {
         config.data.train = data.display().to_string();
     }
@@ -42,17 +42,17 @@ pub(crate) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     if let Some(note) = &note {
         quorum_cluster::logging::notify(&format!("note: {note}"));
     }
-    Ok(Looked { history, recovery, inputs: Arc::new(inputs), note })
+    Ok(RunContents { history, recovery, inputs: Arc::new(inputs), note })
 }
 
 /// Loads a run directory as a dashboard source. If its data is missing, everything but questions and images is shown.
-pub(crate) fn source(run_dir: &Path, data: Option<&Path>) -> anyhow::Result<Arc<Source>> {
-    source_of(run_dir, look(run_dir, data, None)?)
+pub(crate) fn load_dashboard_source(run_dir: &Path, data: Option<&Path>) -> anyhow::Result<Arc<Source>> {
+    build_dashboard_source(run_dir, load_run(run_dir, data, None)?)
 }
 
-/// Like `source`, for a directory that is already loaded.
-pub(crate) fn source_of(run_dir: &Path, looked: Looked) -> anyhow::Result<Arc<Source>> {
-    let Looked { history, recovery, inputs, note } = looked;
+/// Like `load_dashboard_source`, for a directory that is already loaded.
+pub(crate) fn build_dashboard_source(run_dir: &Path, contents: RunContents) -> anyhow::Result<Arc<Source>> {
+    let RunContents { history, recovery, inputs, note } = contents;
     let questions: u32 = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let evaluations = serde_json::to_value(metrics_by_version(&recovery.evaluations, questions))?;
     let run_id = history.meta.get("run_id").cloned().unwrap_or_default();

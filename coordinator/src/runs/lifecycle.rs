@@ -9,10 +9,10 @@ use quorum_store::rundir::RunDir;
 use std::path::PathBuf;
 
 /// Exit status of a run halted by its sentinel. `quorum probe` uses the same status for hopeless training.
-pub(crate) const HALTED: u8 = 3;
+pub(crate) const EXIT_HALTED: u8 = 3;
 
 /// The directory of the run that `--continue` resumes; `None` if the run has not started yet.
-pub(crate) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
+pub(crate) fn find_run_to_continue(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
     let config = configuration(request)?;
     let dir = PathBuf::from(&config.run.dir);
     let named = quorum_core::config::load(request.config.as_deref(), &request.set).is_ok_and(|c| !c.run.dir.is_empty());
@@ -23,13 +23,13 @@ pub(crate) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
 }
 
 /// Whether nothing is left to do.
-pub(crate) fn complete(prepared: &Prepared) -> bool {
+pub(crate) fn is_complete(prepared: &Prepared) -> bool {
     let state = quorum_server::run::state_of(&prepared.material, prepared.recovery.recovered.clone());
     state.phase() == quorum_scheduler::Phase::Complete
 }
 
 /// Starts a watchdog that ends this process if the run's owner task stalls. `again` is the command to resume with.
-pub(crate) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
+pub(crate) fn start_watchdog(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
     let seconds = config.cluster.stall_seconds;
     let error = format!(
         "the coordinator has been stalled for {seconds} s (cluster.stall_seconds); see the stack traces above. Is the \

@@ -1,9 +1,9 @@
 //! Starts runs, in this process or as children, and reads stored ones.
 
+pub(crate) mod active;
 pub(crate) mod contents;
 pub(crate) mod json;
 pub(crate) mod lifecycle;
-pub(crate) mod running;
 pub(crate) mod runtime;
 pub(crate) mod scratch;
 pub(crate) mod stored;

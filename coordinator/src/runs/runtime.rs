@@ -15,7 +15,7 @@ pub(crate) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
 }
 
 /// Runs blocking `work`, but returns early on a stop signal, so that scratch directories are still cleaned up.
-pub(crate) fn unless_stopped<T: Send + 'static>(
+pub(crate) fn run_interruptibly<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let runtime =

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A temporary directory that is removed on drop.
-pub(crate) struct Scratch(pub PathBuf);
+pub(crate) struct ScratchDir(pub PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     /// Chooses a path for the command `name`, without creating the directory.
     pub fn new(name: &str) -> Self {
         // Add the time, because containers reuse pids and a killed process may have left its directory behind.
@@ -21,7 +21,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // Best effort: anything left over is in the system's temporary directory.
         for _ in 0..50 {
@@ -35,7 +35,7 @@ impl Drop for Scratch {
 }
 
 /// Cluster settings with free loopback ports, and the deadlines and limits of `given`.
-pub(crate) fn cluster(given: &ClusterSection) -> ClusterSection {
+pub(crate) fn make_loopback_cluster(given: &ClusterSection) -> ClusterSection {
     ClusterSection {
         listen: "127.0.0.1:0".into(),
         http: "127.0.0.1:0".into(),
@@ -50,13 +50,13 @@ pub(crate) fn cluster(given: &ClusterSection) -> ClusterSection {
 }
 
 /// The `run` section for a run in `dir`, with the seed of `given`.
-pub(crate) fn section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
+pub(crate) fn make_run_section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
     RunSection { seed: given.run.seed, steps, epochs: 0.0, dir: dir.display().to_string(), ..RunSection::default() }
 }
 
 /// Data settings for fully rendered prompts written by `write_parquet`.
 /// Limits, suffix and paraphrases come from `given`.
-pub(crate) fn written(given: &DataSection, data: &Path, images: bool) -> DataSection {
+pub(crate) fn make_rendered_data_section(given: &DataSection, data: &Path, images: bool) -> DataSection {
     DataSection {
         train: data.display().to_string(),
         question_column: "problem".into(),
@@ -78,9 +78,9 @@ pub(crate) fn written(given: &DataSection, data: &Path, images: bool) -> DataSec
 
 /// The configuration of a sample-only run: training settings are reset, so that they neither affect it nor keep it from
 /// resuming.
-pub(crate) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> RunConfig {
+pub(crate) fn make_sampling_config(given: &RunConfig, dir: &Path, steps: u64) -> RunConfig {
     let mut c = given.clone();
-    c.run = section(given, dir, steps);
+    c.run = make_run_section(given, dir, steps);
     c.rollout = RolloutSection {
         max_new_tokens: given.rollout.max_new_tokens,
         max_prompt_tokens: given.rollout.max_prompt_tokens,
@@ -102,13 +102,13 @@ pub(crate) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
     // Without training, there is no collapse to detect.
     c.sentinel = SentinelSection::default();
     c.learner.ranks = 1;
-    c.cluster = cluster(&given.cluster);
+    c.cluster = make_loopback_cluster(&given.cluster);
     c
 }
 
-/// Like `without_learning`, for a run that has no steps and only evaluates.
-pub(crate) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
-    let mut c = without_learning(given, dir, 0);
+/// Like `make_sampling_config`, for a run that has no steps and only evaluates.
+pub(crate) fn make_eval_config(given: &RunConfig, dir: &Path) -> RunConfig {
+    let mut c = make_sampling_config(given, dir, 0);
     c.data.train_labels.clear();
     c.eval.enabled = true;
     c.eval.every = 0;
@@ -119,7 +119,7 @@ pub(crate) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
 ///
 /// # Errors
 /// Lists every invalid setting.
-pub(crate) fn checked(config: &RunConfig) -> Result<String, ConfigError> {
+pub(crate) fn to_validated_toml(config: &RunConfig) -> Result<String, ConfigError> {
     let text = to_toml(config)?;
     from_toml(&text, "the run that asks").map(|_| text)
 }

@@ -8,7 +8,7 @@ use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::Path;
 
 /// Reads a run's ledger history and resolved configuration.
-pub(crate) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
+pub(crate) fn read_run(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     RunDir::check(run_dir)?;
     let ledger = run_dir.join(LEDGER);
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
@@ -17,8 +17,8 @@ pub(crate) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
 }
 
 /// Opens a run's pseudo-labels on its present data, which is at `data` if it has moved.
-pub(crate) fn reopen(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
-    let (history, mut config) = opened(dir)?;
+pub(crate) fn reopen_labels(dir: &Path, data: Option<&Path>) -> anyhow::Result<Reopened> {
+    let (history, mut config) = read_run(dir)?;
     if let Some(data) = data {
         config.data.train = data.display().to_string();
     }

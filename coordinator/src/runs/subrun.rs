@@ -1,7 +1,7 @@
 //! How commands start runs of their own: each is a child `quorum --continue` on a configuration file. The child starts
 //! the run or resumes it, and refuses if its settings, model or data have changed.
 
-use super::scratch::checked;
+use super::scratch::to_validated_toml;
 use crate::options::RunOptions;
 use crate::show::Style;
 use anyhow::{Context, bail, ensure};
@@ -25,7 +25,7 @@ const CANNOT_START: &str = "cannot start this program again";
 /// A child failed with this exit status and has printed why.
 #[derive(Debug, thiserror::Error)]
 #[error("exit status {0}")]
-pub(crate) struct Reported(pub u8);
+pub(crate) struct ReportedFailure(pub u8);
 
 /// Makes the commands of child runs, with the parent's devices, engines and logging.
 pub(crate) struct Subruns {
@@ -50,7 +50,7 @@ impl Subruns {
     pub fn command(&self) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
         command.arg("--inherited").args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
-        crate::options::typed_words::pass_on(&mut command);
+        crate::options::typed_words::pass_to_child(&mut command);
         dies_with_us(&mut command, libc::SIGTERM);
         Ok(command)
     }
@@ -70,7 +70,7 @@ impl Subruns {
     fn run(&self, config: &RunConfig, progress: Style) -> anyhow::Result<Command> {
         let dir = Path::new(&config.run.dir);
         let file = dir.with_added_extension("toml");
-        let text = checked(config)?;
+        let text = to_validated_toml(config)?;
         let written = file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&file, text));
         written.with_context(|| format!("cannot write {}", file.display()))?;
         wait_for_release(dir);
@@ -148,7 +148,7 @@ pub(crate) fn run_forwarding_signals(command: &mut Command) -> anyhow::Result<()
 fn outcome(status: ExitStatus) -> anyhow::Result<()> {
     match status.code() {
         Some(0) => Ok(()),
-        Some(code) => bail!(Reported(u8::try_from(code).unwrap_or(1))),
+        Some(code) => bail!(ReportedFailure(u8::try_from(code).unwrap_or(1))),
         None => bail!("the run was stopped by {status}"),
     }
 }

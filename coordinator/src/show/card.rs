@@ -19,13 +19,13 @@ use quorum_core::text::count;
 use quorum_labels::evaluate::Gains;
 use quorum_store::record::escape::markdown;
 use std::fmt::Write;
-use text::{last, quoted};
+use text::{display_name, quote};
 use usage::usage;
 
 /// README.md with front matter. Writing to a String cannot fail.
 pub fn card(config: &RunConfig, facts: &Facts) -> String {
     let mut out = String::new();
-    let base = last(&config.model.path);
+    let base = display_name(&config.model.path);
     front_matter(&mut out, &base, config, facts);
     let base = markdown(&base);
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
@@ -58,7 +58,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
 }
 
 /// A warning with advice, if rounding to bf16 loses more than a tenth of the update.
-pub(crate) fn rounding(config: &RunConfig, facts: &Facts) -> Option<String> {
+pub(crate) fn describe_rounding_loss(config: &RunConfig, facts: &Facts) -> Option<String> {
     let percent = 100.0 * facts.update_kept.filter(|retained| *retained < 0.9)?;
     let advice = match (config.train.lora.rank, config.train.precision) {
         (0, Precision::Bf16) => {
@@ -80,7 +80,7 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     let _ = writeln!(
         out,
         "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}",
-        quoted(base).replace('<', "\\u003c")
+        quote(base).replace('<', "\\u003c")
     );
     let relation = if facts.adapter { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
@@ -104,10 +104,10 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
 
 fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Data\n\n| | file | rows used | BLAKE3 of the records |\n|---|---|---|---|");
-    let train = markdown(&last(&config.data.train));
+    let train = markdown(&display_name(&config.data.train));
     let _ = writeln!(out, "| training | {train} | {} | `{}` |", known(&facts.train_rows), known(&facts.data_train));
     if !facts.data_test.is_empty() {
-        let test = markdown(&last(&config.data.test));
+        let test = markdown(&display_name(&config.data.test));
         let _ = writeln!(out, "| held out | {test} | {} | `{}` |", known(&facts.test_rows), known(&facts.data_test));
     }
     if facts.set_aside > 0 {
@@ -118,7 +118,7 @@ fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
 
 fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Results\n");
-    if let Some(loss) = rounding(config, facts) {
+    if let Some(loss) = describe_rounding_loss(config, facts) {
         let _ = writeln!(out, "**Warning:** {loss}.\n");
     }
     for outcome in &facts.compared {
@@ -291,7 +291,7 @@ mod tests {
         let text = card(&config, &Facts { row_system: odd.into(), ..Facts::default() });
         let markup = |event| matches!(event, Event::Html(_) | Event::InlineHtml(_) | Event::Start(Tag::Link { .. }));
         assert!(!Parser::new(text.split_once("\n---\n").unwrap().1).any(markup), "{text}");
-        assert!(!text.contains('\x1b') && text.contains(&format!("system = {}", quoted(odd))), "{text}");
+        assert!(!text.contains('\x1b') && text.contains(&format!("system = {}", quote(odd))), "{text}");
     }
 
     #[test]

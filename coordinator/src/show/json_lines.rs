@@ -12,20 +12,20 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if the file cannot be read or a line is invalid. The error names the file and line.
-pub(crate) fn each(file: &Path, judge: impl Fn(&Value) -> anyhow::Result<Value>) -> anyhow::Result<()> {
+pub(crate) fn transform_file(file: &Path, judge: impl Fn(&Value) -> anyhow::Result<Value>) -> anyhow::Result<()> {
     let input: Box<dyn BufRead> = if file == Path::new("-") {
         Box::new(std::io::stdin().lock())
     } else {
         Box::new(BufReader::new(File::open(file).with_context(|| format!("cannot open {}", file.display()))?))
     };
-    match judged(input, BufWriter::new(std::io::stdout().lock()), &file.display().to_string(), judge) {
+    match transform_lines(input, BufWriter::new(std::io::stdout().lock()), &file.display().to_string(), judge) {
         Err(e) if e.downcast_ref::<std::io::Error>().is_some_and(|e| e.kind() == ErrorKind::BrokenPipe) => Ok(()),
         other => other,
     }
 }
 
 /// Applies `judge` to each line of `input` and writes the result to `output`. `name` is the file name for errors.
-pub(crate) fn judged(
+pub(crate) fn transform_lines(
     input: impl BufRead,
     mut output: impl Write,
     name: &str,

@@ -10,7 +10,7 @@ const WIDEST: usize = 28;
 const NARROWEST: usize = 6;
 
 /// Columns of stdout or stderr.
-pub(crate) fn columns(of: &Term) -> usize {
+pub(crate) fn terminal_width(of: &Term) -> usize {
     usize::from(of.size_checked().map_or(USUAL, |(_, columns)| columns))
 }
 

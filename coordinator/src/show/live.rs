@@ -17,7 +17,7 @@ const DEVICE: usize = 2;
 const NARROW: usize = 6;
 
 /// The screen in lines that fit `width` columns, at most `height` of them.
-pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String> {
+pub(crate) fn render_screen(status: &Value, width: usize, height: usize) -> Vec<String> {
     let text = |key: &str| status.get(key).and_then(Value::as_str).unwrap_or_default();
     let seconds = status.get("seconds").and_then(Value::as_f64).unwrap_or(0.0);
     let mut lines = vec![format!("run {} · {} · {}", text("run_id"), inert(text("run_dir")), duration(seconds))];
@@ -49,7 +49,7 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
 }
 
 /// The run in one line.
-pub(crate) fn sentence(status: &Value) -> String {
+pub(crate) fn render_status_line(status: &Value) -> String {
     let mut parts = vec![format!("step {}", count(status)), doing(status)];
     parts.extend(pace(status).into_iter().flatten());
     parts.extend(waiting(status));
@@ -61,7 +61,7 @@ pub(crate) fn sentence(status: &Value) -> String {
 }
 
 /// A fingerprint of the status for detecting changes. It excludes rates and times, which always change.
-pub(crate) fn news(status: &Value) -> String {
+pub(crate) fn status_fingerprint(status: &Value) -> String {
     let get = |key: &str| status.get(key).map(Value::to_string).unwrap_or_default();
     let level = status.pointer("/verdict/level").map(Value::to_string).unwrap_or_default();
     let evaluations = status.get("evaluations").and_then(Value::as_object).map_or(0, serde_json::Map::len);
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_screen_holds_the_figures_and_fits() {
-        let lines = screen(&status(), 200, 50);
+        let lines = render_screen(&status(), 200, 50);
         let text = console::strip_ansi_codes(&lines.join("\n")).into_owned();
         let expected = [
             "run r1 · runs/x · 1 min 23 s",
@@ -241,19 +241,23 @@ mod tests {
         expected.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
         let learner = lines.iter().find(|l| l.starts_with("learner-0")).unwrap();
         assert_eq!(learner.matches('–').count(), 3, "{learner}");
-        let narrow = screen(&status(), 80, 50);
+        let narrow = render_screen(&status(), 80, 50);
         assert!(narrow.iter().all(|l| measure_text_width(l) <= 80), "{narrow:#?}");
         assert!(narrow.last().unwrap().contains("cpu, … ") && narrow.last().unwrap().ends_with("ago"), "{narrow:#?}");
         assert!(narrow.iter().any(|l| l.trim_start().ends_with("vote 50.0 % [0.0, 100.0]")), "{narrow:#?}");
-        let low = screen(&status(), 80, 12);
+        let low = render_screen(&status(), 80, 12);
         assert_eq!(low.len(), 12);
         assert!(low[11].starts_with("… and 3 more"), "{low:#?}");
         let mut ended = status();
         ended["outcome"] = json!({"level": "worse", "line": "it fell"});
-        assert_eq!(screen(&ended, 80, 50)[1], "worse: it fell");
+        assert_eq!(render_screen(&ended, 80, 50)[1], "worse: it fell");
         ended["reason"] = "the sentinel ended the run".into();
         ended["state"] = "halted".into();
-        assert!(sentence(&ended).ends_with("Halted  the sentinel ended the run"), "{}", sentence(&ended));
+        assert!(
+            render_status_line(&ended).ends_with("Halted  the sentinel ended the run"),
+            "{}",
+            render_status_line(&ended)
+        );
     }
 
     #[test]
@@ -263,11 +267,11 @@ mod tests {
         later["pace"]["tokens_per_second"] = 9.0.into();
         later["members"][1]["leases"] = 0.into();
         later["seconds"] = 99.0.into();
-        assert_eq!(news(&now), news(&later));
+        assert_eq!(status_fingerprint(&now), status_fingerprint(&later));
         later["committed"] = 8.into();
-        assert_ne!(news(&now), news(&later));
+        assert_ne!(status_fingerprint(&now), status_fingerprint(&later));
         let line = "step 7/20  sampling step 8, 4 of 64  reward 0.250  agreement 0.750  1 min 5 s left  2.0 rows/s  \
                     2400 tok/s  2 workers  Watch  responses shrank";
-        assert_eq!(sentence(&now), line);
+        assert_eq!(render_status_line(&now), line);
     }
 }

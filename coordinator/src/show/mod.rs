@@ -12,8 +12,8 @@ mod report;
 mod table;
 
 pub use crate::deprecated::show::*;
-pub(crate) use line::columns;
-pub(crate) use live::{news, screen, sentence};
+pub(crate) use line::terminal_width;
+pub(crate) use live::{render_screen, render_status_line, status_fingerprint};
 pub use print::{flush, print};
 pub use progress::{Progress, Start, Style};
 pub use report::{Report, report};

@@ -1,7 +1,7 @@
 //! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout.
 //! A closed pipe does not stop the run.
 
-use super::line::{bar, columns, wrapped};
+use super::line::{bar, terminal_width, wrapped};
 use super::print::print;
 use quorum_cluster::logging::{flush, foot, is_json, line};
 use quorum_core::TaskKind;
@@ -315,7 +315,7 @@ fn pace(shown: &Shown) -> Vec<String> {
 
 /// The terminal width minus one, because some terminals wrap on writing to the last column.
 fn width() -> usize {
-    columns(&console::Term::stderr()).saturating_sub(1)
+    terminal_width(&console::Term::stderr()).saturating_sub(1)
 }
 
 impl Observer for Progress {

@@ -22,7 +22,7 @@ pub(super) fn unasked() -> Ballot {
 }
 
 /// Summarises a voter's ballots. Fails if it was queried but answered no row.
-pub(super) fn answered(
+pub(super) fn summarize_ballots(
     ballots: &Ballots,
     inputs: &RunInputs,
     records: &[&Record],

@@ -6,7 +6,7 @@ use super::recorded::Earlier;
 use super::setup::VotingSetup;
 use super::unfinished::VoterRun;
 use crate::options::RunOptions;
-use crate::runs::scratch::without_steps;
+use crate::runs::scratch::make_eval_config;
 use crate::runs::subrun::{Subruns, run_visibly};
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
@@ -264,7 +264,7 @@ impl Local {
     /// The configuration of the voter's run in `dir`.
     /// It listens on the parent run's addresses, so that the same workers and scrapers find it.
     fn config(&self, given: &RunConfig, dir: &Path) -> RunConfig {
-        let mut c = without_steps(given, dir);
+        let mut c = make_eval_config(given, dir);
         let teacher = &given.teacher;
         c.cluster = given.cluster.clone();
         c.cluster.colocate = false;

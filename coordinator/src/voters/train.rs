@@ -1,7 +1,7 @@
 //! The voters of a training run. Their ballots enter its ledger, in one transaction, as the teacher's answers.
 
 use super::setup::VotingSetup;
-use super::voting::Panel;
+use super::voting::Voters;
 use crate::options::RunOptions;
 use quorum_core::{Task, TaskKind};
 use quorum_preflight::prepare::{Prepared, RunRequest};
@@ -22,7 +22,7 @@ pub(crate) fn find_interrupted(request: &RunRequest) -> Option<PathBuf> {
 }
 
 /// The questions that the voters have still to answer.
-pub(crate) fn unanswered(prepared: &Prepared) -> Vec<Task> {
+pub(crate) fn list_unanswered(prepared: &Prepared) -> Vec<Task> {
     let inputs = &prepared.material;
     let questions = inputs.questions_by_teacher().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
     let tasks =
@@ -30,14 +30,14 @@ pub(crate) fn unanswered(prepared: &Prepared) -> Vec<Task> {
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 
-/// Collects and commits the ballots, then reopens the run. `panel` is `Some` if the voters were opened before the run.
-pub(crate) async fn consulted(
+/// Collects and commits the ballots, then reopens the run. `voters` is `Some` if the voters were opened before the run.
+pub(crate) async fn collect_ballots(
     mut prepared: Prepared,
-    panel: Option<Panel>,
+    voters: Option<Voters>,
     options: &RunOptions,
 ) -> anyhow::Result<Prepared> {
     let inputs = prepared.material.clone();
-    let tasks = unanswered(&prepared);
+    let tasks = list_unanswered(&prepared);
     let within = std::path::absolute(prepared.dir.path())?;
     let began = Instant::now();
     let work = within.join(WORK);
@@ -45,9 +45,9 @@ pub(crate) async fn consulted(
     // Print notes about the settings now, since voting is the longest part of the run.
     prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::notify(&note));
     let ask = move || {
-        let panel = panel.map_or_else(|| Panel::open(&inputs.config, &setup.options), Ok)?;
+        let voters = voters.map_or_else(|| Voters::open(&inputs.config, &setup.options), Ok)?;
         let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;
-        let votes = panel.consult(&inputs, &records, &setup)?;
+        let votes = voters.collect_votes(&inputs, &records, &setup)?;
         let write = |((task, record), teacher_answer): ((&Task, &&quorum_data::Record), _)| {
             let outcome = serde_json::to_string(&teacher_answer)?;
             Ok(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row: record.row, outcome })

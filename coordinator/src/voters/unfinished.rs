@@ -18,7 +18,7 @@ use std::path::Path;
 
 /// Stored beside the voter's run.
 #[derive(Default, Serialize, Deserialize)]
-struct Progress {
+struct SavedProgress {
     /// Digests of the voter's weights and settings, and of the rows that it was to answer.
     voter: String,
     rows: String,
@@ -26,7 +26,7 @@ struct Progress {
     kept: BTreeMap<String, Ballot>,
 }
 
-impl Progress {
+impl SavedProgress {
     fn save(&self, path: &Path) -> anyhow::Result<()> {
         let json = serde_json::to_vec(self)?;
         let written = std::fs::create_dir_all(durable::parent(path)).and_then(|()| durable::write(path, &json));
@@ -45,7 +45,7 @@ impl VoterRun<'_> {
     /// Readies the directory for a run of `voter` on those `records` that lack a ballot. Returns the others' ballots.
     pub fn salvage(&self, voter: String, records: &[&Record]) -> anyhow::Result<Ballots> {
         let path = self.dir.with_added_extension("json");
-        let mut progress: Progress = read_json(&path).unwrap_or_default();
+        let mut progress: SavedProgress = read_json(&path).unwrap_or_default();
         let rows = super::digest::digest(&Vec::from_iter(
             records.iter().map(|record| (record.row, &record.id, record.content())),
         ));
@@ -55,7 +55,7 @@ impl VoterRun<'_> {
                 // The run itself resumes, or says which setting differs.
                 return Ok(Ballots::new());
             }
-            progress = Progress { voter, ..Progress::default() };
+            progress = SavedProgress { voter, ..SavedProgress::default() };
         }
         if has_begun && progress.rows != rows {
             crate::runs::subrun::wait_for_release(self.dir);

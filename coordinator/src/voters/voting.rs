@@ -1,6 +1,6 @@
 //! Opens the voters, and asks each in turn.
 
-use super::ballots::{answered, take_ballot};
+use super::ballots::{summarize_ballots, take_ballot};
 use super::endpoint::Endpoint;
 use super::local::{Local, Turn};
 use super::setup::VotingSetup;
@@ -23,14 +23,14 @@ use std::time::Instant;
 
 /// Voter kinds in polling order: fast or failure-prone ones first, and contrastive models last, because they need the
 /// others' answers.
-enum Kind {
+enum VoterKind {
     File,
     Run,
     Endpoint(Box<Endpoint>),
     Local(Box<Local>),
 }
 
-impl Kind {
+impl VoterKind {
     fn turn(&self) -> usize {
         match self {
             Self::File | Self::Run => 0,
@@ -41,8 +41,8 @@ impl Kind {
 }
 
 /// Voters that were found, fetched and checked.
-pub(crate) struct Panel {
-    voters: Vec<(Voter, Kind)>,
+pub(crate) struct Voters {
+    voters: Vec<(Voter, VoterKind)>,
 }
 
 /// What the voters have answered.
@@ -53,17 +53,17 @@ pub(crate) struct Votes {
     pub voter_keys: Write,
 }
 
-impl Panel {
+impl Voters {
     /// Opens all voters up front, so that an unusable one fails before the others have answered.
     pub fn open(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
         let voters = Voter::all(config).map_err(anyhow::Error::msg)?;
         let kind = |voter: &Voter| {
             let path = Path::new(file_of(&voter.source));
             Ok::<_, anyhow::Error>(match voter::endpoint(&voter.source) {
-                Some((url, model)) => Kind::Endpoint(Box::new(Endpoint::new(url, model, config)?)),
-                None if path.is_file() => Kind::File,
-                None if path.join(LEDGER).is_file() && Ledger::begun(&path.join(LEDGER))? => Kind::Run,
-                None => Kind::Local(Box::new(Local::open(voter, config, options)?)),
+                Some((url, model)) => VoterKind::Endpoint(Box::new(Endpoint::new(url, model, config)?)),
+                None if path.is_file() => VoterKind::File,
+                None if path.join(LEDGER).is_file() && Ledger::begun(&path.join(LEDGER))? => VoterKind::Run,
+                None => VoterKind::Local(Box::new(Local::open(voter, config, options)?)),
             })
         };
         let kinds = voters.iter().map(kind).collect::<Result<Vec<_>, _>>()?;
@@ -72,11 +72,11 @@ impl Panel {
 
     /// Whether all voters only match images to captions.
     pub fn is_contrastive(&self) -> bool {
-        self.voters.iter().all(|(_, kind)| matches!(kind, Kind::Local(model) if model.is_contrastive()))
+        self.voters.iter().all(|(_, kind)| matches!(kind, VoterKind::Local(model) if model.is_contrastive()))
     }
 
     /// Asks each voter about the records that it has not answered before.
-    pub fn consult(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
+    pub fn collect_votes(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
         let mut turns = Vec::from_iter(0..self.voters.len());
         turns.sort_by_key(|&v| self.voters[v].1.turn());
         let is_captioned = |record: &&Record| match &record.field {
@@ -90,16 +90,16 @@ impl Panel {
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
         let mut keys = vec![VoterKey::default(); self.voters.len()];
-        let has_models = self.voters.iter().any(|(_, kind)| matches!(kind, Kind::Local(_)));
+        let has_models = self.voters.iter().any(|(_, kind)| matches!(kind, VoterKind::Local(_)));
         let earlier = if has_models { recorded::Earlier::open_all(inputs, !setup.trains)? } else { Vec::new() };
         for &index in &turns {
             let (voter, kind) = &self.voters[index];
             let began = Instant::now();
             let ballots = match kind {
-                Kind::File => file::of_file(&voter.source, inputs),
-                Kind::Run => recorded::read_run(Path::new(&voter.source), inputs),
-                Kind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
-                Kind::Local(model) => {
+                VoterKind::File => file::read_ballots(&voter.source, inputs),
+                VoterKind::Run => recorded::read_run(Path::new(&voter.source), inputs),
+                VoterKind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
+                VoterKind::Local(model) => {
                     let is_followed = setup.trains || turns.last() != Some(&index);
                     let turn = Turn { inputs, setup, index, is_followed, earlier: &earlier, others: &all };
                     model.vote(&turn, records).map(|(ballots, key)| {
@@ -110,7 +110,11 @@ impl Panel {
             };
             let about = || format!("voter {}", voter.name);
             all[index] = ballots.with_context(about)?;
-            notify(&format!("{} {}", voter.name, answered(&all[index], inputs, records, began).with_context(about)?));
+            notify(&format!(
+                "{} {}",
+                voter.name,
+                summarize_ballots(&all[index], inputs, records, began).with_context(about)?
+            ));
         }
         quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {

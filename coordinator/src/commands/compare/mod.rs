@@ -44,7 +44,7 @@ impl Source {
     fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
         Ok(match (&options.csv, options.judge_url.as_ref().zip(options.judge_model.clone())) {
             (Some(path), _) => Self::Sheet(Sheet::new(path, &sides.inputs())?),
-            (_, Some((url, model))) => Self::Model(Box::new(Judge::at(url, model, options.judge_calls)?)),
+            (_, Some((url, model))) => Self::Model(Box::new(Judge::connect(url, model, options.judge_calls)?)),
             _ if options.by_labels => sides.check_labels().map(|()| Self::Labels)?,
             _ => Self::Page(Page::bind(options.http.as_deref())?),
         })
@@ -70,7 +70,7 @@ impl Source {
     }
 }
 
-pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<()> {
+pub(super) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<()> {
     let sides = Sides::open(run, options)?;
     let _lock = claim(&options.run_dir)?;
     Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;

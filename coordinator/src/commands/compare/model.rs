@@ -3,8 +3,8 @@
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::answers::judge::{Judge, UNDECIDED, Undecided, prompt};
-use crate::runs::runtime::unless_stopped;
+use crate::answers::judge::{Judge, RESPONSES_PER_UNDECIDED, Undecided, build_prompt};
+use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, anyhow, ensure};
 use quorum_chat::RETRIES;
 use quorum_cluster::logging::notify;
@@ -24,10 +24,10 @@ fn unlabelled(question: &str, answer: &str) -> String {
 /// `eval`'s prompt if the row has a label; otherwise the judge needs the images.
 fn content(pair: &Pair, answer: &str) -> anyhow::Result<Value> {
     if let Some(label) = &pair.record.answer {
-        return Ok(prompt(&pair.question(), label, answer).into());
+        return Ok(build_prompt(&pair.question(), label, answer).into());
     }
     let text = unlabelled(&pair.question(), answer);
-    let urls = crate::forms::images::image_urls(&pair.record)?;
+    let urls = crate::forms::images::encode_image_urls(&pair.record)?;
     if urls.is_empty() {
         return Ok(text.into());
     }
@@ -49,7 +49,7 @@ fn ask(judge: &Judge, pair: &Pair) -> anyhow::Result<Result<Judgement, Undecided
 pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> {
     let open: Vec<Pair> = sample.open_pairs().cloned().collect();
     notify(&format!("{} judges {}", judge.model, count(open.len() as u64, "row")));
-    unless_stopped(move || {
+    run_interruptibly(move || {
         let mut undecided = Vec::new();
         for pairs in open.chunks(judge.calls) {
             let outcome = parallel(judge.calls, pairs.len(), |panic| anyhow!(panic), |at| Ok(ask(&judge, &pairs[at])))?;
@@ -69,7 +69,7 @@ pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> 
             let outcome =
                 format!("no clear reply on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
             ensure!(
-                undecided.len() * UNDECIDED <= size,
+                undecided.len() * RESPONSES_PER_UNDECIDED <= size,
                 "{outcome}; take another --judge-model, one that accepts images"
             );
             notify(&format!("warning: {outcome}; these count as ties"));

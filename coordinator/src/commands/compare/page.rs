@@ -2,7 +2,7 @@
 
 use super::pairs::Choice;
 use super::sample::Sample;
-use crate::forms::images::image_urls;
+use crate::forms::images::encode_image_urls;
 use crate::forms::page::{Page, Session};
 use quorum_core::text::count;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ pub(super) type Conclude = Box<dyn Fn(&Sample) -> anyhow::Result<Value> + Send +
 /// What the page posts.
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-enum Action {
+enum JudgingAction {
     Judge {
         item: String,
         choice: Choice,
@@ -38,7 +38,7 @@ pub(super) fn judge(page: Page, sample: Sample, conclude: Conclude) -> anyhow::R
 }
 
 impl Session for Judging {
-    type Action = Action;
+    type Action = JudgingAction;
     const COMMAND: &str = "compare";
     const DECISION: &str = "judgement";
     const API: &str = "/api/sample";
@@ -52,21 +52,21 @@ impl Session for Judging {
         self.result.is_some()
     }
 
-    fn act(&mut self, action: Option<Action>) -> anyhow::Result<Value> {
+    fn act(&mut self, action: Option<JudgingAction>) -> anyhow::Result<Value> {
         let Self { sample, result, conclude } = self;
         let shown = sample.open_pairs().next().cloned();
         match (action.filter(|_| result.is_none()), shown) {
-            (Some(Action::Judge { item, choice }), Some(pair)) if pair.item == item => {
+            (Some(JudgingAction::Judge { item, choice }), Some(pair)) if pair.item == item => {
                 sample.record([(&pair, pair.judgement(choice))])?;
             }
-            (Some(Action::Undo), _) => sample.undo()?,
-            (Some(Action::Finish), None) => *result = Some(conclude(sample)?),
+            (Some(JudgingAction::Undo), _) => sample.undo()?,
+            (Some(JudgingAction::Finish), None) => *result = Some(conclude(sample)?),
             // Ignore stale actions from a second tab or a repeated request.
             _ => {}
         }
         let row = sample.open_pairs().next().map(|pair| {
             let [left, right] = pair.shown();
-            let images = image_urls(&pair.record)?;
+            let images = encode_image_urls(&pair.record)?;
             anyhow::Ok(json!({
                 "item": pair.item,
                 "name": pair.record.id.as_ref().or_else(|| pair.record.images.first()?.path.as_ref()),

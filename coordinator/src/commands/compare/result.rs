@@ -25,7 +25,7 @@ const WIDTH: usize = 80;
 
 /// What `--json` prints.
 #[derive(Debug, Serialize)]
-pub(super) struct Found {
+pub(super) struct ComparisonResult {
     pub outcome: Outcome,
     /// `None`, like `wins` and `losses`, until the sample is finished, because optional stopping would bias them.
     gain: Option<Gain>,
@@ -61,7 +61,7 @@ pub(super) struct Found {
 }
 
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
-pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<Found> {
+pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<ComparisonResult> {
     let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
     let unfinished = || {
@@ -87,7 +87,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     let [start_answers, candidate_answers] = of.files.clone();
     let outcome = look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look).in_run(run_dir));
     let forgetting = of.checkpoint.as_ref().and_then(|weights| find_forgetting(run_dir, &weights.weights_sha256));
-    Ok(Found {
+    Ok(ComparisonResult {
         outcome: outcome.with_forgetting(forgetting.as_ref()),
         forgetting,
         gain: look.map(|look| tally.gain_at(look)),
@@ -216,7 +216,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     Outcome { line: parts.join("; "), ..outcome }
 }
 
-impl Found {
+impl ComparisonResult {
     pub fn text(&self) -> String {
         let mut out = String::from_iter(self.outcome.lines().iter().map(|line| hanging("", line, 4, WIDTH))) + "\n";
         out += &fields::table(&self.fields);

@@ -6,13 +6,13 @@ use super::files::key;
 use super::options::CompareOptions;
 use super::overlap;
 use super::pairs::Comparison;
-use crate::answers::generate::rows_of;
-use crate::answers::rows::{Row, inputs};
+use crate::answers::generate::generate_answers;
+use crate::answers::rows::{Row, list_input_rows};
 use crate::general::forgetting;
 use crate::models::checkpoint;
-use crate::models::queried::Subject;
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
-use crate::runs::scratch::{without_steps, written};
+use crate::runs::scratch::{make_eval_config, make_rendered_data_section};
 use crate::runs::stored;
 use crate::runs::subrun::Subruns;
 use anyhow::{Context, bail, ensure};
@@ -44,7 +44,7 @@ enum Candidate {
 pub(super) struct Sides {
     run_dir: PathBuf,
     history: History,
-    subject: Subject,
+    queried: QueriedModel,
     subruns: Subruns,
     /// The run's settings, with the compared data as `data.train`.
     config: RunConfig,
@@ -64,7 +64,7 @@ pub(super) struct Sides {
 impl Sides {
     pub fn open(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<Self> {
         let run_dir = &options.run_dir;
-        let (history, trained) = stored::opened(run_dir)?;
+        let (history, trained) = stored::read_run(run_dir)?;
         let run_path = quorum_core::shell::path(run_dir);
         ensure!(
             !trained.model.path.is_empty(),
@@ -80,8 +80,8 @@ impl Sides {
             notify("note: --data is not read, because pseudo-labels are compared on the training data");
         }
         let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), choices: None, ..run.clone() };
-        let subject = Subject::new(&run, Some(run_dir), step)?;
-        let mut config = subject.configuration(&[])?;
+        let queried = QueriedModel::new(&run, Some(run_dir), step)?;
+        let mut config = queried.configuration(&[])?;
         // Greedy answers do not depend on these, so neither does their cache.
         let EvalSection { max_new_tokens, scores, .. } = config.eval;
         config.eval = EvalSection { max_new_tokens, scores, ..trained.eval.clone() };
@@ -90,7 +90,7 @@ impl Sides {
             ensure!(!test.is_empty(), "give questions that the run did not train on: --data FILE, or --data FOLDER");
             config.data.train = test;
         }
-        let config = run.fetched(config, false)?;
+        let config = run.fetch_inputs(config, false)?;
         let data = questions(&config, &history, &candidate, options.by_labels)?;
         let mut cells = data.schema().map(|_| data.clone());
         if let Some(cells) = cells.as_mut().filter(|_| options.by_labels) {
@@ -112,7 +112,7 @@ impl Sides {
         Ok(Self {
             run_dir,
             history,
-            subject,
+            queried,
             subruns,
             config,
             data,
@@ -126,7 +126,7 @@ impl Sides {
     }
 
     pub fn inputs(&self) -> Inputs {
-        self.subject.inputs(&self.config).files(self.given.iter().map(|(file, _)| file))
+        self.queried.inputs(&self.config).files(self.given.iter().map(|(file, _)| file))
     }
 
     pub fn check_labels(&self) -> anyhow::Result<()> {
@@ -140,13 +140,17 @@ impl Sides {
     }
 
     /// The check for forgetting that goes with this comparison, if any.
-    pub fn request_check(&self, run: &RunOptions, workers: Option<u32>) -> anyhow::Result<Option<forgetting::Request>> {
+    pub fn request_check(
+        &self,
+        run: &RunOptions,
+        workers: Option<u32>,
+    ) -> anyhow::Result<Option<forgetting::CheckRequest>> {
         let Candidate::Checkpoint(weights) = &self.candidate else { return Ok(None) };
-        if !forgetting::applies(&self.config) {
+        if !forgetting::is_applicable(&self.config) {
             return Ok(None);
         }
         open_own_check(&self.config)?;
-        Ok(Some(forgetting::Request {
+        Ok(Some(forgetting::CheckRequest {
             run_dir: self.run_dir.clone(),
             step: Some(weights.step),
             settings: self.config.forgetting.clone(),
@@ -157,7 +161,7 @@ impl Sides {
 
     /// Generates both sides' answers unless they are cached, and pairs them.
     pub fn answered(mut self) -> anyhow::Result<Comparison> {
-        let eval_config = without_steps(&self.config, Path::new(""));
+        let eval_config = make_eval_config(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
         let start_model = self.history.meta.get("model_files");
         let settings = quorum_core::config::digest(&eval_config);
@@ -206,7 +210,7 @@ impl Sides {
         self.answers(known, work, || {
             let path = &self.config.model.path;
             let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-            checkpoint::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
+            checkpoint::check_start_model(&self.run_dir, &self.history, path, &model, "compare")?;
             notify("the start model answers");
             Ok(self.config.clone())
         })
@@ -223,15 +227,16 @@ impl Sides {
         let open = Vec::from_iter(self.records.iter().filter(|record| !known.contains_key(&record.row)).cloned());
         if open.len() == self.data.len() {
             self.announced.set(true);
-            return rows_of(&self.subruns, &model()?, 0, work);
+            return generate_answers(&self.subruns, &model()?, 0, work);
         }
         if !open.is_empty() {
             let file = work.join("questions.parquet");
             let mut config = model()?;
             quorum_data::writer::write_parquet(&file, &open)?;
-            config.data = written(&config.data, &file, open.iter().any(|record| !record.images.is_empty()));
+            config.data =
+                make_rendered_data_section(&config.data, &file, open.iter().any(|record| !record.images.is_empty()));
             let renumbered = |answered: Row| Some((open.get(usize::try_from(answered.row).ok()?)?.row, answered));
-            known.extend(rows_of(&self.subruns, &config, 0, work)?.into_iter().filter_map(renumbered));
+            known.extend(generate_answers(&self.subruns, &config, 0, work)?.into_iter().filter_map(renumbered));
         }
         let is_whole = matches!(self.candidate, Candidate::Checkpoint(_));
         let row = |input: Row| match known.remove(&input.row) {
@@ -240,14 +245,14 @@ impl Sides {
             }
             None => is_whole.then_some(input),
         };
-        Ok(inputs(&self.data).into_values().filter_map(row).collect())
+        Ok(list_input_rows(&self.data).into_values().filter_map(row).collect())
     }
 
     fn candidate_answers(&self, known: HashMap<u64, Row>, work: &Path) -> anyhow::Result<Vec<Row>> {
         let Candidate::PseudoLabels(labels) = &self.candidate else {
             return self.answers(known, work, || {
                 notify("the trained model answers");
-                Ok(self.subject.with_weights(self.config.clone(), work)?.1)
+                Ok(self.queried.prepare_weights(self.config.clone(), work)?.1)
             });
         };
         let row = |record: &Record| {
@@ -263,7 +268,7 @@ fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow
     let run = options.run_dir.display();
     if options.step.is_some() || !(options.pseudo_labels || checkpoints.is_empty()) {
         let (row, _) = checkpoint::choose(&options.run_dir, &checkpoints, options.step)?;
-        return Ok(Candidate::Checkpoint(Weights::new(&row, checkpoint::promised(history, &row))));
+        return Ok(Candidate::Checkpoint(Weights::new(&row, checkpoint::recorded_digest(history, &row))));
     }
     let labels = answers::pseudo_labels(history, pools)?;
     let lacks = if checkpoints.is_empty() { "no checkpoint yet, and " } else { "" };
@@ -277,7 +282,7 @@ fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow
 
 /// The compared data, with its labels if it has any.
 fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_labels: bool) -> anyhow::Result<Dataset> {
-    let opened = training_data(&without_steps(config, Path::new("")));
+    let opened = training_data(&make_eval_config(config, Path::new("")));
     if let Candidate::Checkpoint(_) = candidate {
         let mut data = opened.context("the held-out questions (--data)")?;
         if by_labels {

@@ -17,7 +17,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub fn of(name: &str, finding: Finding) -> Self {
+    pub fn new(name: &str, finding: Finding) -> Self {
         let status = if finding.is_ok() { "ok" } else { "failed" };
         Self { name: name.to_owned(), status, detail: finding.unwrap_or_else(|wrong| wrong).trim().to_owned() }
     }

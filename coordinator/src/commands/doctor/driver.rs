@@ -13,13 +13,13 @@ pub(super) fn check(requested: Vec<String>, deadline: Deadline) -> (Check, Vec<S
     let gpus: Vec<&str> = listed.iter().flat_map(|text| text.trim().lines()).collect();
     let wants_gpu = requested.iter().any(|device| device.starts_with("cuda"));
     let check = match (&listed, gpus.first().and_then(|gpu| gpu.rsplit_once(", "))) {
-        (_, Some((gpu, version))) => Check::of("driver", Ok(format!("version {version}, {} × {gpu}", gpus.len()))),
+        (_, Some((gpu, version))) => Check::new("driver", Ok(format!("version {version}, {} × {gpu}", gpus.len()))),
         (Err(output), _) if output.contains("(os error 2)") => match wants_gpu {
-            true => Check::of("driver", Err(format!("nvidia-smi is not on PATH; {FIX}"))),
+            true => Check::new("driver", Err(format!("nvidia-smi is not on PATH; {FIX}"))),
             false => Check::skipped("driver", "nvidia-smi is not on PATH, so the checks run on the CPU"),
         },
         (Ok(output) | Err(output), _) => {
-            Check::of("driver", Err(format!("nvidia-smi lists no GPU ({}); {FIX}", output.trim())))
+            Check::new("driver", Err(format!("nvidia-smi lists no GPU ({}); {FIX}", output.trim())))
         }
     };
     let visible = std::env::var("CUDA_VISIBLE_DEVICES").map_or(usize::MAX, |list| list.split_terminator(',').count());

@@ -73,14 +73,15 @@ impl Trial<'_> {
         let runs = [("cpu", "native", "cpu", 1), ("one", backend, &devices, 1), ("all", backend, &devices, ranks)];
         let steps = together(&runs[..2 + usize::from(ranks > 1)], |run| self.step(&F32, *run));
         let against_cpu = |step: &Result<[f64; 2], String>| compare(&F32, steps[0].clone()?, step.clone()?);
-        let alone = Check::of(&gradient, against_cpu(&steps[1]));
+        let alone = Check::new(&gradient, against_cpu(&steps[1]));
         let hint = "on GPUs, repeat with NCCL_P2P_DISABLE=1, and give a container at least 1 GB of /dev/shm";
         let all = match steps.get(2).map(against_cpu) {
             None => Check::skipped(&all_reduce, "there is one rank"),
             Some(_) if alone.failed() => Check::skipped(&all_reduce, "one rank fails already"),
-            Some(found) => {
-                Check::of(&all_reduce, found.map(|s| format!("{ranks} ranks: {s}")).map_err(|e| format!("{e}; {hint}")))
-            }
+            Some(found) => Check::new(
+                &all_reduce,
+                found.map(|s| format!("{ranks} ranks: {s}")).map_err(|e| format!("{e}; {hint}")),
+            ),
         };
         let mut checks = vec![alone, all];
         if checks.iter().any(Check::failed) {
@@ -90,7 +91,7 @@ impl Trial<'_> {
             let steps = together(&[runs[0], runs[1 + usize::from(on_gpu)]], |run| self.step(&BF16, *run));
             let found = steps[0].clone().and_then(|cpu| compare(&BF16, cpu, steps[1].clone()?));
             let how = if backend == "torch" { "checkpointing and an offload" } else { "checkpointing" };
-            checks.push(Check::of(&bf16, found.map(|s| format!("with {how}: {s}"))));
+            checks.push(Check::new(&bf16, found.map(|s| format!("with {how}: {s}"))));
         }
         checks
     }

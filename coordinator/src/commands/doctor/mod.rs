@@ -5,7 +5,7 @@ mod driver;
 mod gradient;
 
 use crate::options::RunOptions;
-use crate::runs::scratch::Scratch;
+use crate::runs::scratch::ScratchDir;
 use crate::show::print;
 use check::{Check, Deadline, Finding, together};
 use clap::Args;
@@ -25,7 +25,7 @@ pub struct DoctorOptions {
     pub json: bool,
 }
 
-pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
+pub(super) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
     let deadline = |on_gpu| Deadline(began + allowed(options.seconds, on_gpu));
     let config = quorum_preflight::prepare::configuration(&run.request())?;
@@ -42,11 +42,11 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
     report(vec![driver]);
     let (libraries, backends) = libraries(config.learner.uses_torch(), &devices[0], deadline);
     report(libraries);
-    let scratch = Scratch::new("doctor");
+    let scratch = ScratchDir::new("doctor");
     for backend in backends {
         let kernels = together(&devices, |device| {
             let found = deadline.computes(backend, device);
-            Check::of(&format!("{backend} on {device}"), found.map(|_| "a kernel ran".into()))
+            Check::new(&format!("{backend} on {device}"), found.map(|_| "a kernel ran".into()))
         });
         let sound = !kernels.iter().any(Check::failed);
         report(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
@@ -90,7 +90,7 @@ fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>
         there.extend((found.is_ok() && !optional).then_some(backend));
         match (format!("{backend} libraries"), found) {
             (name, Err(why)) if optional => Check::skipped(&name, &why),
-            (name, found) => Check::of(&name, found),
+            (name, found) => Check::new(&name, found),
         }
     };
     ([("native", native), ("torch", torch)].into_iter().zip(optional).map(check).collect(), there)
@@ -113,7 +113,7 @@ fn engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
             let flags = ["--check-engine", "--coordinator", "http://127.0.0.1:1", "--engine-url", url];
             deadline.ask(Command::new(worker).args(flags).args(launch).args(run.engine_flags()))
         });
-        Check::of(&format!("engine {n}"), found)
+        Check::new(&format!("engine {n}"), found)
     })
 }
 

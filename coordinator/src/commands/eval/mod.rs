@@ -6,12 +6,12 @@ mod text;
 
 use crate::answers::judge::{Judge, JudgeOptions};
 use crate::answers::metric::Metric;
-use crate::answers::results::{self, Answered, Seen, json_lines};
-use crate::models::queried::Subject;
+use crate::answers::results::{self, Answered, EvalSummary, to_json_lines};
+use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
-use crate::runs::scratch::{Scratch, without_steps};
+use crate::runs::scratch::{ScratchDir, make_eval_config};
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
-use crate::show::columns;
+use crate::show::terminal_width;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_core::RunConfig;
@@ -56,10 +56,10 @@ pub struct EvalOptions {
     judge: JudgeOptions,
 }
 
-pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
-    let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
-    let scratch = Scratch::new("eval");
-    let mut config = subject.configuration(&[])?;
+pub(super) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
+    let queried = QueriedModel::new(run, options.run_dir.as_deref(), options.step)?;
+    let scratch = ScratchDir::new("eval");
+    let mut config = queried.configuration(&[])?;
     let train = std::mem::take(&mut config.data.train);
     ensure!(!config.model.path.is_empty(), "give a model: quorum eval --model DIR --test PATH, or quorum eval RUN_DIR");
     ensure!(!config.data.test.is_empty(), "give labelled questions: --test PATH");
@@ -67,9 +67,9 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
         config.data.schema.is_empty() || options.metric.is_empty() && !options.judge.is_given(),
         "with a schema, each field is graded by its type; remove --metric and the judge"
     );
-    let config = run.fetched(config, false)?;
+    let config = run.fetch_inputs(config, false)?;
     // Validate everything before sampling.
-    let inputs = subject.inputs(&config).data(&train).files(&options.against);
+    let inputs = queried.inputs(&config).data(&train).files(&options.against);
     let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
     let test = test_data(&config)?;
     let rows: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest(r))).collect();
@@ -77,30 +77,30 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let mut other = against(options, &config, &rows)?;
     scorer.score(other.as_deref_mut().unwrap_or_default());
     let categories = options.by.as_deref().map(|column| categories(&config, column)).transpose()?;
-    let judge = Judge::tried(&options.judge)?;
-    let (name, config) = subject.with_weights(config, &scratch.0)?;
+    let judge = Judge::from_options(&options.judge)?;
+    let (name, config) = queried.prepare_weights(config, &scratch.0)?;
     let dir = scratch.0.join("run");
     let subruns = Subruns::new(run, options.workers);
-    run_forwarding_signals(&mut subruns.sample(&without_steps(&config, &dir), SampleOnly::Evaluation)?)?;
+    run_forwarding_signals(&mut subruns.sample(&make_eval_config(&config, &dir), SampleOnly::Evaluation)?)?;
 
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
     scorer.score(&mut answers);
     drop(scratch);
     // Save and print the rule-based results even if the judge fails.
-    let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(json_lines(answers)?));
+    let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(to_json_lines(answers)?));
     if judge.is_some() && !output.as_ref().is_some_and(Output::is_stream) {
         keep(&answers)?;
     }
     let judged = judge.map(|judge| judge.grade(test.records(), &mut answers));
     keep(&answers)?;
-    let change = other.as_ref().map(|other| results::change(&answers, other)).transpose();
+    let change = other.as_ref().map(|other| results::compute_change(&answers, other)).transpose();
     let paired = change.as_ref().ok().cloned().flatten();
-    let mut seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
-    seen.field_changes = other.map(|other| results::changes_by_field(&answers, &other)).unwrap_or_default();
+    let mut seen = EvalSummary::new(name, config.data.test.clone(), &config.eval, &answers, paired);
+    seen.field_changes = other.map(|other| results::compute_changes_by_field(&answers, &other)).unwrap_or_default();
     quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
-        text::text(&seen, columns(&console::Term::stdout()))
+        text::text(&seen, terminal_width(&console::Term::stdout()))
     })?;
     change.and(judged.transpose()).map(drop)
 }
@@ -169,8 +169,8 @@ mod tests {
         let set =
             ["preset=digits-grpo", "eval.samples=3", "data.suffix=Why?", "rollout.group_size=64", "vote.min_votes=16"];
         let config = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
-        let c = without_steps(&config, Path::new("d"));
-        crate::runs::scratch::checked(&c).unwrap();
+        let c = make_eval_config(&config, Path::new("d"));
+        crate::runs::scratch::to_validated_toml(&c).unwrap();
         assert_eq!((c.run.steps, c.eval.samples, c.data.suffix.as_str()), (0, 3, "Why?"));
         assert_eq!((&c.vote.extract, c.eval_tokens()), (&config.vote.extract, config.eval_tokens()));
     }

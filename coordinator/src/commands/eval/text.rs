@@ -1,6 +1,6 @@
 //! Formats an evaluation as human-readable text.
 
-use crate::answers::results::{Mean, Part, Seen};
+use crate::answers::results::{EvalSummary, Mean, SubsetMetrics};
 use console::{Alignment, measure_text_width, pad_str};
 use quorum_cluster::foreign::printable;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ const CELL: usize = 19;
 const CHANGE: &str = "change, paired";
 
 /// The table, with the categories below it.
-pub(super) fn text(seen: &Seen, columns: usize) -> String {
+pub(super) fn text(seen: &EvalSummary, columns: usize) -> String {
     let n = seen.samples;
     let rows = [
         ("greedy", "greedy".to_owned()),
@@ -47,7 +47,7 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
 }
 
 /// The metrics by category or by field, split into several tables if the terminal is too narrow.
-fn categories(seen: &Seen, title: &str, parts: &BTreeMap<String, Part>, columns: usize) -> String {
+fn categories(seen: &EvalSummary, title: &str, parts: &BTreeMap<String, SubsetMetrics>, columns: usize) -> String {
     let mut keys = vec!["greedy", "vote", "pass", "judged", "vqa", "anls", "relaxed"];
     keys.retain(|key| seen.all.figures.contains_key(key));
     let side_by_side = (columns.saturating_sub(NAME + 2 + COUNT) / (2 + CELL)).max(1);
@@ -55,7 +55,7 @@ fn categories(seen: &Seen, title: &str, parts: &BTreeMap<String, Part>, columns:
 }
 
 /// One row per category. Names are never cut: one that does not fit gets a line of its own.
-fn table(title: &str, parts: &BTreeMap<String, Part>, keys: &[&str], columns: usize) -> String {
+fn table(title: &str, parts: &BTreeMap<String, SubsetMetrics>, keys: &[&str], columns: usize) -> String {
     let cells = |n: &str, cell: &dyn Fn(&str) -> String| {
         keys.iter().fold(format!("  {n:>COUNT$}"), |row, key| format!("{row}  {:>CELL$}", cell(key)))
     };
@@ -80,7 +80,7 @@ fn shown(category: &str) -> String {
     if name.is_empty() || name.trim() != name { format!("\"{name}\"") } else { name }
 }
 
-fn value(part: &Part, key: &str) -> String {
+fn value(part: &SubsetMetrics, key: &str) -> String {
     let points = |m: &Mean| {
         let [low, high] = m.interval.map(|v| 100.0 * v);
         format!("{:.1} [{low:.1}, {high:.1}]", 100.0 * m.mean)
@@ -88,7 +88,7 @@ fn value(part: &Part, key: &str) -> String {
     part.figures.get(key).map_or_else(String::new, points)
 }
 
-fn signed(part: &Part, key: &str) -> String {
+fn signed(part: &SubsetMetrics, key: &str) -> String {
     let text = value(part, key);
     if text.is_empty() || text.starts_with('-') { text } else { format!("+{text}") }
 }

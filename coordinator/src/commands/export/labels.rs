@@ -1,9 +1,9 @@
 //! `quorum export` of an output of `label`: its labels with all corrections, in another form. The run is only read.
 
 use crate::labelling::destination::Destination;
-use crate::labelling::rows::Lines;
+use crate::labelling::rows::LabelTable;
 use crate::labelling::rules::warn_of_older_rules;
-use crate::labelling::update::standing;
+use crate::labelling::update::read_current_labels;
 use crate::runs::stored;
 use crate::show::print;
 use quorum_cluster::logging::notify;
@@ -20,11 +20,11 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
         to.display(),
         run_beside(to).display()
     );
-    let mut opened = stored::reopen(dir, data)?;
+    let mut opened = stored::reopen_labels(dir, data)?;
     let destination = Destination::new(to, &Inputs::of(&opened.inputs.config).run(dir), links)?;
     destination.check(opened.inputs.train())?;
     let mut notes = opened.changes();
-    let mut labels = standing(&opened)?.labels;
+    let mut labels = read_current_labels(&opened)?.labels;
     if let Some(file) = LabelsFile::open(&opened.run)? {
         let edits = file.edits(&opened.inputs, &opened.rows, &labels)?;
         notes.extend(edits.notes);
@@ -33,7 +33,7 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
     notes.iter().for_each(|note| notify(note));
     let labelled = opened.relabel(&labels)?;
     warn_of_older_rules(&opened.run.config, &labelled);
-    let lines = Lines::new(&opened.inputs, &labelled)?;
+    let lines = LabelTable::new(&opened.inputs, &labelled)?;
     destination.write(&opened.inputs, &lines)?;
     print(&destination.describe(&opened.inputs, &lines, to));
     Ok(())

@@ -4,12 +4,12 @@ mod gguf;
 mod labels;
 mod prompt;
 
-use crate::models::export::{Audience, write};
+use crate::models::export::{Audience, export_and_summarize};
 use crate::models::export_options::{Dtype, ExportOptions, Format};
 use crate::show::print;
 use anyhow::ensure;
 
-pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
+pub(super) fn run(options: &ExportOptions) -> anyhow::Result<()> {
     if let Some(dir) = crate::labelling::run_dir::find_labelling(&options.run_dir) {
         let wants_model =
             options.adapter || options.step.is_some() || options.format != Format::Hf || options.dtype != Dtype::Bf16;
@@ -25,6 +25,6 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     }
     options.dtype.check_for_transformers()?;
     ensure!(options.converter.is_none(), "--converter is for --format gguf; give both, or neither");
-    print(&write(options, Audience::User)?);
+    print(&export_and_summarize(options, Audience::User)?);
     Ok(())
 }

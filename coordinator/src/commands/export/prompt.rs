@@ -4,7 +4,7 @@
 //! one without images. These templates are instead made of the pieces that the model's template puts around the
 //! messages.
 
-use crate::show::card::text::quoted;
+use crate::show::card::text::quote;
 use anyhow::Context;
 use quorum_data::IMAGE_PLACEHOLDER;
 use quorum_model::Processor;
@@ -31,7 +31,7 @@ pub(super) struct Pieces {
 
 impl Pieces {
     /// `suffix` follows every question.
-    pub fn of(processor: &Processor, suffix: &str) -> anyhow::Result<Self> {
+    pub fn from_processor(processor: &Processor, suffix: &str) -> anyhow::Result<Self> {
         let split = |text: &str, at: &str| {
             let (before, after) = text.split_once(at).context("the model's chat template leaves out a message")?;
             anyhow::Ok([before.to_owned(), after.to_owned()])
@@ -81,7 +81,7 @@ impl Pieces {
         let fill = |part: &str| {
             pieces
                 .iter()
-                .find_map(|(name, text)| Some(quoted(text) + part.strip_prefix(name)?))
+                .find_map(|(name, text)| Some(quote(text) + part.strip_prefix(name)?))
                 .unwrap_or(part.to_owned())
         };
         template.split('@').map(fill).collect()
@@ -132,7 +132,7 @@ mod tests {
             config.template.system = "Say \"é\" @TAIL {{ x }}.".into();
             let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family);
             let model = Checkpoint::open(&dir).unwrap().configured(&config).unwrap();
-            let template = Pieces::of(&model.processor, "\nBriefly.").unwrap().jinja();
+            let template = Pieces::from_processor(&model.processor, "\nBriefly.").unwrap().jinja();
             let mut environment = minijinja::Environment::new();
             environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
             for (system, images) in [(None, 1), (Some("Other."), 1), (None, 0)] {

@@ -83,7 +83,7 @@ fn grouped() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Puts a shared option under its heading, and lets it follow a sub-command.
-pub(super) fn shared(arg: Arg) -> Arg {
+pub(super) fn share_option(arg: Arg) -> Arg {
     match grouped().enumerate().find(|(_, (name, _))| arg.get_long() == Some(name)) {
         Some((order, (_, heading))) => arg.global(true).help_heading(heading).display_order(order),
         None => arg,
@@ -92,7 +92,8 @@ pub(super) fn shared(arg: Arg) -> Arg {
 
 fn shared_options() -> Vec<(&'static str, Arg)> {
     let all = RunOptions::augment_args(Command::new(""));
-    let named = |name| Some((name, shared(all.get_arguments().find(|arg| arg.get_long() == Some(name))?.clone())));
+    let named =
+        |name| Some((name, share_option(all.get_arguments().find(|arg| arg.get_long() == Some(name))?.clone())));
     grouped().filter_map(|(name, _)| named(name)).collect()
 }
 
@@ -100,7 +101,7 @@ fn shared_options() -> Vec<(&'static str, Arg)> {
 /// use.
 pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     let path = format!("{parent} {}", command.get_name()).trim().to_owned();
-    let Some(usage) = Usage::of(&path) else { return command };
+    let Some(usage) = Usage::find(&path) else { return command };
     for (name, arg) in shared_options() {
         if command.get_arguments().any(|own| own.get_id() == arg.get_id()) {
             continue;
@@ -141,7 +142,9 @@ impl FromArgMatches for Ignored {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
         let path = path.map(|(name, _)| name).collect::<Vec<_>>().join(" ");
-        let Some(usage) = Usage::of(&path).filter(|_| !matches.get_flag(INHERITED)) else { return Ok(Self::default()) };
+        let Some(usage) = Usage::find(&path).filter(|_| !matches.get_flag(INHERITED)) else {
+            return Ok(Self::default());
+        };
         let given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
         let ignored = shared_options().into_iter().filter(|(name, arg)| usage.ignores(name) && given(arg));
         Ok(Self(ignored.map(|(name, _)| format!("--{name} has no effect on `quorum {path}`")).collect()))

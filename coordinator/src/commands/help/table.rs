@@ -75,7 +75,7 @@ pub struct Usage {
 
 impl Usage {
     /// Of a sub-command such as `eval` or `ledger find`.
-    pub fn of(path: &str) -> Option<Self> {
+    pub fn find(path: &str) -> Option<Self> {
         let &(_, shown, unlisted, example) = COMMANDS.iter().find(|row| row.0 == path)?;
         Some(Self { shown, unlisted, example })
     }

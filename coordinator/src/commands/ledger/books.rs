@@ -1,7 +1,7 @@
 //! A run's ledger together with its questions, which every `quorum ledger` command reads.
 
-use super::entry::Entry;
-use crate::runs::contents::{Looked, look};
+use super::entry::GroupEntry;
+use crate::runs::contents::{RunContents, load_run};
 use anyhow::{Context, ensure};
 use quorum_core::TaskKind;
 use quorum_labels::inputs::RunInputs;
@@ -26,7 +26,7 @@ impl Books {
         if let Some(labels) = labels {
             std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
         }
-        let Looked { history, inputs, .. } = look(run_dir, data, labels)?;
+        let RunContents { history, inputs, .. } = load_run(run_dir, data, labels)?;
         ensure!(
             !inputs.config.objective.kind.needs_responses(),
             "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
@@ -37,8 +37,8 @@ impl Books {
     }
 
     /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
-    pub fn groups(&self, step: u64) -> anyhow::Result<Vec<Entry>> {
-        let entries = self.browser.whole_groups(step)?.into_iter().map(Entry::read);
+    pub fn groups(&self, step: u64) -> anyhow::Result<Vec<GroupEntry>> {
+        let entries = self.browser.whole_groups(step)?.into_iter().map(GroupEntry::read);
         entries.filter(|e| e.as_ref().map_or(true, |e| e.vote.pool() > 0)).collect()
     }
 

@@ -9,7 +9,7 @@ use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use quorum_store::ledger::{EvalRow, GroupRow};
 
-pub(super) struct Entry {
+pub(super) struct GroupEntry {
     pub step: u64,
     pub prompt_index: u32,
     /// Row of the question.
@@ -23,7 +23,7 @@ pub(super) struct Entry {
     pub responses: Option<Vec<Completion>>,
 }
 
-impl Entry {
+impl GroupEntry {
     pub fn read(row: GroupRow) -> anyhow::Result<Self> {
         let location = || format!("group of step {}, slot {}", row.step + 1, row.slot);
         let responses = row.body.as_deref().filter(|body| !body.is_empty()).map(|body| {
@@ -52,7 +52,7 @@ impl Entry {
     }
 
     /// Converts the teacher's answers to a question into the equivalent self-training group.
-    pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
+    pub fn from_teacher_answer(row: &EvalRow) -> anyhow::Result<Self> {
         let TeacherAnswer { vote, response, .. } = row.read()?;
         let rewarded = response.iter().filter(|stored| stored.paid);
         let rewards = rewarded.flat_map(|stored| (0..vote.pool()).map(|i| f32::from(i == stored.sample))).collect();

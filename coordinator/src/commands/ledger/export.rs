@@ -1,7 +1,7 @@
 //! `quorum ledger … export`: all responses as a table.
 
 use super::books::Books;
-use super::entry::Entry;
+use super::entry::GroupEntry;
 use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};
 use quorum_data::Record;
@@ -13,8 +13,8 @@ use std::path::Path;
 const PORTION: usize = 1024;
 
 /// One response.
-struct Row<'a> {
-    entry: &'a Entry,
+struct ResponseRow<'a> {
+    entry: &'a GroupEntry,
     sample: usize,
     /// Whether the response belongs to a training step, and so has a step number and prompt index.
     in_step: bool,
@@ -36,8 +36,8 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
     let mut responses = 0;
     let mut pruned = 0;
     let mut questions = HashSet::new();
-    let mut write = |entries: &[Entry], in_step: bool| {
-        let rows: Vec<Row<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
+    let mut write = |entries: &[GroupEntry], in_step: bool| {
+        let rows: Vec<ResponseRow<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
         responses += rows.len() as u64;
         pruned += rows.iter().filter(|r| r.completion.is_none()).count();
         questions.extend(rows.iter().map(|r| r.entry.row));
@@ -56,7 +56,7 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
     }
     let teacher_answers = books.history.teacher_answers();
     for portion in Vec::from_iter(teacher_answers.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
-        write(&portion.iter().copied().map(Entry::of_teacher).collect::<Result<Vec<_>, _>>()?, false)?;
+        write(&portion.iter().copied().map(GroupEntry::from_teacher_answer).collect::<Result<Vec<_>, _>>()?, false)?;
     }
     table.close()?;
     let mut summary = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
@@ -72,7 +72,7 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
 }
 
 /// The responses of a group.
-fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<Item = Row<'a>> {
+fn rows<'a>(books: &'a Books, entry: &'a GroupEntry, in_step: bool) -> impl Iterator<Item = ResponseRow<'a>> {
     let record = books.inputs.prompt_record(entry.row);
     let image = record.and_then(|record| books.images(record));
     let sampled = in_step && !books.inputs.config.imitates();
@@ -80,17 +80,17 @@ fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
         let completion = entry.response(sample);
-        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, completion, sampled }
+        ResponseRow { entry, sample, in_step, record, image: image.clone(), answer, votes, completion, sampled }
     })
 }
 
 /// Converts rows into table columns.
-fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
-    let whole = |of: fn(&Row<'_>) -> Option<u64>| {
+fn columns(rows: &[ResponseRow<'_>]) -> [(&'static str, Cells); 17] {
+    let whole = |of: fn(&ResponseRow<'_>) -> Option<u64>| {
         Cells::Whole(rows.iter().map(|r| of(r).and_then(|n| i64::try_from(n).ok())).collect())
     };
-    let real = |of: fn(&Row<'_>) -> Option<f64>| Cells::Real(rows.iter().map(of).collect());
-    let text = |of: fn(&Row<'_>) -> Option<String>| Cells::Text(rows.iter().map(of).collect());
+    let real = |of: fn(&ResponseRow<'_>) -> Option<f64>| Cells::Real(rows.iter().map(of).collect());
+    let text = |of: fn(&ResponseRow<'_>) -> Option<String>| Cells::Text(rows.iter().map(of).collect());
     let finish = |c: &Completion| if c.finish == Finish::Length { "length" } else { "stop" }.to_owned();
     [
         ("step", whole(|r| r.in_step.then_some(r.entry.step + 1))),

@@ -39,7 +39,7 @@ pub(super) fn outcome(text: &str) -> Result<Outcome, String> {
 }
 
 #[derive(Serialize)]
-struct Found<'a> {
+struct FoundGroup<'a> {
     /// Counted from 1.
     step: u64,
     slot: u32,
@@ -67,7 +67,7 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
         "{:>6} {:>6} {:>7}  {:<15} {:>9}  answer, image, question\n",
         "step", "prompt", "row", "outcome", "agreement"
     );
-    for Found { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
+    for FoundGroup { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
         let image = books.inputs.prompt_record(row).and_then(|record| books.images(record));
         let question = image.map_or_else(String::new, |name| excerpt(&name) + "  ")
@@ -85,7 +85,7 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
 }
 
 /// The matching groups up to the limit, and whether there are more.
-fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Found<'a>>, bool)> {
+fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<FoundGroup<'a>>, bool)> {
     ensure!(options.step != Some(0), "--step 0: steps are counted from 1");
     let needle = options.question.as_deref().map(Needle::new);
     let steps = options.step.map_or(books.steps.clone(), |step| step - 1..step);
@@ -101,7 +101,7 @@ fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Fo
             if found.len() == options.limit {
                 return Ok((found, true));
             }
-            found.push(Found {
+            found.push(FoundGroup {
                 step: step + 1,
                 slot: row.slot,
                 row: row.prompt,

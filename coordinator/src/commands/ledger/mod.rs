@@ -52,7 +52,7 @@ pub enum Ask {
     },
 }
 
-pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<()> {
+pub(super) fn run(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<()> {
     let open = |labels| Books::open(&options.run_dir, run.data.as_deref(), labels);
     match &options.ask {
         Ask::Show { step, slot: prompt_index } => {

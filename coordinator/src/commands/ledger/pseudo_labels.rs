@@ -61,7 +61,7 @@ impl Count {
 
 impl Relabelled {
     /// Recomputes the pseudo-labels under `rule`. If it is the `same` as the run's, they must match the recorded ones.
-    pub fn of(books: &Books, rule: &RunConfig, same: bool) -> anyhow::Result<Self> {
+    pub fn recompute(books: &Books, rule: &RunConfig, same: bool) -> anyhow::Result<Self> {
         let votes = Default::default();
         let was = Default::default();
         let would = Default::default();

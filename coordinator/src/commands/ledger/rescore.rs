@@ -2,7 +2,7 @@
 //! run's own.
 
 use super::books::Books;
-use super::entry::Entry;
+use super::entry::GroupEntry;
 use super::pseudo_labels::Relabelled;
 use super::tally::{Right, Tally, rewarded_answer};
 use anyhow::{bail, ensure};
@@ -142,7 +142,8 @@ pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOpt
     let needs_texts = reads_anew || reward.reads_responses || requested.rollout.overlong_buffer > 0;
     let same = (&requested.vote, &requested.rollout, &requested.pool) == (&own.vote, &own.rollout, &own.pool)
         && requested.teacher == own.teacher;
-    let relabelled = (own.pools() || requested.pools()).then(|| Relabelled::of(books, requested, same)).transpose()?;
+    let relabelled =
+        (own.pools() || requested.pools()).then(|| Relabelled::recompute(books, requested, same)).transpose()?;
     let all = &books.steps;
     let steps = options.steps.as_ref().map_or(all.clone(), |s| s.start.min(all.end)..s.end.min(all.end));
     let mut sums = Sums::default();
@@ -208,7 +209,7 @@ fn grader(books: &Books, rule: &RunConfig, row: u64) -> Grader {
 fn rescore_group(
     books: &Books,
     rule: &RunConfig,
-    entry: &Entry,
+    entry: &GroupEntry,
     reads_anew: bool,
     pooled: Option<&Votes>,
 ) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
@@ -249,7 +250,7 @@ fn rescore_group(
 
 /// Vote and rewards of a self-training group.
 /// At most one response is rewarded: the stored one if it is among the best, else the first best.
-fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
+fn imitated(books: &Books, rule: &RunConfig, entry: &GroupEntry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
     let vote = entry.vote.recounted(&rule.vote);
     let responses = blanks(rule, TaskKind::Teach, vote.pool());
     // Rewards were computed at the version at which the teacher answered.
@@ -272,7 +273,7 @@ fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>)
 }
 
 /// Checks that the recomputed `rewards` match the recorded ones.
-fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
+fn verify(entry: &GroupEntry, rewards: &[f32]) -> anyhow::Result<()> {
     // Round-trip through JSON, as the ledger's values did.
     let rewards: Vec<f32> = serde_json::from_str(&serde_json::to_string(rewards)?)?;
     if rewards == entry.rewards {

@@ -1,7 +1,7 @@
 //! `quorum ledger … show`: prints one group as human-readable text.
 
 use super::books::Books;
-use super::entry::Entry;
+use super::entry::GroupEntry;
 use super::find::excerpt;
 use anyhow::{Context, ensure};
 use quorum_core::text::count;
@@ -19,8 +19,9 @@ macro_rules! line {
 pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Result<String> {
     ensure!(step > 0, "step 0: steps are counted from 1");
     let row = books.browser.group(step - 1, prompt_index)?;
-    let entry =
-        Entry::read(row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?)?;
+    let entry = GroupEntry::read(
+        row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?,
+    )?;
     let mut out = format!(
         "step {step}, prompt {prompt_index}: row {} of the data, answered by {}{}\n",
         entry.row,
@@ -72,7 +73,7 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
 }
 
 /// Writes the vote on each field of a schema, and the voters' label where that decides the rewards.
-fn field_votes(out: &mut String, books: &Books, entry: &Entry) {
+fn field_votes(out: &mut String, books: &Books, entry: &GroupEntry) {
     let imitates = books.inputs.config.imitates();
     let teacher_answer = books.inputs.teacher_answer(entry.step, entry.row).filter(|_| !imitates);
     for (name, vote) in &entry.vote.fields {
@@ -91,7 +92,7 @@ fn field_votes(out: &mut String, books: &Books, entry: &Entry) {
 }
 
 /// Writes the answer clusters, and which vote or rule determined the rewards.
-fn votes(out: &mut String, books: &Books, entry: &Entry) {
+fn votes(out: &mut String, books: &Books, entry: &GroupEntry) {
     let config = &books.inputs.config;
     let truth = books.inputs.training_label(entry.row);
     let teacher_answer = books.inputs.teacher.of(entry.step, entry.row);

@@ -7,9 +7,9 @@ mod seen;
 mod text;
 
 use crate::options::RunOptions;
-use crate::runs::scratch::Scratch;
+use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
-use crate::show::columns;
+use crate::show::terminal_width;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
@@ -36,7 +36,7 @@ pub struct ProbeOptions {
     pub json: bool,
 }
 
-pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
+pub(super) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
     // Ignore `--resume`: only the existing run's directory would be used.
     let request = RunRequest { resume: None, ..run.request() };
     let config = configuration(&request)?;
@@ -54,15 +54,15 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
         "rollout.reward = \"{}\" uses no vote, and probe only examines votes: try --set rollout.reward=majority",
         reward.name
     );
-    let config = run.fetched(config, false)?;
-    let scratch = Scratch::new("probe");
-    let rehearsal = Rehearsal::of(&config, options.prompts, &scratch.0)?;
+    let config = run.fetch_inputs(config, false)?;
+    let scratch = ScratchDir::new("probe");
+    let rehearsal = Rehearsal::prepare(&config, options.prompts, &scratch.0)?;
     run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;
     let seen = seen::read(&scratch.0.join(rehearsal::RUN), &rehearsal)?;
     quorum_output::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
-        text::text(&seen, columns(&console::Term::stdout()))
+        text::text(&seen, terminal_width(&console::Term::stdout()))
     })?;
     // The forecast's reasons may mention only the length limit, so add this hint if it is missing.
     let named = seen.forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));

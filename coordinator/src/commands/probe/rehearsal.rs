@@ -1,6 +1,6 @@
 //! Builds the sample-only run of `probe`: a temporary data set of its questions, and its configuration.
 
-use crate::runs::scratch::{cluster, section, written};
+use crate::runs::scratch::{make_loopback_cluster, make_rendered_data_section, make_run_section};
 use anyhow::Context;
 use quorum_core::RunConfig;
 use quorum_core::config::{AugmentationSection, CheckpointSection, ObjectiveKind, TeacherSection};
@@ -41,7 +41,7 @@ pub(super) struct Rehearsal {
 impl Rehearsal {
     /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has
     /// images.
-    pub fn of(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
+    pub fn prepare(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
         let mut train = training_data(config)?;
         if !config.data.train_labels.is_empty() {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
@@ -91,11 +91,11 @@ fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Prob
 fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images: bool) -> RunConfig {
     let mut c = config.clone();
     // The second step samples the blank-image questions.
-    c.run = section(config, dir, 1 + u64::from(images));
+    c.run = make_run_section(config, dir, 1 + u64::from(images));
     c.checkpoint = CheckpointSection::default();
     c.rollout.max_lag = 0;
     c.rollout.partial = false;
-    c.data = written(&config.data, data, images);
+    c.data = make_rendered_data_section(&config.data, data, images);
     c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     c.rollout.repeats = false;
     c.rollout.refill = 0;
@@ -116,7 +116,7 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     // Use GRPO whatever the real objective is, so that groups vote on their own responses.
     c.objective.kind = ObjectiveKind::Grpo;
     c.eval.enabled = false;
-    c.cluster = cluster(&config.cluster);
+    c.cluster = make_loopback_cluster(&config.cluster);
     c
 }
 

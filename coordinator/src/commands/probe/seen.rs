@@ -22,7 +22,7 @@ const TRAINING_COST: f64 = 2.0;
 
 /// The result, as it is printed.
 #[derive(Debug, Serialize)]
-pub(super) struct Seen {
+pub(super) struct ProbeResult {
     #[serde(flatten)]
     pub forecast: Forecast,
     pub group_size: u32,
@@ -37,7 +37,7 @@ pub(super) struct Seen {
     pub sampling_seconds: f64,
 }
 
-pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen> {
+pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<ProbeResult> {
     let browser = Browser::new(&run_dir.join(LEDGER));
     let mut seen = BTreeMap::new();
     let mut blind = BTreeMap::new();
@@ -64,7 +64,7 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
     let prompts_per_step = rehearsal.real.rollout.prompts_per_step;
     let blind = blind.into_iter().map(|(question, (group, _))| (question, group)).collect();
     let (forecast, right) = judged(&seen, &blind, rehearsal)?;
-    Ok(Seen {
+    Ok(ProbeResult {
         forecast,
         group_size: rehearsal.config.rollout.group_size,
         right,

@@ -1,6 +1,6 @@
 //! Formats a probe's result as human-readable text.
 
-use super::seen::Seen;
+use super::seen::ProbeResult;
 use quorum_core::probe::Outlook;
 use quorum_core::text::{count, duration, hanging};
 use std::fmt::Write;
@@ -9,7 +9,7 @@ use std::fmt::Write;
 const BAR: u32 = 40;
 
 /// Formats the result, wrapping prose at `width` columns. Writing to a String cannot fail.
-pub(super) fn text(seen: &Seen, width: usize) -> String {
+pub(super) fn text(seen: &ProbeResult, width: usize) -> String {
     let f = &seen.forecast;
     let mut out =
         format!("{}, {} each\n\n", count(f.groups as u64, "question"), count(seen.group_size.into(), "response"));

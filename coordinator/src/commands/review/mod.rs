@@ -45,7 +45,7 @@ fn share(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|share| (0.0..=1.0).contains(share)).ok_or("give a share from 0 to 1, such as 0.25")
 }
 
-pub(super) fn review(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
+pub(super) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
     let dir = &find_run(&options.run)
         .or_else(|| crate::labelling::run_dir::find_labelling(&options.run))
         .unwrap_or_else(|| options.run.clone());

@@ -1,7 +1,7 @@
 //! The review page's requests: the row that is due, the decisions, and each answer's images.
 
 use super::desk::Desk;
-use crate::forms::images::image_urls;
+use crate::forms::images::encode_image_urls;
 use crate::forms::page::Session;
 use anyhow::Context;
 use quorum_core::text::one_line;
@@ -155,7 +155,7 @@ impl Desk {
                 .extend(options.iter().all(|(answer, _)| !grader.same(answer, &names[0])).then_some((&*names[0], 0.0)));
         }
         let option = |&(answer, confidence): &(&str, f32)| json!({"answer": answer, "text": self.spelled_out(record, answer), "confidence": confidence});
-        let images = image_urls(record);
+        let images = encode_image_urls(record);
         let guess = self.review.guess(record.row);
         json!({
             "item": record.content(),

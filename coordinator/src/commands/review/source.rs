@@ -1,7 +1,7 @@
 //! The run under review as it is on disk, where a spreadsheet or another `label` may change it at any time.
 
-use crate::labelling::update::{Update, update_file};
-use crate::runs::stored::reopen;
+use crate::labelling::update::{UpdateWhen, update_file};
+use crate::runs::stored::reopen_labels;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
@@ -29,7 +29,7 @@ pub(super) struct RunOnDisk {
 
 impl RunOnDisk {
     pub fn open(dir: &Path, data: Option<&Path>) -> anyhow::Result<(Self, Reopened)> {
-        let opened = reopen(dir, data)?;
+        let opened = reopen_labels(dir, data)?;
         let run = Self {
             dir: dir.into(),
             data: data.map(Path::to_owned),
@@ -49,7 +49,7 @@ impl RunOnDisk {
     /// Takes up what a person has changed in the labels' file. A fault in it only keeps the file from being updated.
     pub fn read_edits(&mut self, opened: &mut Reopened) {
         self.stamp = self.present_stamp();
-        if let Err(error) = update_file(opened, Update::IfEdited) {
+        if let Err(error) = update_file(opened, UpdateWhen::IfEdited) {
             notify(&format!("warning: {error:#}"));
         }
     }
@@ -57,7 +57,7 @@ impl RunOnDisk {
     /// As `read_edits`, if the file has been saved since.
     pub fn read_new_edits(&mut self) {
         if self.stamp != self.present_stamp()
-            && let Ok(mut opened) = reopen(&self.dir, self.data.as_deref())
+            && let Ok(mut opened) = reopen_labels(&self.dir, self.data.as_deref())
         {
             self.read_edits(&mut opened);
         }
@@ -66,8 +66,8 @@ impl RunOnDisk {
     /// Writes all decisions into the labels' file, if the run has one.
     pub fn write_labels(&mut self) -> anyhow::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        let updated =
-            reopen(&self.dir, self.data.as_deref()).and_then(|mut opened| update_file(&mut opened, Update::Always));
+        let updated = reopen_labels(&self.dir, self.data.as_deref())
+            .and_then(|mut opened| update_file(&mut opened, UpdateWhen::Always));
         updated.with_context(|| format!("the decisions are saved, but {} is not updated", shell::path(file)))?;
         self.is_written = true;
         Ok(())

@@ -8,7 +8,7 @@ use quorum_labels::known::{Estimate, NONE_OF_THESE, Origin};
 const LATEST: usize = 20;
 
 #[derive(Default)]
-struct Tally {
+struct ReviewCounts {
     rows: u64,
     checked: u64,
     corrected: u64,
@@ -32,8 +32,8 @@ impl Desk {
         }
     }
 
-    fn tally(&self) -> Tally {
-        let mut tally = Tally::default();
+    fn tally(&self) -> ReviewCounts {
+        let mut tally = ReviewCounts::default();
         for guess in self.review.guesses() {
             tally.rows += 1;
             if guess.by_person {
@@ -47,7 +47,7 @@ impl Desk {
     }
 
     pub(super) fn describe_checked(&self) -> String {
-        let Tally { rows, checked, corrected, followed } = self.tally();
+        let ReviewCounts { rows, checked, corrected, followed } = self.tally();
         let own = format!("{checked} of {} checked, {corrected} corrected", count(rows, self.noun()));
         match followed {
             0 => own,
@@ -57,7 +57,7 @@ impl Desk {
 
     /// The same counts in the wording of the JSON field `progress`, which scripts may parse.
     pub(super) fn progress(&self) -> String {
-        let Tally { rows, checked, corrected, followed } = self.tally();
+        let ReviewCounts { rows, checked, corrected, followed } = self.tally();
         let rows = count(rows, self.inputs.train().row_noun());
         format!("{checked} of {rows} labelled, {corrected} corrected, {} changed", count(followed, "other"))
     }

@@ -46,9 +46,9 @@ pub struct StatusOptions {
 
 /// A status client for the coordinator that the options name.
 #[derive(Clone)]
-pub(super) struct Asking(pub(super) StatusOptions);
+pub(super) struct StatusClient(pub(super) StatusOptions);
 
-impl Asking {
+impl StatusClient {
     /// Fetches the current status.
     pub(super) fn ask(&self) -> anyhow::Result<Value> {
         match (&self.0.coordinator, &self.0.run_dir) {
@@ -113,7 +113,7 @@ fn parsed(body: &str, http: &str) -> anyhow::Result<Value> {
 /// No coordinator answers because the run is over.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct Finished {
+pub(super) struct RunFinished {
     message: String,
     /// Whether the model improved; `None` for reports written by older versions.
     pub outcome: Option<Outcome>,
@@ -121,7 +121,7 @@ pub(super) struct Finished {
     pub status: Value,
 }
 
-fn finished(dir: &Path) -> Finished {
+fn finished(dir: &Path) -> RunFinished {
     let report = std::fs::read_to_string(dir.join(REPORT)).unwrap_or_default();
     let report: Value = serde_json::from_str(&report).unwrap_or_default();
     let halted = report.get("halted").and_then(Value::as_str);
@@ -133,7 +133,7 @@ fn finished(dir: &Path) -> Finished {
     );
     let state = if halted.is_some() { "halted" } else { "complete" };
     let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
-    Finished {
+    RunFinished {
         message: halted.map_or(complete, str::to_owned),
         status: json!({"state": state, "outcome": outcome, "reason": halted, "run_dir": dir, "committed": report.get("steps"), "report": report}),
         outcome,

@@ -6,12 +6,12 @@ mod watch;
 pub(super) use client::StatusOptions;
 
 use anyhow::{anyhow, bail};
-use client::{Asking, Finished};
+use client::{RunFinished, StatusClient};
 use serde_json::Value;
 use std::process::ExitCode;
 
-pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
-    let asking = Asking(options.clone());
+pub(super) fn run(options: &StatusOptions) -> anyhow::Result<ExitCode> {
+    let asking = StatusClient(options.clone());
     if options.watch {
         if let Some(id) = &options.member {
             bail!("--watch shows the whole run, not {id} alone: leave out --member (and QUORUM_ID), or --watch");
@@ -19,9 +19,11 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
         return watch::watch(&asking);
     }
     let status = asking.ask();
-    match status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>()) {
-        Some(Finished { status, .. }) if options.json => quorum_output::print::show(&format!("{status:#}\n"))?,
-        Some(Finished { outcome: Some(outcome), .. }) => quorum_cluster::logging::notify(&outcome.lines().join("\n")),
+    match status.as_ref().err().and_then(|e| e.downcast_ref::<RunFinished>()) {
+        Some(RunFinished { status, .. }) if options.json => quorum_output::print::show(&format!("{status:#}\n"))?,
+        Some(RunFinished { outcome: Some(outcome), .. }) => {
+            quorum_cluster::logging::notify(&outcome.lines().join("\n"))
+        }
         _ => {}
     }
     let status = status?;

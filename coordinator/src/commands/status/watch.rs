@@ -1,8 +1,8 @@
 //! `quorum status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe
 //! it prints a line when something changes.
 
-use super::client::Asking;
-use crate::show::{news, screen, sentence};
+use super::client::StatusClient;
+use crate::show::{render_screen, render_status_line, status_fingerprint};
 use anyhow::{anyhow, bail};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
@@ -24,10 +24,10 @@ pub(super) fn on_terminal() -> bool {
 /// Renders the status to fit the terminal.
 pub(super) fn fitting(status: &Value) -> Vec<String> {
     let (rows, columns) = console::Term::stdout().size_checked().unwrap_or(USUAL);
-    screen(status, columns.into(), usize::from(rows).saturating_sub(1))
+    render_screen(status, columns.into(), usize::from(rows).saturating_sub(1))
 }
 
-pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
+pub(super) fn watch(asking: &StatusClient) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let result = runtime.block_on(follow(asking.clone()));
     // Do not wait for a status request that is still in flight.
@@ -35,7 +35,7 @@ pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
     result
 }
 
-async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
+async fn follow(asking: StatusClient) -> anyhow::Result<ExitCode> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut display = StatusDisplay::open();
@@ -69,7 +69,7 @@ async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
                 missed += 1;
                 let Some(last) = &display.last else { return Err(error) };
                 if missed == TRIES {
-                    let last_status = sentence(last);
+                    let last_status = render_status_line(last);
                     return Err(anyhow!("the coordinator went away; it was last seen at: {last_status} ({error:#})"));
                 }
             }
@@ -98,8 +98,8 @@ impl StatusDisplay {
         let shown = if self.terminal {
             let lines = fitting(&status).iter().map(|line| format!("{line}\x1b[K\r\n")).collect::<String>();
             print(format!("\x1b[H{lines}\x1b[J").as_bytes())
-        } else if self.last.as_ref().is_none_or(|last| news(last) != news(&status)) {
-            print(format!("{}\n", sentence(&status)).as_bytes())
+        } else if self.last.as_ref().is_none_or(|last| status_fingerprint(last) != status_fingerprint(&status)) {
+            print(format!("{}\n", render_status_line(&status)).as_bytes())
         } else {
             true
         };

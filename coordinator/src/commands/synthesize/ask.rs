@@ -90,7 +90,7 @@ pub(super) fn identity(record: &Record, question: &str) -> (String, String) {
 
 /// A question that the model wrote.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Written {
+pub(super) struct GeneratedQuestion {
     /// Row of the source record; `number` is the index among that record's new questions.
     pub row: u64,
     pub number: usize,
@@ -99,7 +99,7 @@ pub(super) struct Written {
     pub images: Vec<ImageBytes>,
 }
 
-impl Written {
+impl GeneratedQuestion {
     pub fn id(&self) -> String {
         format!("{}-{}", self.row, self.number)
     }
@@ -117,7 +117,7 @@ impl Written {
 
 /// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the
 /// same images.
-pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Written> {
+pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<GeneratedQuestion> {
     let mut known: HashSet<(String, String)> = from.iter().map(|r| identity(r, &r.question)).collect();
     let mut of_row: HashMap<u64, usize> = HashMap::new();
     let mut new = Vec::new();
@@ -126,7 +126,12 @@ pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Writ
         for question in sampled.responses.iter().filter_map(|responses| read(&responses.text)) {
             if known.insert(identity(record, &question)) {
                 let number = of_row.entry(record.row).or_default();
-                new.push(Written { row: record.row, number: *number, question, images: record.images.clone() });
+                new.push(GeneratedQuestion {
+                    row: record.row,
+                    number: *number,
+                    question,
+                    images: record.images.clone(),
+                });
                 *number += 1;
             }
         }
@@ -198,7 +203,7 @@ mod tests {
             sampled(9, &["Who asked for this one?"]),
         ];
         let new = new_questions(&from.iter().collect::<Vec<_>>(), &all);
-        let ids: Vec<String> = new.iter().map(Written::id).collect();
+        let ids: Vec<String> = new.iter().map(GeneratedQuestion::id).collect();
         assert_eq!(ids, ["3-0", "8-0"], "{new:?}");
         assert_eq!(new[1].record().question, "<image>How many dogs are there?");
     }

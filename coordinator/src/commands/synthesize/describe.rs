@@ -2,7 +2,7 @@
 //! The second stage of STIC (2405.19716) trains on its answers to these.
 
 use super::ask::about;
-use super::sampled::Asking;
+use super::sampled::SamplingSettings;
 use super::synthesis::{Made, SynthesisInputs};
 use crate::answers::synthesis::Summary;
 use crate::show::print;
@@ -23,7 +23,8 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     print(&format!("describing the images of {} …", count(from.len() as u64, "record")));
     // The minimum group size is two. Use the first response that is not truncated.
-    let asking = Asking { longest: Some(LONGEST), ..Asking::writing(2, options.temperature.unwrap_or(0.2)) };
+    let asking =
+        SamplingSettings { longest: Some(LONGEST), ..SamplingSettings::writing(2, options.temperature.unwrap_or(0.2)) };
     let responses = asker.ask("describe", &prompts, &asking)?;
     let texts: HashMap<u64, &str> = responses
         .iter()

@@ -28,13 +28,13 @@ use std::fs::File;
 use std::path::Path;
 use synthesis::{Made, SynthesisInputs};
 
-pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
+pub fn run(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
     let config = configuration(&RunRequest { resume: None, ..run.request() })?;
     if let Some(line) = quorum_preflight::prepare::fit::lacking(&config) {
         anyhow::bail!(line);
     }
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");
-    let config = run.fetched(config, false)?;
+    let config = run.fetch_inputs(config, false)?;
     let inputs = Inputs::of(&config).files(&run.config);
     let files = [
         Output::fresh(&options.to, &inputs).context("--to")?,

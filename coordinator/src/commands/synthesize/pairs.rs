@@ -2,7 +2,7 @@
 //! asked whether the answer is right. Pairs that it is confident of are kept. The prompts are our own.
 
 use super::ask::{self, about, identity};
-use super::sampled::{Asking, Response, Sampled, counted};
+use super::sampled::{Response, Sampled, SamplingSettings, counted};
 use super::synthesis::{Made, SynthesisInputs};
 use crate::answers::synthesis::Summary;
 use crate::show::print;
@@ -24,7 +24,7 @@ const LONGEST: usize = 200;
 
 /// A question-answer pair. `from` is an index into the source records.
 #[derive(Debug, Clone, PartialEq)]
-struct Pair {
+struct QuestionAnswer {
     from: usize,
     question: String,
     answer: String,
@@ -37,7 +37,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let pairs = count(each.into(), "question");
     let images = count(from.len() as u64, "record");
     print(&format!("asking for {pairs} with their answers about each of {images} …"));
-    let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
+    let asking = SamplingSettings::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
     let pairs = read_all(from, &written);
     ensure!(
@@ -48,7 +48,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     print(&format!("{} can be read", count(pairs.len() as u64, "pair")));
     let summary = Summary { new: pairs.len(), ..counted(&written, |response| whole(response).is_some()) };
     let sure = if options.votes == 0 { None } else { Some(sureness(inputs, &pairs)?) };
-    let keep = |(pair, row): (Pair, u64)| {
+    let keep = |(pair, row): (QuestionAnswer, u64)| {
         let sure = sure.as_ref().map(|sure| sure.get(&row).copied().unwrap_or(0.0));
         if sure.is_some_and(|p| p <= f64::from(options.sure)) {
             return None;
@@ -74,21 +74,21 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
 }
 
 /// How sure the model is that the answer of each pair is right.
-fn sureness(inputs: &SynthesisInputs<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
+fn sureness(inputs: &SynthesisInputs<'_>, pairs: &[QuestionAnswer]) -> anyhow::Result<HashMap<u64, f64>> {
     let SynthesisInputs { asker, from, options } = inputs;
-    let doubt = |p: &Pair| {
+    let doubt = |p: &QuestionAnswer| {
         let template = options.check.as_deref().unwrap_or(CHECK);
         let text = template.replace("{question}", &p.question).replace("{answer}", &p.answer);
         from.get(p.from).map(|r| about(r, &text))
     };
     let doubts: Vec<Record> = pairs.iter().filter_map(doubt).collect();
     // At temperature 1 the log-probs are the model's own. Only the first word is read.
-    let asking = Asking { longest: Some(8), ..Asking::writing(options.votes.max(2), 1.0) };
+    let asking = SamplingSettings { longest: Some(8), ..SamplingSettings::writing(options.votes.max(2), 1.0) };
     Ok(asker.ask("check", &doubts, &asking)?.iter().map(|s| (s.row, yes(s))).collect())
 }
 
 /// Extracts all pairs from the responses, dropping repeated questions about the same images.
-fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<Pair> {
+fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<QuestionAnswer> {
     let mut known = HashSet::new();
     let mut pairs = Vec::new();
     for sampled in groups {
@@ -97,7 +97,7 @@ fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<Pair> {
         };
         for (question, answer) in sampled.responses.iter().filter_map(whole) {
             if known.insert(identity(record, &question)) {
-                pairs.push(Pair { from, question, answer });
+                pairs.push(QuestionAnswer { from, question, answer });
             }
         }
     }
@@ -169,6 +169,6 @@ mod tests {
         let records = [record(7), record(8), record(8)];
         let records: Vec<&Record> = records.iter().collect();
         let pairs = read_all(&records, &[responses(1, &texts), responses(2, &texts), responses(5, &texts)]);
-        assert_eq!(pairs, [Pair { from: 1, question: "How many cats?".into(), answer: "3".into() }]);
+        assert_eq!(pairs, [QuestionAnswer { from: 1, question: "How many cats?".into(), answer: "3".into() }]);
     }
 }

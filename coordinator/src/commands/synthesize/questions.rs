@@ -1,8 +1,8 @@
 //! Generates new questions. The model writes them and answers each several times; those with agreement within `--band`
 //! are kept.
 
-use super::ask::{self, Written};
-use super::sampled::{Asking, Sampled, counted};
+use super::ask::{self, GeneratedQuestion};
+use super::sampled::{Sampled, SamplingSettings, counted};
 use super::synthesis::{Band, Made, SynthesisInputs};
 use crate::answers::synthesis::Summary;
 use crate::show::print;
@@ -25,7 +25,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     let questions = count(each.into(), "question");
     let records = count(from.len() as u64, "record");
     print(&format!("asking for {questions} about each of {records} …"));
-    let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
+    let asking = SamplingSettings::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
     let new = ask::new_questions(from, &written);
     let summary = counted(&written, |response| ask::read(&response.text).is_some());
@@ -34,7 +34,7 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
         !new.is_empty(),
         "the model wrote no new question: look at {work}/ask (quorum view), and try --ask or --mode"
     );
-    let made = |question: Written, vote: Option<Majority>| Made {
+    let made = |question: GeneratedQuestion, vote: Option<Majority>| Made {
         source: json!({
             "id": question.id(), "source_row": question.row, "mode": options.mode.name(),
             "agreement": vote.as_ref().map(|v| v.0), "majority": vote.as_ref().map(|v| &v.1),
@@ -44,13 +44,13 @@ pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, S
     if options.votes == 0 {
         return Ok((new.into_iter().map(|question| made(question, None)).collect(), summary));
     }
-    let questions: Vec<Record> = new.iter().map(Written::record).collect();
+    let questions: Vec<Record> = new.iter().map(GeneratedQuestion::record).collect();
     print(&format!(
         "answering {}, each {} …",
         count(new.len() as u64, "new question"),
         count(options.votes.into(), "time")
     ));
-    let answering = Asking {
+    let answering = SamplingSettings {
         samples: options.votes.max(2),
         temperature: asker.config.rollout.temperature,
         suffix: suffix(asker.config),
@@ -80,7 +80,11 @@ fn suffix(config: &RunConfig) -> &str {
 
 /// Selects the questions with agreement within the band, each with its majority. Questions with the same source record
 /// and answer are dropped as paraphrases. Also returns the count before this deduplication.
-fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
+fn clear(
+    new: Vec<GeneratedQuestion>,
+    answered: &[Sampled],
+    Band(low, high): Band,
+) -> (Vec<(GeneratedQuestion, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
     let mut selected = Vec::new();
     let mut answerable = 0;
@@ -104,7 +108,7 @@ mod tests {
 
     #[test]
     fn questions_with_a_clear_answer_are_kept() {
-        let written = |text: &str| Written { row: 7, number: 0, question: text.into(), images: Vec::new() };
+        let written = |text: &str| GeneratedQuestion { row: 7, number: 0, question: text.into(), images: Vec::new() };
         let sampled = |row, answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
             Sampled { row, responses: Vec::new(), vote: vote(&answers, &VoteRule::default()) }

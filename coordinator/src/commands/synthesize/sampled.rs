@@ -2,7 +2,7 @@
 
 use crate::answers::synthesis::Summary;
 use crate::options::RunOptions;
-use crate::runs::scratch::{without_learning, written};
+use crate::runs::scratch::{make_rendered_data_section, make_sampling_config};
 use crate::runs::subrun::{Subruns, run_visibly};
 use anyhow::Context;
 use prost::Message;
@@ -59,7 +59,7 @@ pub(super) struct Asker<'a> {
 }
 
 /// Sampling settings for a round of prompts.
-pub(super) struct Asking<'a> {
+pub(super) struct SamplingSettings<'a> {
     pub samples: u32,
     pub temperature: f32,
     pub suffix: &'a str,
@@ -69,7 +69,7 @@ pub(super) struct Asking<'a> {
     pub longest: Option<u32>,
 }
 
-impl Asking<'_> {
+impl SamplingSettings<'_> {
     /// Settings for free text: no suffix and no answer extraction.
     pub fn writing(samples: u32, temperature: f32) -> Self {
         Self { samples, temperature, suffix: "", answers: false, longest: None }
@@ -78,7 +78,7 @@ impl Asking<'_> {
 
 impl Asker<'_> {
     /// Samples responses to each prompt by starting or resuming the run `name`.
-    pub fn ask(&self, name: &str, prompts: &[Record], asking: &Asking<'_>) -> anyhow::Result<Vec<Sampled>> {
+    pub fn ask(&self, name: &str, prompts: &[Record], asking: &SamplingSettings<'_>) -> anyhow::Result<Vec<Sampled>> {
         let dir = &self.work.join(name);
         let data = dir.with_extension("parquet");
         let images = prompts.iter().any(|r| !r.images.is_empty());
@@ -100,12 +100,15 @@ fn sampling(
     (data, images): (&Path, bool),
     dir: &Path,
     prompts: usize,
-    asking: &Asking<'_>,
+    asking: &SamplingSettings<'_>,
 ) -> RunConfig {
     let steps = prompts.div_ceil(PROMPTS).max(1);
-    let mut c = without_learning(given, dir, steps as u64);
-    c.data =
-        DataSection { suffix: asking.suffix.to_owned(), paraphrases: Vec::new(), ..written(&given.data, data, images) };
+    let mut c = make_sampling_config(given, dir, steps as u64);
+    c.data = DataSection {
+        suffix: asking.suffix.to_owned(),
+        paraphrases: Vec::new(),
+        ..make_rendered_data_section(&given.data, data, images)
+    };
     c.rollout.prompts_per_step = prompts.div_ceil(steps).max(1) as u32;
     // The minimum group size is two.
     c.rollout.group_size = asking.samples.max(2);
@@ -161,7 +164,7 @@ fn opening(response: &v1::CompletionMsg, spelt: impl Fn(u32) -> String) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runs::scratch::checked;
+    use crate::runs::scratch::to_validated_toml;
     use quorum_core::vote::vote;
 
     #[test]
@@ -177,9 +180,9 @@ mod tests {
     #[test]
     fn a_run_that_asks_can_begin_and_pays_nobody() {
         let given = quorum_core::config::load(None, &["preset=digits".into()]).unwrap();
-        let asking = Asking { longest: Some(7), ..Asking::writing(4, 1.0) };
+        let asking = SamplingSettings { longest: Some(7), ..SamplingSettings::writing(4, 1.0) };
         let c = sampling(&given, (Path::new("d.parquet"), true), Path::new("d"), 130, &asking);
-        checked(&c).unwrap();
+        to_validated_toml(&c).unwrap();
         assert_eq!((c.run.steps, c.rollout.prompts_per_step, c.rollout.group_size), (3, 44, 4));
         assert_eq!((c.rollout.max_new_tokens, c.template.thinking), (7, Thinking::Off));
         for answers in [["1", "1", "2"], ["1", "1", "1"], ["1", "2", "3"]] {

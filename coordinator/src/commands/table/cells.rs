@@ -1,6 +1,6 @@
 //! Aggregates cells: metrics over questions and seeds, the change from the start model, and the cost.
 
-use crate::answers::results::{Answered, BASE_METRICS, Mean, mean_of};
+use crate::answers::results::{Answered, BASE_METRICS, Mean, estimate_mean};
 use crate::answers::synthesis::Summary;
 use crate::runs::json::read_json;
 use anyhow::{Context, ensure};
@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// A cell with all its stages and evaluations.
 #[derive(Debug, Default)]
-pub(super) struct Finished {
+pub(super) struct FinishedCell {
     pub runs: Vec<Cost>,
     pub made: Vec<Summary>,
     /// One entry per evaluated data set.
@@ -22,7 +22,7 @@ pub(super) struct Finished {
 
 /// The results of one method on one training set, or on all of them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Row {
+pub(super) struct MethodRow {
     pub method: String,
     pub train: String,
     /// One entry per table column.
@@ -51,19 +51,20 @@ impl Columns {
     }
 
     pub fn start_model(&self) -> anyhow::Result<Vec<CellMetrics>> {
-        let each = self.start.iter().map(|answers| CellMetrics::of(answers, None));
+        let each = self.start.iter().map(|answers| CellMetrics::aggregate(answers, None));
         Ok(self.with_mean(each.collect::<anyhow::Result<_>>()?, CellMetrics::mean))
     }
 
-    pub fn row(&self, method: &str, train: &str, cells: &[&Finished]) -> anyhow::Result<Row> {
+    pub fn row(&self, method: &str, train: &str, cells: &[&FinishedCell]) -> anyhow::Result<MethodRow> {
         let answers = |at: usize| cells.iter().filter_map(move |cell| cell.answers.get(at));
-        let each = self.start.iter().enumerate().map(|(at, start)| CellMetrics::of(answers(at), start.as_deref()));
+        let each =
+            self.start.iter().enumerate().map(|(at, start)| CellMetrics::aggregate(answers(at), start.as_deref()));
         let made: Vec<Summary> = cells.iter().flat_map(|cell| &cell.made).copied().collect();
         let making = made.iter().map(|made| Cost { seconds: made.seconds, ..Cost::default() });
         let costs: Vec<Cost> = cells.iter().flat_map(|cell| &cell.runs).copied().chain(making).collect();
         let mean =
             |of: fn(&Cost) -> f64| costs.iter().fold(0.0, |sum, cost| sum + of(cost)) / cells.len().max(1) as f64;
-        Ok(Row {
+        Ok(MethodRow {
             method: method.into(),
             train: train.into(),
             cells: self.with_mean(each.collect::<anyhow::Result<_>>()?, CellMetrics::mean),
@@ -85,7 +86,7 @@ pub(super) struct Cost {
 
 impl Cost {
     /// Reads the cost of the finished run in `dir`.
-    pub fn of(dir: &Path) -> anyhow::Result<Self> {
+    pub fn read(dir: &Path) -> anyhow::Result<Self> {
         let report: Value = read_json(&dir.join(REPORT))?;
         let path = dir.join("metrics.jsonl");
         let steps = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -131,7 +132,7 @@ impl CellMetrics {
     }
 
     /// Aggregates one evaluation per seed. Intervals are over questions, each averaged over seeds first.
-    pub fn of<'a>(
+    pub fn aggregate<'a>(
         seeds: impl IntoIterator<Item = &'a Vec<Answered>>,
         base: Option<&[Answered]>,
     ) -> anyhow::Result<Self> {
@@ -153,7 +154,7 @@ impl CellMetrics {
             values.into_iter().zip(first.iter()).map(|(value, a)| value - base(a)).collect::<Vec<f64>>()
         };
         let metrics = |range, f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
-            BASE_METRICS.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
+            BASE_METRICS.iter().map(|(name, of)| (*name, estimate_mean(&f(*of), range))).collect::<BTreeMap<_, _>>()
         };
         let greedy = BASE_METRICS[0].1;
         let each = |seed: &&Vec<Answered>| average(&less(seed.iter().map(greedy).collect(), greedy));

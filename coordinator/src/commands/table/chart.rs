@@ -1,7 +1,7 @@
 //! Charts the changes in greedy accuracy: one panel per test set, and one bar with its interval per method and training
 //! set.
 
-use super::cells::Row;
+use super::cells::MethodRow;
 use crate::answers::results::Mean;
 
 const NAMES: f64 = 150.0;
@@ -11,8 +11,8 @@ const NUMBER: f64 = 52.0;
 const LINE: f64 = 18.0;
 
 /// An SVG file. All panels have one scale.
-pub(super) fn svg(tests: &[&str], rows: &[Row]) -> String {
-    let change = |row: &Row, at: usize| row.cells.get(at)?.change.get("greedy").copied();
+pub(super) fn svg(tests: &[&str], rows: &[MethodRow]) -> String {
+    let change = |row: &MethodRow, at: usize| row.cells.get(at)?.change.get("greedy").copied();
     let all = rows.iter().flat_map(|row| (0..tests.len()).filter_map(|at| change(row, at)));
     let (low, high) = all.fold((0.0f64, 0.01f64), |(low, high), m| (low.min(m.interval[0]), high.max(m.interval[1])));
     let x = |at: usize, share: f64| NAMES + PANEL * at as f64 + (share - low) / (high - low) * (PANEL - NUMBER);

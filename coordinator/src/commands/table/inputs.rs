@@ -21,7 +21,7 @@ pub(super) struct Inputs {
 impl Inputs {
     /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on
     /// the data. Also returns the files that were read.
-    pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
+    pub fn read(spec: &TableSpec) -> anyhow::Result<(Self, quorum_output::Inputs)> {
         let mut files = quorum_output::Inputs::default();
         let mut printed = BTreeSet::new();
         let mut inputs = Self::default();

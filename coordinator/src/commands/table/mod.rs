@@ -14,7 +14,7 @@ use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
 use crate::show::print;
 use anyhow::{Context, anyhow, bail, ensure};
-use cells::{Columns, Finished, Row};
+use cells::{Columns, FinishedCell, MethodRow};
 use clap::Args;
 use inputs::Inputs;
 use plan::Cell;
@@ -36,7 +36,7 @@ pub struct TableOptions {
     pub only_read: bool,
 }
 
-pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
+pub fn run(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: quorum table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
     let has_settings =
@@ -49,7 +49,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&spec).err()?));
     let wrong: Vec<String> = cells(&spec, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let (inputs, read) = Inputs::of(&spec)?;
+    let (inputs, read) = Inputs::read(&spec)?;
     let program = Program { spec: &spec, inputs, subruns, only_read: options.only_read };
     std::fs::create_dir_all(&spec.out).with_context(|| format!("cannot make {}", spec.out.display()))?;
     let read = read.files([file]).files(&spec.config);
@@ -64,7 +64,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     });
     let columns = Columns { start: start.collect::<anyhow::Result<_>>()?, tests: spec.test.len() };
     let mut failed = Vec::new();
-    let scores = Scores::of(&spec, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
+    let scores = Scores::from_trials(&spec, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
     let done = finished(&program, &cells(&spec, spec.seeds, |method| scores.best(method)), &sets, &mut failed)?;
     write(&spec, &columns, &done, &scores, &files)?;
     if !failed.is_empty() {
@@ -88,7 +88,7 @@ fn finished<'a>(
     cells: &[Cell<'a>],
     tests: &[&Data],
     failed: &mut Vec<String>,
-) -> anyhow::Result<Vec<(Cell<'a>, Finished)>> {
+) -> anyhow::Result<Vec<(Cell<'a>, FinishedCell)>> {
     let one = |at: usize| {
         let name = cells[at].name();
         print(&format!("{} of {}: {name}", at + 1, cells.len()));
@@ -101,7 +101,7 @@ fn finished<'a>(
 }
 
 /// One row per method and training set, plus a combined row per method if there are several sets.
-fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
+fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, FinishedCell)]) -> anyhow::Result<Vec<MethodRow>> {
     let mut rows = Vec::new();
     let together = (spec.train.len() > 1).then_some(None);
     for train in together.into_iter().chain(spec.train.iter().map(Some)) {
@@ -111,7 +111,7 @@ fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> a
             // on the same sets.
             let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == spec.train.len();
             let its = all().filter(|(cell, _)| train.map_or_else(|| whole(cell.seed), |t| t == cell.train));
-            let its: Vec<&Finished> = its.map(|(_, finished)| finished).collect();
+            let its: Vec<&FinishedCell> = its.map(|(_, finished)| finished).collect();
             rows.push(columns.row(&method.name, train.map_or("all sets", |t| &t.name), &its)?);
         }
     }
@@ -122,7 +122,7 @@ fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> a
 fn write(
     spec: &TableSpec,
     columns: &Columns,
-    done: &[(Cell<'_>, Finished)],
+    done: &[(Cell<'_>, FinishedCell)],
     scores: &Scores,
     files: &[Output; 3],
 ) -> anyhow::Result<()> {

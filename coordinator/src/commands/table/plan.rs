@@ -36,7 +36,7 @@ pub(super) struct Cell<'a> {
 }
 
 /// One stage of a cell.
-pub(super) struct Part {
+pub(super) struct PlannedStage {
     /// Its run directory, or the data set that it makes.
     pub result: PathBuf,
     pub arguments: Vec<String>,
@@ -52,7 +52,7 @@ impl Cell<'_> {
 
     /// Builds the stages, each using the latest model and data from earlier ones.
     /// Precedence: shared settings < data layout < method < tuning.
-    pub fn parts(&self, spec: &TableSpec) -> Vec<Part> {
+    pub fn parts(&self, spec: &TableSpec) -> Vec<PlannedStage> {
         let dir = spec.out.join(self.name());
         let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
         let mut model = None::<PathBuf>;
@@ -78,7 +78,7 @@ impl Cell<'_> {
                 model = Some(model_of(&result));
             }
             arguments.extend(sets(ALWAYS).chain([format!("--set=run.seed={}", self.seed)]));
-            parts.push(Part { result, arguments, synthesize });
+            parts.push(PlannedStage { result, arguments, synthesize });
         }
         parts
     }
@@ -190,7 +190,7 @@ mod tests {
     fn a_stage_has_the_model_and_the_data_of_those_before_it() {
         let spec = TableSpec::parse(STAGED).unwrap();
         cell(&spec).check(&spec).unwrap();
-        let given = |part: &Part| {
+        let given = |part: &PlannedStage| {
             let c = settings(&spec, &part.arguments).unwrap();
             assert_eq!((c.run.seed, c.optim.learning_rate), (2, 0.25));
             [c.model.path, c.data.train, c.data.question_column, part.result.display().to_string()]
@@ -201,7 +201,7 @@ mod tests {
             ["o/v1.5-a-2-stage1.model", "o/v1.5-a-2-stage2.parquet", "problem", "o/v1.5-a-2"],
         ];
         assert_eq!(cell(&spec).parts(&spec).iter().map(given).collect::<Vec<_>>(), expected);
-        let template = |part: &Part| settings(&spec, &part.arguments).unwrap().data.template[..11].to_owned();
+        let template = |part: &PlannedStage| settings(&spec, &part.arguments).unwrap().data.template[..11].to_owned();
         let templates: Vec<_> = cell(&spec).parts(&spec)[..2].iter().map(template).collect();
         assert_eq!(templates, ["Describe th", "{question}!"], "the words of a recipe beat those of the data");
     }

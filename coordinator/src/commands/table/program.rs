@@ -1,9 +1,9 @@
 //! Runs a table's stages as subprocesses: baseline evaluation, training and evaluation of the trained models. Each
 //! result is stored with its arguments and input digests, so that a stale result is never reused under other settings.
 
-use super::cells::{Cost, Finished};
+use super::cells::{Cost, FinishedCell};
 use super::inputs::Inputs;
-use super::plan::{Cell, FIRST_RULES, Part, evaluation, keep_pool_rules, model_of, set, settings, suffixed};
+use super::plan::{Cell, FIRST_RULES, PlannedStage, evaluation, keep_pool_rules, model_of, set, settings, suffixed};
 use super::spec::{Data, TableSpec};
 use crate::answers::results::{self, Answered};
 use crate::answers::synthesis::Summary;
@@ -31,10 +31,10 @@ impl Program<'_> {
 
     /// Starts or resumes a cell and evaluates its model on `tests`.
     /// Returns `None` with `only_read` if it is unfinished.
-    pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<Finished>> {
+    pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<FinishedCell>> {
         let dir = self.spec.out.join(cell.name());
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
-        let mut done = Finished::default();
+        let mut done = FinishedCell::default();
         let mut so_far = self.inputs.train(cell.train);
         for part in cell.parts(self.spec) {
             so_far.extend([resolved(self.spec, &part.arguments)?, part.synthesize.clone()].concat());
@@ -53,7 +53,7 @@ impl Program<'_> {
                 done.made.push(read_json(&Summary::beside(&part.result))?);
                 continue;
             }
-            done.runs.push(Cost::of(&part.result)?);
+            done.runs.push(Cost::read(&part.result)?);
             if part.result != dir && !self.only_read {
                 self.exported(&part.result)?;
             }
@@ -68,7 +68,7 @@ impl Program<'_> {
         Ok(Some(done))
     }
 
-    fn make(&self, part: &Part) -> anyhow::Result<()> {
+    fn make(&self, part: &PlannedStage) -> anyhow::Result<()> {
         match part.synthesize.is_empty() {
             true => run_quietly(&mut self.subruns.train(&settings(self.spec, &part.arguments)?)?),
             false => run_quietly(self.subruns.command()?.args(&part.arguments).args(&part.synthesize)),

@@ -1,6 +1,6 @@
 //! The table as Markdown and CSV.
 
-use super::cells::{CellMetrics, Row};
+use super::cells::{CellMetrics, MethodRow};
 use crate::answers::results::{BASE_METRICS, Mean};
 use crate::answers::synthesis::Summary;
 use quorum_store::record::escape;
@@ -29,7 +29,7 @@ pub(super) fn grid(
 }
 
 /// Greedy accuracy: the start model first, then one row per method and training set.
-pub(super) fn markdown(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> String {
+pub(super) fn markdown(tests: &[&str], base: &[CellMetrics], rows: &[MethodRow]) -> String {
     let shown = |cell: &CellMetrics| match (cell.after.get("greedy"), cell.change.get("greedy")) {
         (Some(after), Some(by)) => format!("{} ({})", points(after), change(by)),
         (Some(after), None) => points(after),
@@ -51,8 +51,8 @@ pub(super) fn markdown(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> St
 }
 
 /// A table of how much synthesized data passed each filter; empty if no method synthesized any.
-pub(super) fn synthesized(rows: &[Row]) -> String {
-    let line = |row: &Row| {
+pub(super) fn synthesized(rows: &[MethodRow]) -> String {
+    let line = |row: &MethodRow| {
         let sum = |of: fn(&Summary) -> usize| row.made.iter().map(of).sum::<usize>();
         let written = sum(|s| s.written);
         let parts = [sum(|s| s.valid), sum(|s| s.new), sum(|s| s.answerable), sum(|s| s.kept)];
@@ -68,7 +68,7 @@ pub(super) fn synthesized(rows: &[Row]) -> String {
 }
 
 /// One line per cell and metric, with every seed's greedy change.
-pub(super) fn csv(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> String {
+pub(super) fn csv(tests: &[&str], base: &[CellMetrics], rows: &[MethodRow]) -> String {
     let head =
         "method,trained_on,test,figure,seeds,questions,percent,low,high,change,change_low,change_high,change_by_seed";
     let mut out = vec![Vec::from_iter(head.split(',').map(str::to_owned))];
@@ -111,7 +111,7 @@ mod tests {
     }
 
     fn cell(seeds: &[Vec<Answered>], base: &[Answered]) -> CellMetrics {
-        CellMetrics::of(seeds, Some(base)).unwrap()
+        CellMetrics::aggregate(seeds, Some(base)).unwrap()
     }
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
         let all = |right: [bool; 4]| (0..4).map(|i| answered(i, right[i as usize])).collect::<Vec<_>>();
         let base = all([true, false, false, false]);
         let seeds = [all([true, true, false, false]), all([true, true, true, false])];
-        let row = Row {
+        let row = MethodRow {
             method: "lmsi".into(),
             train: "geo".into(),
             cells: vec![cell(&seeds, &base), CellMetrics::default()],
@@ -127,7 +127,7 @@ mod tests {
             cost: Cost { samples: 640.0, tokens: 7000.0, seconds: 90.0 },
             made: vec![Summary { written: 200, valid: 180, new: 100, answerable: 50, kept: 40, seconds: 0.0 }],
         };
-        let start = [CellMetrics::of([&base], None).unwrap(), CellMetrics::default()];
+        let start = [CellMetrics::aggregate([&base], None).unwrap(), CellMetrics::default()];
         let text = markdown(&["a", "b"], &start, std::slice::from_ref(&row));
         assert!(text.contains("| start model |  | 25.0 | – |  |"), "{text}");
         assert!(
@@ -139,7 +139,7 @@ mod tests {
         );
         let lines = csv(&["a", "b"], &start, &[row]);
         assert!(lines.contains("start model,,a,greedy,1,4,25.000,") && lines.contains(",25.000 50.000\n"), "{lines}");
-        let other = CellMetrics::of(&seeds, Some(&base[1..])).unwrap_err().to_string();
+        let other = CellMetrics::aggregate(&seeds, Some(&base[1..])).unwrap_err().to_string();
         assert!(other.contains("different questions"), "{other}");
     }
 }

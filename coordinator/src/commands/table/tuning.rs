@@ -1,6 +1,6 @@
 //! Selects one of `tuning.candidates` for each method. Trials use a separate seed and never see a test set.
 
-use super::cells::Finished;
+use super::cells::FinishedCell;
 use super::plan::Cell;
 use super::spec::TableSpec;
 use super::text::grid;
@@ -23,8 +23,8 @@ pub(super) struct Scores {
 }
 
 impl Scores {
-    pub fn of(spec: &TableSpec, trials: &[(Cell<'_>, Finished)]) -> Self {
-        let score = |(cell, finished): &(Cell<'_>, Finished)| {
+    pub fn from_trials(spec: &TableSpec, trials: &[(Cell<'_>, FinishedCell)]) -> Self {
+        let score = |(cell, finished): &(Cell<'_>, FinishedCell)| {
             let answers = finished.answers.first()?;
             let right = answers.iter().filter(|answer| answer.greedy).count();
             Some(((cell.method.name.clone(), cell.candidate), 100.0 * right as f64 / answers.len() as f64))

@@ -26,7 +26,7 @@ pub(super) fn section(out: &mut String, config: &RunConfig, is_gguf: bool) {
     };
     let suffix = match quorum_data::prompt("", &config.data.suffix) {
         suffix if is_gguf || suffix.is_empty() => String::new(),
-        suffix => format!(" + {}", super::text::quoted(&suffix)),
+        suffix => format!(" + {}", super::text::quote(&suffix)),
     };
     let tokens = config.eval_tokens();
     let example = format!(

@@ -1,7 +1,7 @@
 //! The card's section with the run's settings.
 
 use super::facts::Facts;
-use super::text::last;
+use super::text::display_name;
 use quorum_core::config::{RunConfig, to_table};
 use quorum_core::text::count;
 use quorum_store::record::escape::fenced;
@@ -21,11 +21,11 @@ pub(super) fn section(out: &mut String, config: &RunConfig, facts: &Facts) {
         &mut shown.teacher.run,
         &mut shown.forgetting.questions,
     ] {
-        *path = last(path);
+        *path = display_name(path);
     }
     shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
-    shown.teacher.known_labels.iter_mut().for_each(|source| *source = last(source));
-    shown.replay.sources.iter_mut().for_each(|source| *source = last(source));
+    shown.teacher.known_labels.iter_mut().for_each(|source| *source = display_name(source));
+    shown.replay.sources.iter_mut().for_each(|source| *source = display_name(source));
     let mut table = to_table(&shown).unwrap_or_default();
     table.remove("cluster");
     remove_defaults(&mut table, &to_table(&RunConfig::default()).unwrap_or_default());

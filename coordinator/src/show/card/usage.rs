@@ -1,7 +1,7 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
 use super::facts::Facts;
-use super::text::quoted;
+use super::text::quote;
 use quorum_core::RunConfig;
 use quorum_data::schema::Schema;
 use quorum_data::template::Template;
@@ -57,8 +57,8 @@ fn question(config: &RunConfig) -> String {
 }
 
 fn example(config: &RunConfig, facts: &Facts) -> String {
-    let question = quoted(&question(config));
-    let suffix = quoted(&quorum_data::prompt("", &config.data.suffix));
+    let question = quote(&question(config));
+    let suffix = quote(&quorum_data::prompt("", &config.data.suffix));
     let (model, processor, names, image, user, system) = match facts.images {
         true => (
             "AutoModelForImageTextToText",
@@ -82,7 +82,7 @@ fn example(config: &RunConfig, facts: &Facts) -> String {
     let system = match facts.row_system.as_str() {
         "" => String::new(),
         text => {
-            format!("system = {}\nmessages.insert(0, {{\"role\": \"system\", \"content\": {system}}})\n", quoted(text))
+            format!("system = {}\nmessages.insert(0, {{\"role\": \"system\", \"content\": {system}}})\n", quote(text))
         }
     };
     let tokens = config.eval_tokens();

@@ -43,7 +43,7 @@ struct Outcome {
     failure: Option<Failure>,
 }
 
-pub(super) struct Job<'a> {
+pub(super) struct EndpointJob<'a> {
     chat: &'a Chat,
     model: &'a str,
     /// In the order in which they are asked.
@@ -61,7 +61,7 @@ struct State {
     next_progress: Instant,
 }
 
-impl<'a> Job<'a> {
+impl<'a> EndpointJob<'a> {
     /// After the first few, the questions are asked in the order of their keys. That scatters a folder of bad images,
     /// so that only a fault of the endpoint makes a long streak of failures, in this command and in a repeated one.
     pub fn new(chat: &'a Chat, model: &'a str, mut questions: Vec<Question<'a>>, replies: Replies) -> Self {

@@ -7,7 +7,7 @@ mod request;
 mod stored;
 
 use anyhow::ensure;
-use job::{Job, Question};
+use job::{EndpointJob, Question};
 use quorum_chat::{Chat, ChatSettings, Fields, is_loopback};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
@@ -77,7 +77,7 @@ impl Endpoint {
         }
         self.announce(&questions, &replies);
         let by_key: HashMap<String, Ballot> =
-            Job::new(&self.chat, &self.model, questions, replies).run(inputs.config.teacher.requests)?;
+            EndpointJob::new(&self.chat, &self.model, questions, replies).run(inputs.config.teacher.requests)?;
         Ok(records.iter().zip(keys).filter_map(|(record, key)| Some((record.row, by_key.get(&key)?.clone()))).collect())
     }
 

@@ -17,10 +17,10 @@ use quorum_preflight::prepare::matching::{match_lines, read_keys};
 use std::collections::BTreeMap;
 use std::path::Path;
 use strays::describe_strays;
-use table::{Line, Table};
+use table::{Table, VoteLine};
 
 /// The answers of `FILE` or `FILE#COLUMN`.
-pub(super) fn of_file(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
+pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     if let Some(schema) = inputs.train().schema() {
         return fields::read_ballots(source, schema, inputs);
     }
@@ -57,12 +57,12 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn note(&mut self, line: &Line, oddity: &'static str) {
+    fn note(&mut self, line: &VoteLine, oddity: &'static str) {
         self.oddities.entry(oddity).or_default().push(line.number);
     }
 
     /// Several lines about one row are its likeliest answers, if each has a confidence.
-    fn read_lines(&mut self, record: &Record, lines: &[&Line]) -> anyhow::Result<Ballot> {
+    fn read_lines(&mut self, record: &Record, lines: &[&VoteLine]) -> anyhow::Result<Ballot> {
         let mut ballots = Vec::from_iter(lines.iter().map(|line| (*line, self.read_line(record, line))));
         let confidence = |ballot: &Ballot| ballot.answers.first().map_or(-1.0, |(_, p)| *p);
         ballots.sort_by(|(_, a), (_, b)| confidence(b).total_cmp(&confidence(a)));
@@ -94,7 +94,7 @@ impl Reader<'_> {
         Ok(merged)
     }
 
-    fn read_line(&mut self, record: &Record, line: &Line) -> Ballot {
+    fn read_line(&mut self, record: &Record, line: &VoteLine) -> Ballot {
         if line.is_cut_off {
             return Ballot::cut_off();
         }
@@ -125,7 +125,7 @@ impl Reader<'_> {
     }
 
     /// The answer in a line's cell, unless that holds scores.
-    fn single_answer<'l>(&mut self, record: &Record, line: &'l Line) -> Option<&'l str> {
+    fn single_answer<'l>(&mut self, record: &Record, line: &'l VoteLine) -> Option<&'l str> {
         let text = line.answer.text.as_deref();
         let Some(first) = line.answer.items.first() else { return text };
         if first.score.is_some() {

@@ -13,7 +13,7 @@ const CONFIDENCE: [&str; 2] = ["confidence", "probability"];
 /// Columns that may as well hold logits or marks.
 const SCORE: [&str; 8] = ["score", "prob", "conf", "proba", "scores", "confidence_score", "max_prob", "certainty"];
 
-pub(super) struct Line {
+pub(super) struct VoteLine {
     pub number: usize,
     pub answer: Field,
     pub confidence: Option<f32>,
@@ -25,7 +25,7 @@ pub(super) struct Line {
 pub(super) struct Table {
     /// The column that votes.
     pub column: String,
-    pub lines: Vec<Line>,
+    pub lines: Vec<VoteLine>,
     pub notes: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ impl Table {
             let reached_limit =
                 finish.text.is_some_and(|reason| matches!(&*reason.to_lowercase(), "length" | "max_tokens"));
             let is_cut_off = reached_limit && scores.is_empty() && (is_main || column.eq_ignore_ascii_case("response"));
-            table.lines.push(Line { number, answer, confidence: None, scores, is_cut_off });
+            table.lines.push(VoteLine { number, answer, confidence: None, scores, is_cut_off });
             confidences.push(if own.is_some() { own_cell } else { shared_cell });
         }
         match own.as_ref().or(shared.as_ref().filter(|shared| is_main && *shared != column)) {
@@ -81,7 +81,7 @@ impl Table {
 
     /// Unless the column `is_required` to hold probabilities, one that does not is left out.
     fn add_confidences(&mut self, name: &str, cells: &[Field], is_required: bool) -> anyhow::Result<()> {
-        let read = |(cell, line): (&Field, &Line)| {
+        let read = |(cell, line): (&Field, &VoteLine)| {
             let text =
                 cell.items.first().map(|item| &item.text).or(cell.text.as_ref()).filter(|text| !is_no_number(text));
             text.map(|text| parse_probability(text)).transpose().with_context(|| format!("line {}", line.number))

@@ -16,14 +16,14 @@ const COLUMNS: [&str; 6] = [sheet::ITEM, "image", "question", "left", "right", r
 
 pub(super) enum Sheet {
     New(PathBuf, Output),
-    Filled(PathBuf, Vec<read::Entry>),
+    Filled(PathBuf, Vec<read::SheetRow>),
 }
 
 impl Sheet {
     pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        Ok(match sheet::File::open(path, inputs)? {
-            sheet::File::New(output) => Self::New(path.to_owned(), output),
-            sheet::File::Filled(bytes) => Self::Filled(
+        Ok(match sheet::SheetFile::open(path, inputs)? {
+            sheet::SheetFile::New(output) => Self::New(path.to_owned(), output),
+            sheet::SheetFile::Filled(bytes) => Self::Filled(
                 path.to_owned(),
                 read::entries(&bytes).with_context(|| format!("--csv {}", path.display()))?,
             ),
@@ -54,13 +54,13 @@ impl Sheet {
 }
 
 fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
-    let images = sheet::images(&pair.record, &pair.item, images)?;
+    let images = sheet::copy_images(&pair.record, &pair.item, images)?;
     let [left, right] = pair.shown().map(String::from);
     Ok(vec![pair.item.clone(), images, pair.question(), left, right, String::new()])
 }
 
 /// Saves all of the file's judgements, or none.
-fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Result<()> {
+fn take(path: &Path, entries: &[read::SheetRow], sample: &mut Sample) -> anyhow::Result<()> {
     let differing = sample.differing().to_vec();
     let path = path.display();
     // For each item of a sheet: the pair as that sheet shows it, and as it is saved.
@@ -69,7 +69,7 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
     let by_item: HashMap<String, (Pair, &Pair)> = differing.iter().flat_map(shown).collect();
     let mut judged = Vec::new();
     let mut cleared = Vec::new();
-    for read::Entry { line, item, choice } in entries {
+    for read::SheetRow { line, item, choice } in entries {
         match (by_item.get(item.as_str()), choice) {
             (Some((shown, pair)), Some(choice)) => judged.push((*pair, shown.judgement(*choice))),
             (Some((_, pair)), None) if sample.is_judged(pair) => cleared.push(line),
@@ -89,8 +89,9 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
         ));
     }
     let open: HashSet<&str> = sample.open_pairs().map(|pair| pair.item.as_str()).collect();
-    let is_open = |entry: &&read::Entry| by_item.get(&entry.item).is_some_and(|(_, pair)| open.contains(&*pair.item));
-    let blank: Vec<&read::Entry> = entries.iter().filter(is_open).collect();
+    let is_open =
+        |entry: &&read::SheetRow| by_item.get(&entry.item).is_some_and(|(_, pair)| open.contains(&*pair.item));
+    let blank: Vec<&read::SheetRow> = entries.iter().filter(is_open).collect();
     if let Some(first) = blank.first() {
         notify(&format!(
             "{path} has {} without a judgement, first on line {}",

@@ -10,7 +10,7 @@ pub(super) const JUDGEMENT: &str = "judgement";
 
 /// A row of the file.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::commands::compare) struct Entry {
+pub(in crate::commands::compare) struct SheetRow {
     /// Counted from 1.
     pub line: usize,
     pub item: String,
@@ -18,11 +18,11 @@ pub(in crate::commands::compare) struct Entry {
     pub choice: Option<Choice>,
 }
 
-pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
+pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<SheetRow>> {
     let mut entries = Vec::new();
     let mut seen = HashMap::new();
     for (line, cells) in sheet::read(bytes, [&[ITEM], &[JUDGEMENT, "judgment"]])? {
-        let [item, said] = &cells.map(|cell| sheet::plain(&cell));
+        let [item, said] = &cells.map(|cell| sheet::normalize_keyword(&cell));
         if item.is_empty() && said.is_empty() {
             continue;
         }
@@ -31,7 +31,7 @@ pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
             let (first, earlier) = *seen.entry(item.to_owned()).or_insert((line, choice));
             ensure!(earlier == choice, "lines {first} and {line} judge the same item differently; remove one");
         }
-        entries.push(Entry { line, item: item.to_owned(), choice });
+        entries.push(SheetRow { line, item: item.to_owned(), choice });
     }
     Ok(entries)
 }

@@ -1,7 +1,7 @@
 //! Reads a converted file back. The converter reports success even if it has dropped tensors.
 
 use super::needs::{self, Block, Need};
-use super::part::Part;
+use super::part::GgufPart;
 use anyhow::{anyhow, bail};
 use quorum_core::text::count;
 use quorum_model::error::GgufError;
@@ -15,12 +15,12 @@ const CURE: &str = "update llama.cpp or name another with --converter, or export
 const MOST_BLOCKS: usize = 4096;
 
 /// Fails unless `file` is whole and has every tensor that it declares or that llama.cpp needs.
-pub(super) fn check_file(file: &Path, part: Part, model: &Checkpoint) -> anyhow::Result<()> {
+pub(super) fn check_file(file: &Path, part: GgufPart, model: &Checkpoint) -> anyhow::Result<()> {
     let name = part.file_name();
     let contents = Contents::read(file).map_err(|error| explain_unreadable(name, error))?;
     let missing = match part {
-        Part::Decoder => find_missing_in_decoder(&contents, model.layout.get("lm_head.weight").is_some()),
-        Part::Vision => find_missing_in_vision(&contents),
+        GgufPart::Decoder => find_missing_in_decoder(&contents, model.layout.get("lm_head.weight").is_some()),
+        GgufPart::Vision => find_missing_in_vision(&contents),
     };
     let problem = match missing {
         Ok(missing) if missing.is_empty() => return Ok(()),
@@ -58,9 +58,10 @@ type Missing = Result<Vec<String>, String>;
 fn find_missing_in_decoder(contents: &Contents, has_own_head: bool) -> Missing {
     const ARCHITECTURE: &str = "general.architecture";
     let architecture = contents.texts.get(ARCHITECTURE).ok_or(ARCHITECTURE)?;
-    let mut missing = find_unmet(contents, "", &needs::of_decoder(has_own_head));
+    let mut missing = find_unmet(contents, "", &needs::list_decoder_needs(has_own_head));
     let block_count = read_block_count(contents, &format!("{architecture}.block_count"))?;
-    let blocks = (0..block_count).map(|index| needs::of_decoder_block(contents, architecture, index, block_count));
+    let blocks =
+        (0..block_count).map(|index| needs::list_decoder_block_needs(contents, architecture, index, block_count));
     missing.extend(find_missing_in_blocks(contents, &Vec::from_iter(blocks)));
     Ok(missing)
 }
@@ -69,17 +70,17 @@ fn find_missing_in_vision(contents: &Contents) -> Missing {
     // A file with an audio encoder too has the second key.
     let keys = ["clip.projector_type", "clip.vision.projector_type"];
     let projector = keys.iter().find_map(|key| contents.texts.get(*key)).ok_or(keys[0])?;
-    let mut missing = find_unmet(contents, "", &needs::of_vision(projector));
+    let mut missing = find_unmet(contents, "", &needs::list_vision_needs(projector));
     // The projector of a design that is not known here has at least one tensor.
     if !contents.tensors.iter().chain(&missing).any(|name| name.starts_with("mm.")) {
         missing.push("mm.*".to_owned());
     }
     let deepstack = contents.flags.get("clip.vision.is_deepstack_layers").into_iter().flatten();
     for (index, _) in deepstack.enumerate().filter(|(_, is_tapped)| **is_tapped) {
-        missing.extend(find_unmet(contents, &format!("v.deepstack.{index}."), &needs::of_deepstack()));
+        missing.extend(find_unmet(contents, &format!("v.deepstack.{index}."), &needs::list_deepstack_needs()));
     }
     let block_count = read_block_count(contents, "clip.vision.block_count")?;
-    let blocks = (0..block_count).map(|index| needs::of_vision_block(projector, index));
+    let blocks = (0..block_count).map(|index| needs::list_vision_block_needs(projector, index));
     missing.extend(find_missing_in_blocks(contents, &Vec::from_iter(blocks)));
     Ok(missing)
 }

@@ -1,6 +1,6 @@
 //! Finds and runs llama.cpp's converter.
 
-use super::part::Part;
+use super::part::GgufPart;
 use super::source;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging::notify;
@@ -56,7 +56,7 @@ impl Converter {
         &self,
         source: &Path,
         model: &Checkpoint,
-        part: Part,
+        part: GgufPart,
         dtype: &str,
         file: &Path,
     ) -> anyhow::Result<()> {
@@ -68,8 +68,8 @@ impl Converter {
             ask(&mut command, TIMEOUT)
         };
         let outcome = match part {
-            Part::Vision => run(Some("--mmproj")),
-            Part::Decoder if source::drops_draft_layers(model) => match run(Some(NO_DRAFT_LAYERS)) {
+            GgufPart::Vision => run(Some("--mmproj")),
+            GgufPart::Decoder if source::drops_draft_layers(model) => match run(Some(NO_DRAFT_LAYERS)) {
                 // An older converter does not know the flag. A newer one fails without the key, unless it has the flag.
                 Err(why) if why.contains(NO_DRAFT_LAYERS) => {
                     source::undeclare_draft_layers(source)?;
@@ -77,7 +77,7 @@ impl Converter {
                 }
                 outcome => outcome,
             },
-            Part::Decoder => run(None),
+            GgufPart::Decoder => run(None),
         };
         outcome.map_err(|why| anyhow!("python3 {script} failed: {why}; {}", suggest_cure(&why)))?;
         let written = File::open(file).and_then(|written| written.sync_all());

@@ -8,16 +8,16 @@ mod serving;
 mod source;
 
 use super::prompt::Pieces;
-use crate::models::export::{Audience, Written, written};
+use crate::models::export::{Audience, ExportedModel, export_checkpoint};
 use crate::models::export_options::{Dtype, ExportOptions};
-use crate::runs::runtime::unless_stopped;
+use crate::runs::runtime::run_interruptibly;
 use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card};
 use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use converter::Converter;
-use part::Part;
+use part::GgufPart;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_core::{durable, shell};
@@ -36,7 +36,7 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     let work = work.with_context(|| format!("cannot write to {}", parent.display()))?;
     let own_options = options.clone();
     let work_dir = work.path().to_owned();
-    let facts = unless_stopped(move || convert(&own_options, &converter, &work_dir))?;
+    let facts = run_interruptibly(move || convert(&own_options, &converter, &work_dir))?;
     durable::rename(&work.path().join("gguf"), &to).with_context(|| format!("cannot write {}", to.display()))?;
     report(&facts, &options.to);
     Ok(())
@@ -47,17 +47,17 @@ fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyho
     let source = work.join("hf");
     let out = work.join("gguf");
     let exact = ExportOptions { to: source.clone(), dtype: Dtype::F32, ..options.clone() };
-    let Written { facts, config, .. } = written(&exact, Audience::Converter)?;
+    let ExportedModel { facts, config, .. } = export_checkpoint(&exact, Audience::Converter)?;
     let model = Checkpoint::open(&source)?;
     let serving = Serving::plan(&model);
     for warning in &serving.warnings {
         notify(&format!("warning: {warning}"));
     }
-    let pieces = Pieces::of(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
+    let pieces = Pieces::from_processor(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
     source::prepare(&source, &model, &pieces.jinja())?;
     fs::create_dir(&out)?;
     let dtype = options.dtype.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
-    for &part in Part::all_of(&model) {
+    for &part in GgufPart::all_of(&model) {
         let file = out.join(part.file_name());
         converter.convert(&source, &model, part, &dtype, &file)?;
         check::check_file(&file, part, &model)?;

@@ -12,7 +12,7 @@ pub(super) struct Need {
 pub(super) struct Block {
     /// What the names of its tensors begin with, such as `blk.3.`.
     pub prefix: String,
-    pub kind: Kind,
+    pub kind: BlockKind,
     pub needs: Vec<Need>,
     /// Tensors that it may lack although other blocks of its kind have them.
     pub optional: &'static [&'static str],
@@ -20,7 +20,7 @@ pub(super) struct Block {
 
 /// Blocks of one kind have the same tensors.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Kind {
+pub(super) struct BlockKind {
     is_recurrent: bool,
     has_experts: bool,
     /// It predicts further tokens for speculative decoding.
@@ -46,7 +46,7 @@ pub(super) fn names_under<'a>(contents: &'a Contents, prefix: &'a str) -> impl I
 }
 
 /// The decoder's tensors outside its blocks.
-pub(super) fn of_decoder(has_own_head: bool) -> Vec<Need> {
+pub(super) fn list_decoder_needs(has_own_head: bool) -> Vec<Need> {
     let mut needs = exactly(&["token_embd.weight", "output_norm.weight"]);
     if has_own_head {
         needs.extend(exactly(&["output.weight"]));
@@ -54,7 +54,12 @@ pub(super) fn of_decoder(has_own_head: bool) -> Vec<Need> {
     needs
 }
 
-pub(super) fn of_decoder_block(contents: &Contents, architecture: &str, index: usize, block_count: usize) -> Block {
+pub(super) fn list_decoder_block_needs(
+    contents: &Contents,
+    architecture: &str,
+    index: usize,
+    block_count: usize,
+) -> Block {
     let prefix = format!("blk.{index}.");
     let number = |key: &str| contents.numbers.get(&format!("{architecture}.{key}")).copied();
     let is_among_last = |key: &str| block_count - index <= number(key).unwrap_or(0);
@@ -66,7 +71,7 @@ pub(super) fn of_decoder_block(contents: &Contents, architecture: &str, index: u
         (None, Some(interval)) => !is_draft && !(index + 1).is_multiple_of(interval),
         (None, None) => has_any("ssm_"),
     };
-    let kind = Kind {
+    let kind = BlockKind {
         is_recurrent,
         has_experts: has_any("_exps."),
         is_draft,
@@ -75,13 +80,13 @@ pub(super) fn of_decoder_block(contents: &Contents, architecture: &str, index: u
     // Gemma 4 may use a block's keys as its values.
     let optional: &[&str] = if architecture == "gemma4" { &["attn_v.weight"] } else { &[] };
     let mut needs = exactly(&["attn_norm.weight"]);
-    needs.extend(if is_recurrent { of_delta_net() } else { of_attention(architecture, kind) });
-    needs.extend(of_feed_forward(architecture, kind));
+    needs.extend(if is_recurrent { list_delta_net_needs() } else { list_attention_needs(architecture, kind) });
+    needs.extend(list_feed_forward_needs(architecture, kind));
     needs.retain(|need| !optional.contains(&need.name));
     Block { prefix, kind, needs, optional }
 }
 
-fn of_attention(architecture: &str, kind: Kind) -> Vec<Need> {
+fn list_attention_needs(architecture: &str, kind: BlockKind) -> Vec<Need> {
     let normalises_heads = architecture.starts_with("qwen3") || architecture.starts_with("gemma");
     let mut needs = or_else(&["attn_q.weight"], FUSED_QKV);
     if !kind.shares_keys {
@@ -100,14 +105,14 @@ fn of_attention(architecture: &str, kind: Kind) -> Vec<Need> {
     needs
 }
 
-fn of_delta_net() -> Vec<Need> {
+fn list_delta_net_needs() -> Vec<Need> {
     let mut needs = or_else(&["attn_qkv.weight", "attn_gate.weight"], &["attn_qkv_gate.weight"]);
     needs.extend(or_else(&["ssm_beta.weight", "ssm_alpha.weight"], &["ssm_beta_alpha.weight"]));
     needs.extend(exactly(&["ssm_conv1d.weight", "ssm_dt.bias", "ssm_a", "ssm_norm.weight", "ssm_out.weight"]));
     needs
 }
 
-fn of_feed_forward(architecture: &str, kind: Kind) -> Vec<Need> {
+fn list_feed_forward_needs(architecture: &str, kind: BlockKind) -> Vec<Need> {
     let mut needs = match architecture {
         "qwen35" | "qwen35moe" => exactly(&["post_attention_norm.weight"]),
         "gemma3" | "gemma4" => exactly(&["post_attention_norm.weight", "ffn_norm.weight", "post_ffw_norm.weight"]),
@@ -127,7 +132,7 @@ fn of_feed_forward(architecture: &str, kind: Kind) -> Vec<Need> {
 }
 
 /// The embeddings and the projector of a vision part. `projector` is llama.cpp's name for its design.
-pub(super) fn of_vision(projector: &str) -> Vec<Need> {
+pub(super) fn list_vision_needs(projector: &str) -> Vec<Need> {
     const QWEN_MERGER: [&str; 6] =
         ["v.patch_embd.weight.1", "v.post_ln.weight", "mm.0.weight", "mm.0.bias", "mm.2.weight", "mm.2.bias"];
     let mut needs = exactly(&["v.patch_embd.weight"]);
@@ -165,7 +170,7 @@ pub(super) fn of_vision(projector: &str) -> Vec<Need> {
     needs
 }
 
-pub(super) fn of_vision_block(projector: &str, index: usize) -> Block {
+pub(super) fn list_vision_block_needs(projector: &str, index: usize) -> Block {
     let mut needs = or_else(&["attn_q.weight", "attn_k.weight", "attn_v.weight"], FUSED_QKV);
     needs.extend(exactly(&["attn_out.weight", "ln1.weight", "ln2.weight", "ffn_up.weight", "ffn_down.weight"]));
     if matches!(projector, "qwen2vl_merger" | "qwen3vl_merger" | "idefics3" | "internvl" | "gemma3") {
@@ -176,10 +181,10 @@ pub(super) fn of_vision_block(projector: &str, index: usize) -> Block {
         "internvl" => &["ls1.weight", "ls2.weight"],
         _ => &[],
     }));
-    Block { prefix: format!("v.blk.{index}."), kind: Kind::default(), needs, optional: &[] }
+    Block { prefix: format!("v.blk.{index}."), kind: BlockKind::default(), needs, optional: &[] }
 }
 
 /// The merger through which Qwen3-VL passes the output of one vision block to the decoder.
-pub(super) fn of_deepstack() -> Vec<Need> {
+pub(super) fn list_deepstack_needs() -> Vec<Need> {
     exactly(&["norm.weight", "norm.bias", "fc1.weight", "fc1.bias", "fc2.weight", "fc2.bias"])
 }

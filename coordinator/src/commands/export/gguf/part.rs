@@ -4,12 +4,12 @@ use quorum_model::Checkpoint;
 
 /// One of the GGUF files of an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum GgufPart {
     Decoder,
     Vision,
 }
 
-impl Part {
+impl GgufPart {
     pub fn all_of(model: &Checkpoint) -> &'static [Self] {
         if model.config.sees() { &[Self::Decoder, Self::Vision] } else { &[Self::Decoder] }
     }

@@ -1,6 +1,6 @@
 //! The commands that serve a GGUF export as it was trained, and where they fall short.
 
-use super::part::Part;
+use super::part::GgufPart;
 use crate::commands::export::prompt::Pieces;
 use quorum_core::RunConfig;
 use quorum_model::{Checkpoint, ImageProcessor};
@@ -24,16 +24,16 @@ pub(super) struct Serving {
 impl Serving {
     pub fn plan(model: &Checkpoint) -> Self {
         let family = model.config.family.model_type;
-        let mut llama_server = format!("llama-server --model {}", Part::Decoder.file_name());
+        let mut llama_server = format!("llama-server --model {}", GgufPart::Decoder.file_name());
         if model.config.sees() {
-            llama_server += &format!(" --mmproj {}{}", Part::Vision.file_name(), image_flags(model));
+            llama_server += &format!(" --mmproj {}{}", GgufPart::Vision.file_name(), image_flags(model));
         }
         llama_server += " --temp 0";
         let mut warnings = Vec::from_iter(warn_if_untried(family));
         if family == "internvl" && model.processor.image_processor().and_then(ImageProcessor::splits) == Some(true) {
             warnings.push(OTHER_TILES.to_owned());
         }
-        warnings.extend(resizer(model).and_then(|images| TokenBounds::of(images).warn_if_rounded()));
+        warnings.extend(resizer(model).and_then(|images| TokenBounds::new(images).warn_if_rounded()));
         let ollama_objection = object_to_ollama(family, resizer(model).is_some());
         Self { llama_server, ollama_objection, limits_tiles_by_flag: one_tile_tokens(model).is_some(), warnings }
     }
@@ -62,7 +62,7 @@ impl Serving {
 
     pub fn modelfile(&self, pieces: &Pieces, model: &Checkpoint, config: &RunConfig) -> anyhow::Result<String> {
         let mut text =
-            String::from_iter(Part::all_of(model).iter().map(|part| format!("FROM ./{}\n", part.file_name())));
+            String::from_iter(GgufPart::all_of(model).iter().map(|part| format!("FROM ./{}\n", part.file_name())));
         text += &format!("TEMPLATE \"\"\"{}\"\"\"\n", pieces.go());
         text += &format!(
             "PARAMETER temperature 0\nPARAMETER repeat_penalty 1\nPARAMETER num_predict {}\n",
@@ -108,7 +108,7 @@ fn resizer(model: &Checkpoint) -> Option<&ImageProcessor> {
 /// The server's flags for image sizes, each after a space.
 fn image_flags(model: &Checkpoint) -> String {
     if let Some(images) = resizer(model) {
-        let bounds = TokenBounds::of(images);
+        let bounds = TokenBounds::new(images);
         return format!(" --image-min-tokens {} --image-max-tokens {}", bounds.least, bounds.most);
     }
     // Newer builds always cut tiles, and the flag holds them to one.
@@ -133,7 +133,7 @@ struct TokenBounds {
 
 impl TokenBounds {
     /// Rounds inwards. The server then resizes the same images as the run, and square ones to the same size.
-    fn of(images: &ImageProcessor) -> Self {
+    fn new(images: &ImageProcessor) -> Self {
         let pixels_per_token = (images.patch_size * images.merge_size).pow(2);
         let most = (images.max_pixels / pixels_per_token).max(1);
         let least = images.min_pixels.div_ceil(pixels_per_token).clamp(1, most);

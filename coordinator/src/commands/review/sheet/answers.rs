@@ -3,7 +3,7 @@
 use super::cells::{AT_RANDOM, CONFIRMATIONS, is_answer, label_cell};
 use super::history::Entry;
 use crate::commands::review::desk::Desk;
-use crate::forms::sheet::plain;
+use crate::forms::sheet::normalize_keyword;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
@@ -11,7 +11,7 @@ use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling};
 use quorum_preflight::prepare::labels_file::may_become;
 
 /// A line of a filled-in sheet.
-pub(super) struct Line {
+pub(super) struct SheetLine {
     pub number: usize,
     pub pseudo_label: String,
     pub answer: String,
@@ -28,7 +28,7 @@ pub(super) fn unguard(cell: &str) -> String {
 pub(super) struct Filled<'a> {
     pub desk: &'a Desk,
     pub record: &'a Record,
-    pub line: &'a Line,
+    pub line: &'a SheetLine,
 }
 
 impl Filled<'_> {
@@ -83,7 +83,7 @@ impl Filled<'_> {
     fn origin(&self) -> Origin {
         match &self.line.entry.written {
             Some(written) => written.label.origin,
-            None if plain(&self.line.chosen) == AT_RANDOM => Origin::Random,
+            None if normalize_keyword(&self.line.chosen) == AT_RANDOM => Origin::Random,
             None => Origin::Doubtful,
         }
     }
@@ -95,7 +95,7 @@ impl Filled<'_> {
         }
         let shown = self.shown();
         let shown_answer = shown.as_ref().and_then(|label| label.answer.clone());
-        let word = plain(cell);
+        let word = normalize_keyword(cell);
         let label = if CONFIRMATIONS.contains(&word.as_str()) && !is_answer(self.desk, self.record, &word) {
             Some(self.confirm(shown)?)
         } else if shown_answer.as_deref() == Some(cell) {
@@ -133,7 +133,7 @@ impl Filled<'_> {
             && !in_use.has(cell)
             && !is_answer(self.desk, self.record, cell);
         let is_tick = matches!(cell, "0" | "1") && !self.line.pseudo_label.contains(char::is_numeric);
-        let is_mistyped = matches!(&*plain(cell), "ko" | "okk" | "ook" | "oki" | "0k" | "oj" | "ol" | "pk");
+        let is_mistyped = matches!(&*normalize_keyword(cell), "ko" | "okk" | "ook" | "oki" | "0k" | "oj" | "ol" | "pk");
         ensure!(
             !(is_new && (is_tick || is_mistyped)),
             "`{cell}` looks like a mark, not an answer; did you mean `{word}`? If it is an answer of its own, write \

@@ -1,10 +1,10 @@
 //! Reads a filled-in sheet. Only cells that are new since it was last read count, so that no later decision is undone.
 
-use super::answers::{Filled, Line, unguard};
+use super::answers::{Filled, SheetLine, unguard};
 use super::cells::{CONFIRMATIONS, images_dir};
 use super::history::{History, Reading, SavedFile};
 use crate::commands::review::desk::Desk;
-use crate::forms::sheet::{self, ITEM, plain};
+use crate::forms::sheet::{self, ITEM, normalize_keyword};
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
@@ -91,14 +91,14 @@ pub(super) fn import(desk: &mut Desk, bytes: &[u8], path: &Path) -> anyhow::Resu
     Ok(())
 }
 
-fn read_lines(bytes: &[u8], history: &History) -> anyhow::Result<Vec<Line>> {
+fn read_lines(bytes: &[u8], history: &History) -> anyhow::Result<Vec<SheetLine>> {
     let rows =
         sheet::read(bytes, [&[ITEM], &["pseudo_label", "pseudo label", "pseudo-label"], &["answer"], &["chosen"]])?;
     let ids = HashMap::<_, _>::from_iter(sheet::read(bytes, [&[ITEM], &["sheet"]]).unwrap_or_default());
     let line = |(number, [item, pseudo_label, answer, chosen]): (usize, [String; 4])| {
-        let id = ids.get(&number).map(|[_, id]| plain(id)).unwrap_or_default();
-        let entry = history.entry(&id, &plain(&item));
-        Line { number, pseudo_label: unguard(&pseudo_label), answer: unguard(&answer), chosen, entry }
+        let id = ids.get(&number).map(|[_, id]| normalize_keyword(id)).unwrap_or_default();
+        let entry = history.entry(&id, &normalize_keyword(&item));
+        SheetLine { number, pseudo_label: unguard(&pseudo_label), answer: unguard(&answer), chosen, entry }
     };
     Ok(rows.into_iter().map(line).collect())
 }
@@ -110,7 +110,7 @@ fn items_with_images(desk: &Desk) -> HashSet<String> {
 }
 
 impl Import {
-    fn new(desk: &Desk, history: History, lines: &[Line], path: &Path) -> anyhow::Result<Self> {
+    fn new(desk: &Desk, history: History, lines: &[SheetLine], path: &Path) -> anyhow::Result<Self> {
         let file = SavedFile::inspect(path)?;
         let is_older_than_journal =
             SavedFile::inspect(&desk.dir.join(JOURNAL)).is_ok_and(|journal| journal.modified > file.modified);
@@ -134,13 +134,13 @@ impl Import {
         })
     }
 
-    fn remark(&mut self, remark: Remark, line: &Line) {
+    fn remark(&mut self, remark: Remark, line: &SheetLine) {
         self.remarks.entry(remark).or_default().push(line.number);
     }
 
     /// One line for each row, in the sheet's order.
-    fn find_rows<'a>(&mut self, desk: &'a Desk, lines: &'a [Line]) -> anyhow::Result<Vec<Filled<'a>>> {
-        let keys = |line: &Line| RowKeys {
+    fn find_rows<'a>(&mut self, desk: &'a Desk, lines: &'a [SheetLine]) -> anyhow::Result<Vec<Filled<'a>>> {
+        let keys = |line: &SheetLine| RowKeys {
             item: Some(line.entry.item.clone()),
             image_hash: line.entry.written.as_ref().and_then(|written| written.image_hash.clone()),
             question: line.entry.written.as_ref().map(|written| written.question.clone()),
@@ -167,7 +167,12 @@ impl Import {
     }
 
     /// The first of a row's lines that is filled in. The others must agree with it.
-    fn choose_line<'a>(&self, desk: &'a Desk, record: &'a Record, lines: &[&'a Line]) -> anyhow::Result<Filled<'a>> {
+    fn choose_line<'a>(
+        &self,
+        desk: &'a Desk,
+        record: &'a Record,
+        lines: &[&'a SheetLine],
+    ) -> anyhow::Result<Filled<'a>> {
         let mut filled = lines.iter().map(|line| Filled { desk, record, line }).filter(|line| !line.cell().is_empty());
         let Some(first) = filled.next() else { return Ok(Filled { desk, record, line: lines[0] }) };
         let answer = |line: &Filled| line.read(line.cell(), &self.in_use).ok().flatten().map(|label| label.answer);
@@ -187,7 +192,7 @@ impl Import {
         if cell.is_empty() {
             self.remark(Remark::Blank, line);
         }
-        if (cell.is_empty() || plain(cell) == filled.confirmation()) && filled.is_typed_over() {
+        if (cell.is_empty() || normalize_keyword(cell) == filled.confirmation()) && filled.is_typed_over() {
             self.remark(Remark::TypedOver, line);
         }
         if line.entry.is_outdated(cell, &self.file) || !cell.is_empty() && self.was_read(filled) {
@@ -203,7 +208,7 @@ impl Import {
             Some(label) => {
                 if line.answer.is_empty() {
                     self.remark(Remark::TakenFromPseudoLabel, line);
-                } else if plain(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
+                } else if normalize_keyword(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
                     self.remark(Remark::ChangedToOk, line);
                 }
                 self.respellings.observe(&filled.desk.inputs, filled.record, cell, &label);
@@ -226,7 +231,8 @@ impl Import {
             return Ok(());
         };
         let mut filled = rows.iter().filter(|row| !row.cell().is_empty());
-        let is_throughout = filled.all(|row| plain(row.cell()) == ok && row.desk.inputs.listed_name(ok).is_some());
+        let is_throughout =
+            filled.all(|row| normalize_keyword(row.cell()) == ok && row.desk.inputs.listed_name(ok).is_some());
         ensure!(
             !is_throughout || changed.len() == self.new.len(),
             "nothing was saved; `{ok}` is a listed answer and would replace the pseudo-label of {}, first on line \

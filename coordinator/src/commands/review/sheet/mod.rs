@@ -25,9 +25,9 @@ const ALTERNATIVES: usize = 3;
 
 /// Writes the next `rows` to a new file, or imports the answers of a filled-in one.
 pub(super) fn exchange(desk: &mut Desk, path: &Path, inputs: &Inputs, rows: usize) -> anyhow::Result<()> {
-    match sheet::File::open(path, inputs)? {
-        sheet::File::New(output) => write(desk, &output, path, rows),
-        sheet::File::Filled(bytes) => {
+    match sheet::SheetFile::open(path, inputs)? {
+        sheet::SheetFile::New(output) => write(desk, &output, path, rows),
+        sheet::SheetFile::Filled(bytes) => {
             import::import(desk, &bytes, path).with_context(|| format!("--csv {}", path.display()))
         }
     }
@@ -75,7 +75,7 @@ fn new_id() -> String {
 
 fn cells(desk: &Desk, record: &Record, label: &KnownLabel, id: &str) -> anyhow::Result<Vec<String>> {
     let item = item_as_letters(&label.item);
-    let image = sheet::images(record, &item, &std::path::absolute(images_dir(desk))?)?;
+    let image = sheet::copy_images(record, &item, &std::path::absolute(images_dir(desk))?)?;
     let likeliest = desk.review.likeliest(record.row).into_iter().map(|(answer, _)| answer);
     let others = likeliest.filter(|answer| Some(*answer) != label.answer.as_deref()).take(ALTERNATIVES);
     let others = Vec::from_iter(others.map(|answer| desk.spelled_out(record, answer)));

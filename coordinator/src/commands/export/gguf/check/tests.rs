@@ -6,15 +6,15 @@ use serde_json::{Map, Value};
 /// One converted file.
 struct Listing {
     family: String,
-    part: Part,
+    part: GgufPart,
     contents: Contents,
 }
 
 impl Listing {
     fn find_missing(&self, contents: &Contents) -> Missing {
         match self.part {
-            Part::Decoder => find_missing_in_decoder(contents, self.contents.tensors.contains("output.weight")),
-            Part::Vision => find_missing_in_vision(contents),
+            GgufPart::Decoder => find_missing_in_decoder(contents, self.contents.tensors.contains("output.weight")),
+            GgufPart::Vision => find_missing_in_vision(contents),
         }
     }
 
@@ -44,7 +44,7 @@ fn read_listings() -> Vec<Listing> {
     for version in ["older.json", "newer.json"] {
         let families: Map<String, Value> = serde_json::from_slice(&std::fs::read(dir.join(version)).unwrap()).unwrap();
         for (family, files) in families {
-            for part in [Part::Decoder, Part::Vision] {
+            for part in [GgufPart::Decoder, GgufPart::Vision] {
                 if let Some(listing) = files.get(part.file_name()) {
                     listings.push(Listing { family: family.clone(), part, contents: parse_contents(listing) });
                 }
@@ -107,7 +107,7 @@ fn a_block_must_be_of_the_declared_kind() {
 #[test]
 fn a_projector_of_another_design_must_have_a_tensor() {
     let listings = read_listings();
-    let vision = listings.iter().find(|listing| listing.part == Part::Vision).unwrap();
+    let vision = listings.iter().find(|listing| listing.part == GgufPart::Vision).unwrap();
     let mut contents = vision.contents.clone();
     contents.texts.insert("clip.projector_type".into(), "another".into());
     assert_eq!(vision.find_missing(&contents), Ok(vec![]));

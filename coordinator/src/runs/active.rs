@@ -27,12 +27,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Grace period for children to exit after the run, and the timeout for the final mirror copy of an incomplete run.
-pub(crate) const FAREWELL: Duration = Duration::from_secs(5);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Assumed write speed of a slow disk, in bytes per second.
 const SLOW_DISK: u64 = 50_000_000;
 
 /// The services that run alongside the run's owner task.
-pub(crate) struct Running {
+pub(crate) struct ActiveRun {
     pub handle: Handle,
     server: Server,
     launcher: Option<Launcher>,
@@ -43,14 +43,14 @@ pub(crate) struct Running {
 }
 
 /// Starts the run, its servers, its observers and its child processes.
-pub(crate) fn begin(
+pub(crate) fn start_run(
     options: &RunOptions,
     traces: &trace::TraceOptions,
     prepared: Prepared,
     sockets: Sockets,
     progress: Arc<Progress>,
     mirror: Option<Mirror>,
-) -> anyhow::Result<(Ledger, Running)> {
+) -> anyhow::Result<(Ledger, ActiveRun)> {
     let page = install_metrics()?;
     let grpc = sockets.grpc.local_addr()?;
     let http = sockets.http.local_addr()?;
@@ -107,7 +107,7 @@ pub(crate) fn begin(
         false => Some(Launcher::start(launches, dir.logs(), children, inbox, reporter(handle.clone(), observer))?),
     };
     announce(&dir, &inputs, grpc, http)?;
-    Ok((ledger, Running { handle, server, launcher, trace, hook, followed: inputs.within.is_some() }))
+    Ok((ledger, ActiveRun { handle, server, launcher, trace, hook, followed: inputs.within.is_some() }))
 }
 
 fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
@@ -147,11 +147,11 @@ fn announce(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr
     Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
 }
 
-impl Running {
+impl ActiveRun {
     /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
         let notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
-        let timeout = if notified { FAREWELL } else { Duration::ZERO };
+        let timeout = if notified { GRACE_PERIOD } else { Duration::ZERO };
         let deadline = tokio::time::Instant::now() + timeout;
         while tokio::time::Instant::now() < deadline && self.members().await > 0 {
             tokio::time::sleep(Duration::from_millis(50)).await;
