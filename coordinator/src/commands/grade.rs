@@ -1,36 +1,46 @@
 //! `quorum grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
 
-use super::lines::each;
+use crate::show::json_lines::transform_file;
 use quorum_core::answer;
 use quorum_core::vote::VoteRule;
 use std::path::Path;
 
+pub(super) fn run(pairs_file: Option<&Path>, responses_file: Option<&Path>, rule: &VoteRule) -> anyhow::Result<()> {
+    match (pairs_file, responses_file) {
+        (Some(file), _) => pairs(file, rule),
+        (None, Some(file)) => responses(file, rule),
+        (None, None) => anyhow::bail!("give --pairs or --responses with a file of JSON lines"),
+    }
+}
+
 /// Prints each pair of answers and whether they are equivalent.
-pub(super) fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade_by(line, rule)?))
+fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+    transform_file(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
 /// Prints each response, its extracted answer and whether that matches the reference.
-pub(super) fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade_response_by(line, rule)?))
+fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+    transform_file(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::commands::lines::judged;
+    use crate::show::json_lines::transform_lines;
     use quorum_core::answer::{self, ExtractRule, Notation};
     use quorum_core::vote::VoteRule;
 
     fn pairs(text: &str) -> anyhow::Result<String> {
         let mut out = Vec::new();
-        judged(text.as_bytes(), &mut out, "pairs.jsonl", |line| Ok(answer::grade(line, Notation::Common)?))?;
+        transform_lines(text.as_bytes(), &mut out, "pairs.jsonl", |line| Ok(answer::grade(line, Notation::Common)?))?;
         Ok(String::from_utf8(out)?)
     }
 
     fn responses(text: &str, extract: &ExtractRule) -> anyhow::Result<String> {
         let mut out = Vec::new();
         let notation = VoteRule::default().notation;
-        judged(text.as_bytes(), &mut out, "responses.jsonl", |l| Ok(answer::grade_response(l, extract, notation)?))?;
+        transform_lines(text.as_bytes(), &mut out, "responses.jsonl", |l| {
+            Ok(answer::grade_response(l, extract, notation)?)
+        })?;
         Ok(String::from_utf8(out)?)
     }
 

@@ -1,18 +1,20 @@
 //! What the user sees: progress while a run goes, a table and report.json at its end.
 
 pub mod card;
+pub(crate) mod json_lines;
 mod line;
 mod live;
+pub(crate) mod logs;
+mod measures;
 mod print;
 mod progress;
 mod report;
 mod table;
 
 pub use crate::deprecated::show::*;
-pub(crate) use line::columns;
-pub(crate) use live::{news, screen, sentence};
+pub(crate) use line::terminal_width;
+pub(crate) use live::{render_screen, render_status_line, status_fingerprint};
 pub use print::{flush, print};
 pub use progress::{Progress, Start, Style};
 pub use report::{Report, report};
 pub use table::table;
-pub(crate) use table::{MEASURES, cell};

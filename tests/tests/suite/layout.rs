@@ -7,7 +7,10 @@ const FOLDERS: [(&str, &[&str]); 4] = [
     ("coordinator/store/src", &["ledger", "rundir", "record", "mirror"]),
     ("coordinator/server/src", &["weights", "launcher", "run", "web", "service", "trace"]),
     ("coordinator/preflight/src", &["prepare", "plan"]),
-    ("coordinator/src", &["show", "commands"]),
+    (
+        "coordinator/src",
+        &["show", "options", "runs", "models", "answers", "forms", "voters", "general", "labelling", "commands"],
+    ),
 ];
 /// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.
 const LARGEST_FILE: usize = 18_000;

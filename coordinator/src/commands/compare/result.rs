@@ -1,16 +1,17 @@
 //! The result of a sample, as text and JSON. A finished sample's result becomes the outcome of its checkpoint.
 
-use super::fields::{self, FieldResult, ValidObjects};
+use super::accuracy::accuracies;
+use super::cells::ValidObjects;
+use super::fields::{self, FieldResult};
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
-use crate::commands::eval::results::{Mean, mean_of};
-use crate::commands::scratch::read_json;
+use crate::answers::results::Mean;
+use crate::runs::json::read_json;
 use quorum_cluster::logging::notify;
 use quorum_core::text::{count, hanging};
-use quorum_labels::comparison::{Judgement, Tally};
+use quorum_labels::comparison::Tally;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::forgetting::Forgetting;
-use quorum_labels::interval::SCORE;
 use quorum_labels::outcome::{Level, Outcome};
 use quorum_store::rundir::compared::{Compared, Comparisons};
 use quorum_store::rundir::forgetting::find_forgetting;
@@ -24,7 +25,7 @@ const WIDTH: usize = 80;
 
 /// What `--json` prints.
 #[derive(Debug, Serialize)]
-pub(super) struct Found {
+pub(super) struct ComparisonResult {
     pub outcome: Outcome,
     /// `None`, like `wins` and `losses`, until the sample is finished, because optional stopping would bias them.
     gain: Option<Gain>,
@@ -59,16 +60,8 @@ pub(super) struct Found {
     forgetting: Option<Forgetting>,
 }
 
-/// The start model's and the candidate's share of right answers.
-pub(super) fn accuracies(labelled: &[Judgement]) -> [Mean; 2] {
-    let accuracy = |right: fn(&Judgement) -> bool| {
-        mean_of(&Vec::from_iter(labelled.iter().map(|judgement| f64::from(u8::from(right(judgement))))), SCORE)
-    };
-    [accuracy(|judgement| judgement.start_right), accuracy(|judgement| judgement.candidate_right)]
-}
-
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
-pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<Found> {
+pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<ComparisonResult> {
     let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
     let unfinished = || {
@@ -94,7 +87,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     let [start_answers, candidate_answers] = of.files.clone();
     let outcome = look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look).in_run(run_dir));
     let forgetting = of.checkpoint.as_ref().and_then(|weights| find_forgetting(run_dir, &weights.weights_sha256));
-    Ok(Found {
+    Ok(ComparisonResult {
         outcome: outcome.with_forgetting(forgetting.as_ref()),
         forgetting,
         gain: look.map(|look| tally.gain_at(look)),
@@ -223,7 +216,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     Outcome { line: parts.join("; "), ..outcome }
 }
 
-impl Found {
+impl ComparisonResult {
     pub fn text(&self) -> String {
         let mut out = String::from_iter(self.outcome.lines().iter().map(|line| hanging("", line, 4, WIDTH))) + "\n";
         out += &fields::table(&self.fields);
