@@ -61,7 +61,7 @@ pub fn run(args: &AdaptArgs) -> anyhow::Result<()> {
             let row = graded(&file, &test, &grader)?;
             let differing = start.iter().zip(&row).filter(|(a, b)| differ(&grader, a.0.as_deref(), b.0.as_deref()));
             let judged = Vec::from_iter(differing.map(|(a, b)| Judgement { start_right: a.1, candidate_right: b.1 }));
-            let gain = Tally::of(n, judged.len(), judged.iter().copied()).gain();
+            let gain = Tally::from_sample(n, judged.len(), judged.iter().copied()).gain();
             let draws =
                 |level| (0..DRAWS).filter(|&seed| Tally::drawn(n, &judged, JUDGEMENTS, seed).level() == level).count();
             let accuracy = row.iter().filter(|(_, right)| *right).count() as f64 / n as f64;

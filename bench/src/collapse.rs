@@ -195,7 +195,7 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<CollapseLin
             kept: best_checkpoint,
         }
     };
-    let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
+    let rollbacks = Rollbacks::from_points(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
     Ok(CollapseLine {
         kind,
         seed,

@@ -95,7 +95,7 @@ fn step(args: &MemoryArgs, mode: Mode) -> anyhow::Result<MemoryLine> {
     let start = Instant::now();
     let LoadedModel { config, engine, mut weights } = open(args, mode)?;
     let load_seconds = start.elapsed().as_secs_f64();
-    let layout = Layout::of(&config);
+    let layout = Layout::from_config(&config);
     let parts = engine.partition().clone();
     let mut trainer = Trainer::new(engine, args.lanes, AdamW::default()).with_checkpointing(args.checkpointing);
     let prompts: Vec<EncodedPrompt> = (0..args.prompts).map(|i| prompt(args.prompt_tokens, i)).collect();
@@ -137,7 +137,7 @@ fn open(args: &MemoryArgs, mode: Mode) -> anyhow::Result<LoadedModel> {
     let train = train(mode, args.rank);
     let Some(dir) = &args.model else { return build_synthetic_model(&train, args.threads) };
     let model = Checkpoint::open(dir)?;
-    let parts = Partition::of(&model.config, &model.layout, &train)?;
+    let parts = Partition::from_config(&model.config, &model.layout, &train)?;
     let source = FrozenSource::new(model.stored()?, &parts);
     let mut loader = Engine::loader(&model.config, parts.clone(), source.bf16(), args.threads)?;
     source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(anyhow::Error::from))?;
@@ -150,8 +150,8 @@ fn open(args: &MemoryArgs, mode: Mode) -> anyhow::Result<LoadedModel> {
 
 fn build_synthetic_model(train: &TrainSection, threads: usize) -> anyhow::Result<LoadedModel> {
     let config = model_config("Q05")?;
-    let layout = Arc::new(Layout::of(&config));
-    let parts = Partition::of(&config, &layout, train)?;
+    let layout = Arc::new(Layout::from_config(&config));
+    let parts = Partition::from_config(&config, &layout, train)?;
     let mut loader = Engine::loader(&config, parts.clone(), true, threads)?;
     let mut bytes = Vec::new();
     for e in parts.frozen.entries() {
@@ -215,7 +215,7 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
         .filter(|p| p.extension().is_some_and(|e| e == "safetensors"))
         .collect();
     let train = train(Mode::Lora, 8);
-    let parts = Partition::of(&model.config, &model.layout, &train)?;
+    let parts = Partition::from_config(&model.config, &model.layout, &train)?;
     let seconds =
         |work: &mut dyn FnMut() -> anyhow::Result<()>| timings(args.repeats, work).map(|[_, wall]| median(wall) / 1e3);
     let read = seconds(&mut || {

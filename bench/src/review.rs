@@ -204,7 +204,7 @@ pub fn pool(args: &ReviewPoolArgs) -> anyhow::Result<()> {
         let features =
             Vec::from_iter(noise("row", i, WIDTH).iter().zip(&centres[i % CLASSES]).map(|(x, centre)| x + centre));
         let ballots = vec![ballot("first", 2.0), Ballot { features: encoded(&features), ..ballot("second", 10.0) }];
-        (i as u64, TeacherAnswer { ballots, ..TeacherAnswer::of(vote(&[], &inputs.config.vote)) })
+        (i as u64, TeacherAnswer { ballots, ..TeacherAnswer::from_vote(vote(&[], &inputs.config.vote)) })
     };
     let answered = Vec::from_iter((0..args.rows).map(answer));
     Ok(save(&inputs, &answered, &pooled_and_fused(&inputs, &inputs.config, &answered)?)?)

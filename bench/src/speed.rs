@@ -183,7 +183,7 @@ impl Rows {
     fn operations(&self, config: &ModelConfig) -> f64 {
         let merged = config.vision.as_ref().map_or(1, |v| v.spatial_merge_size.pow(2));
         let vision = config.vision_name("");
-        let layout = Layout::of(config);
+        let layout = Layout::from_config(config);
         let products = layout.entries().iter().filter(|e| e.shape.len() > 1).map(|e| {
             let rows = match &e.name {
                 name if *name == config.head_name() => self.head,
@@ -219,7 +219,7 @@ pub(crate) struct LoadedModel {
 pub(crate) fn open(name: &str, threads: usize, precision: Precision) -> anyhow::Result<LoadedModel> {
     tune_allocator();
     let config = model_config(name)?;
-    let parts = Partition { precision, ..Partition::full(Arc::new(Layout::of(&config))) };
+    let parts = Partition { precision, ..Partition::full(Arc::new(Layout::from_config(&config))) };
     let engine = Engine::loader(&config, parts, false, threads)?.finish()?;
     let weights = random_weights(&config, 1);
     Ok(LoadedModel { config, engine, weights })

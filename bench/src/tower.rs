@@ -4,7 +4,7 @@ use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
 use quorum_data::{Limits, decode};
 use quorum_engine::{Engine, instruction_set, int8_kernel};
-use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Layout, Partition};
+use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Partition};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -32,7 +32,7 @@ pub fn run(args: &TowerArgs) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
     let model = Checkpoint::open(&args.model)?;
     let dir = tempfile::tempdir()?;
-    let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
+    let parts = Partition::all_frozen(model.layout.clone());
     let source = FrozenSource::new(model.stored()?, &parts);
     let cache = FeatureCache::new(dir.path().into(), u64::MAX);
     let loader = Engine::loader(&model.config, parts, source.bf16(), args.threads)?;

@@ -122,7 +122,7 @@ fn main() -> Result<()> {
     let device: Devices = device.parse()?;
     device.check().map_err(|e| e.to_string())?;
     let config = ModelConfig::from_json(std::fs::read(&path)?)?;
-    let layout = Arc::new(Layout::of(&config));
+    let layout = Arc::new(Layout::from_config(&config));
     let start = Instant::now();
     let mut weights = weights(&layout);
     let mut parts = Partition::full(layout);

@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let images = images.iter().map(|p| Ok(image::open(p)?.to_rgb8())).collect::<Result<Vec<_>, image::ImageError>>()?;
     let prompt = checkpoint.processor.encode_prompt(text, &images)?;
     let weights = checkpoint.load_weights()?;
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = quorum_core::parallel::count_cores();
     let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), threads)?;
     let logits = engine.logits(&weights, &prompt)?;
     let n = prompt.ids.len();

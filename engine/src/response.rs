@@ -21,7 +21,7 @@ impl Row {
         let tokens = Default::default();
         let logprobs = Default::default();
         let spans = Default::default();
-        Self { group, tokens, finish: None, spans, logprobs, stream: Stream::of_sample(key) }
+        Self { group, tokens, finish: None, spans, logprobs, stream: Stream::for_sample(key) }
     }
 
     /// The number in [0, 1) that draws the next token.

@@ -33,7 +33,7 @@ impl<'g> Learner<'g> {
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
         check_model_files(&session.reply.model_files, &model, &model_dir)?;
         let threads = options.threads(&config);
-        let parts = Partition::of(&model.config, &model.layout, &config.train)?;
+        let parts = Partition::from_config(&model.config, &model.layout, &config.train)?;
         let policy = configure_policy(&config, &model);
         metric::LEARNER_ROLLOUT_MISMATCH_BOUND_NATS.with([]).set(config.mismatch_bound());
 

@@ -232,7 +232,7 @@ impl Model {
             let trainable = Arc::new(Layout::new([]));
             return Ok(Partition { frozen, trainable, lora: None, precision: train.precision });
         }
-        Ok(Partition::of(&model.config, &model.layout, train)?)
+        Ok(Partition::from_config(&model.config, &model.layout, train)?)
     }
 
     /// Whether a new session uses the same model under the same settings. Engines keep the settings that they were

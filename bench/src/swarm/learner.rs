@@ -18,7 +18,7 @@ const CHUNK: usize = 1 << 20;
 pub fn weight_bytes() -> anyhow::Result<usize> {
     let config = quorum_core::config::load(None, &["preset=digits-grpo".into()])?;
     let model = Checkpoint::open(Path::new(&config.model.path)).context("run it from the repository's root")?;
-    let parts = Partition::of(&model.config, &model.layout, &config.train)?;
+    let parts = Partition::from_config(&model.config, &model.layout, &config.train)?;
     Ok(parts.trainable.total() * weight_size(config.train.precision))
 }
 

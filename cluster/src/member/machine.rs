@@ -5,7 +5,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Cores this process may use, at least 1.
 pub fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
+    quorum_core::parallel::count_cores()
 }
 
 /// Listens for SIGTERM, SIGINT and SIGHUP (terminal closed).

@@ -109,7 +109,7 @@ impl RunInputs {
         }
 
         let train_len = train.input_rows().len();
-        let anchors = Anchors::of(&config, train_len);
+        let anchors = Anchors::from_config(&config, train_len);
         Self {
             config_digest: quorum_core::config::digest(&config),
             questions_by_teacher: list_teacher_questions(&config, &train),

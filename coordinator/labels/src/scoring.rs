@@ -167,7 +167,7 @@ impl SharedList {
             all.extend(spoken.iter().filter(|name| !listed.contains(name)).cloned());
             synonyms.push(all);
         }
-        Self { names, choices: Choices::of_synonyms(&synonyms) }
+        Self { names, choices: Choices::from_synonyms(&synonyms) }
     }
 }
 

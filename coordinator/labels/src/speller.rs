@@ -110,7 +110,7 @@ impl Speller {
             Some((token, _)) => Some(token),
             None => processor.stop_tokens().first().copied(),
         };
-        Self { spelling, stop, style, fit: Fit::of(&texts) }
+        Self { spelling, stop, style, fit: Fit::measure(&texts) }
     }
 
     /// The text of the response that gives this name.

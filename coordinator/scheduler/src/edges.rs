@@ -98,7 +98,7 @@ fn deadlines_count_heartbeats_and_leave_out_a_standstill() {
 fn an_anchor_that_was_answered_ahead_is_not_asked_again() {
     let mut config = quorum_core::RunConfig::default();
     config.rollout.anchor_share = 1.0;
-    let anchors = quorum_core::anchor::Anchors::of(&config, 1);
+    let anchors = quorum_core::anchor::Anchors::from_config(&config, 1);
     let mut state = start_run(Terms { steps: 2, leased_slots: 1, max_lag: 1, anchors, ..terms() }, &["a"]);
     let grants = state.grant(0.0, "a", 9).unwrap();
     assert_eq!(

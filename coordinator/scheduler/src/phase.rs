@@ -99,7 +99,7 @@ impl Terms {
             Phase::Sample { step } => {
                 let train = enumerate_tasks(TaskKind::Train, step, self.leased_slots);
                 let blind = enumerate_tasks(TaskKind::Blind, step, self.blind);
-                let anchors = enumerate_tasks(TaskKind::Anchor, step, self.anchors.of_step(step));
+                let anchors = enumerate_tasks(TaskKind::Anchor, step, self.anchors.count_in_step(step));
                 train.chain(blind).chain(anchors).collect()
             }
             Phase::Evaluate { version } => {

@@ -43,7 +43,7 @@ proptest! {
         let mut config = RunConfig::default();
         config.rollout.anchor_share = 0.25;
         config.rollout.prompts_per_step = 4;
-        let mut world = World::with_anchors(ranks, lag, Anchors::of(&config, anchors));
+        let mut world = World::with_anchors(ranks, lag, Anchors::from_config(&config, anchors));
         for op in &ops {
             world.apply(op);
         }

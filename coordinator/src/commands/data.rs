@@ -14,7 +14,7 @@ use quorum_model::{Checkpoint, Processor};
 use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
-use quorum_preflight::prepare::unusual::{of_choices, of_data};
+use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
 use serde::Serialize;
@@ -76,7 +76,7 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
     let limit = if options.limit == 0 { usize::MAX } else { options.limit };
     let mut notes = Vec::new();
     for (set, data, followed) in
-        [("train", &mut train, Followed::of_training(&config)), ("test", &mut test, Followed::Evaluated)]
+        [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)]
     {
         let Some(data) = data else { continue };
         Ruler::new(&config, &processor).narrow(data, followed);
@@ -86,8 +86,8 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
         }
         notes.extend(summary(data, limit));
     }
-    notes.extend(of_data(train.as_ref(), test.as_ref()));
-    notes.extend(of_choices(&config.data));
+    notes.extend(describe_data(train.as_ref(), test.as_ref()));
+    notes.extend(describe_choices(&config.data));
     match options.json {
         true => notify(&notes.join("\n")),
         false => show(&(notes.join("\n") + "\n"))?,

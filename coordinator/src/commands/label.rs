@@ -24,7 +24,7 @@ use quorum_labels::pool::{pooled_and_fused, slow_note};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_preflight::prepare::stored_run::StoredRun;
-use quorum_preflight::prepare::unusual::{of_choices, of_data};
+use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, labelled_run, schema, unlabelled_data};
 use quorum_store::ledger::Write;
 use quorum_store::record::voters;
@@ -116,7 +116,7 @@ impl LabelJob {
         let mut config = settings(&run, options, &work)?;
         continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
         let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
-        let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
+        let read = Inputs::from_config(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
         let read = read.files(&run.schema);
         let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
         let output = Destination::new(&options.to, &read, options.links)?;
@@ -124,7 +124,7 @@ impl LabelJob {
         let voters = Voters::open(&config, &run)?;
         let data = read_data(&mut config, &voters)?;
         output.check(&data)?;
-        of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
+        describe_data(Some(&data), None).iter().chain(&describe_choices(&config.data)).for_each(|note| notify(note));
         let toml = to_toml(&config)?;
         let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
         let attached = known::attach(&mut inputs)?;

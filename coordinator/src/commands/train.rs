@@ -69,7 +69,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         return Err(anyhow!(line));
     }
     let style = options.progress.resolved();
-    let traces = trace::TraceOptions::of(options.trace, options.otlp.as_deref())?;
+    let traces = trace::TraceOptions::new(options.trace, options.otlp.as_deref())?;
     if quorum_preflight::prepare::is_biased(&config) {
         tracing::warn!("{}", quorum_preflight::prepare::BIASED);
     }

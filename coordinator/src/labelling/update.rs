@@ -41,7 +41,7 @@ pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing>
 }
 
 fn write_anew(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
-    let output = TableFile::new(path, &Inputs::of(&opened.inputs.config))?;
+    let output = TableFile::new(path, &Inputs::from_config(&opened.inputs.config))?;
     let labelled = opened.relabel(&read_current_labels(opened)?.labels)?;
     let lines = LabelTable::new(&opened.inputs, &labelled)?;
     let mut revisions = Revisions::load(&opened.run)?;

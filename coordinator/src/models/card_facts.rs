@@ -33,7 +33,7 @@ pub(super) fn collect_facts(
     };
     Ok(Facts {
         steps: row.steps,
-        rollbacks: Rollbacks::of(recovery.points.get(..row.steps as usize).unwrap_or_default()).all().to_vec(),
+        rollbacks: Rollbacks::from_points(recovery.points.get(..row.steps as usize).unwrap_or_default()).all().to_vec(),
         samples: recovery.samples,
         weights_sha256: recorded_digest(history, row).to_owned(),
         start_sha256: meta("start_weights"),
@@ -48,7 +48,7 @@ pub(super) fn collect_facts(
         before: metrics(0),
         after: metrics(row.steps),
         gain,
-        compared: Comparisons::shown(run).of_weights(recorded_digest(history, row)),
+        compared: Comparisons::shown(run).find_outcomes(recorded_digest(history, row)),
         forgetting: find_forgetting(run, recorded_digest(history, row)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),

@@ -66,7 +66,7 @@ pub(super) fn load_weights(
     let sharded = config.learner.uses_torch();
     let path = if sharded { dir.to_owned() } else { dir.join(if parts.lora.is_some() { ADAPTER } else { MODEL }) };
     let weights = match sharded {
-        true => StoredWeights::of_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout)),
+        true => StoredWeights::open_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout)),
         false => quorum_model::load_safetensors(&path, layout),
     };
     let weights = weights.with_context(|| another)?;

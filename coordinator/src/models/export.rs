@@ -9,7 +9,7 @@ use crate::show::card::{Facts, card, describe_rounding_loss};
 use anyhow::Context;
 use quorum_core::config::RunConfig;
 use quorum_core::text::count;
-use quorum_labels::forgetting::Level;
+use quorum_labels::forgetting::ForgettingLevel;
 use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
 use quorum_preflight::prepare::MODEL_AS_GIVEN;
@@ -62,7 +62,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
         quorum_cluster::logging::notify(&format!("writing the model of step {} …", row.steps));
     }
-    let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
+    let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = load_weights(&history, &config, &row, &dir, &parts)?;
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
     let mut facts =
@@ -96,7 +96,9 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     if let Some(worse) = facts.worse().filter(|_| as_trained) {
         quorum_cluster::logging::notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
     }
-    if let Some(result) = facts.forgetting.as_ref().filter(|result| as_trained && result.level == Level::Warning) {
+    if let Some(result) =
+        facts.forgetting.as_ref().filter(|result| as_trained && result.level == ForgettingLevel::Warning)
+    {
         quorum_cluster::logging::notify(&format!("other questions: {}", result.line));
     }
     if let Some(loss) = describe_rounding_loss(&config, &facts) {

@@ -67,7 +67,7 @@ impl QueriedModel {
 
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
-        let files = Inputs::of(config).files(&self.request.config).files(&self.choices).files(&self.schema);
+        let files = Inputs::from_config(config).files(&self.request.config).files(&self.choices).files(&self.schema);
         self.run_dir.iter().fold(files, |inputs, dir| inputs.run(dir))
     }
 

@@ -97,8 +97,8 @@ pub(crate) fn start_run(
     }
     let config = &inputs.config;
     let logs = dir.logs();
-    let reader = Reader::of(config, &logs);
-    let reward_program = RewardProgram::of(config, &logs);
+    let reader = Reader::from_config(config, &logs);
+    let reward_program = RewardProgram::from_config(config, &logs);
     let shared =
         Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
     let server = serve(sockets, &inputs.config.cluster, &shared, page)?;

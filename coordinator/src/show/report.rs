@@ -97,9 +97,9 @@ pub fn report(
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
     let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, metrics(*v)?))), &config);
-    let own = Outcome::of(steps, gain, metrics(steps).map(|after| after.n));
+    let own = Outcome::from_gains(steps, gain, metrics(steps).map(|after| after.n));
     Ok(Report {
-        outcome: Comparisons::shown(run_dir.as_ref()).of_run(run_dir.as_ref(), &weights_sha256, own),
+        outcome: Comparisons::shown(run_dir.as_ref()).combine_outcomes(run_dir.as_ref(), &weights_sha256, own),
         forgetting: find_forgetting(run_dir.as_ref(), &weights_sha256),
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
@@ -126,7 +126,7 @@ pub fn report(
 /// The run's health in one line.
 fn judged(history: &History, evaluations: impl Iterator<Item = (u64, EvalMetrics)>, config: &RunConfig) -> String {
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
-    let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();
+    let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::from_metrics(&line)).collect();
     let probes: Vec<Probe> = evaluations.map(|(version, f)| f.probe(version)).collect();
     let health = assess(&points, &probes, config);
     match health.level {

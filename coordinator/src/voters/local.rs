@@ -180,7 +180,7 @@ impl Local {
     /// The other voters' answers to the `open` rows, as far as they fit into a caption.
     fn proposals<'a>(&self, turn: &'a Turn, open: impl Iterator<Item = &'a Record>) -> anyhow::Result<Proposals<'a>> {
         let ballots = open.flat_map(|record| turn.other_ballots(record.row).map(move |ballot| (record, ballot)));
-        let mut proposals = Proposals::of(turn.inputs, ballots);
+        let mut proposals = Proposals::from_ballots(turn.inputs, ballots);
         if !proposals.lists().is_empty() {
             // Its tokenizer can take 400 MB, so it is not kept while the voters run.
             let model = Checkpoint::open(&self.files.dir)?.processor;

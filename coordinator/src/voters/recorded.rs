@@ -44,7 +44,7 @@ pub(super) fn read_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots
                 (None, Some(row)) => scores(&row.read()?),
                 (None, None) => continue,
             };
-        ballots.insert(record.row, Ballot::of(inputs, record, scored));
+        ballots.insert(record.row, Ballot::from_answers(inputs, record, scored));
     }
     let is_known =
         inputs.config.teacher.known_labels.iter().any(|source| find_reviewed_run(source).as_deref() == Some(dir));

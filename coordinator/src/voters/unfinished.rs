@@ -89,7 +89,7 @@ impl VoterRun<'_> {
             let more = sampled.get(row).map(|row| row.read::<Graded>()).transpose()?;
             let is_whole = more.is_some() || self.kind != SampleOnly::SampledBallots;
             if let Some(first) = first.filter(|graded| graded.tokens > 0 && is_whole) {
-                ballots.insert(record.row, Ballot::of_run(self.inputs, record, first, more));
+                ballots.insert(record.row, Ballot::from_run(self.inputs, record, first, more));
             }
         }
         Ok(ballots)

@@ -119,7 +119,7 @@ impl Voters {
         quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {
             ballots: all.iter_mut().map(|ballots| take_ballot(ballots, record)).collect(),
-            ..TeacherAnswer::of(vote::vote(&[], &inputs.config.vote))
+            ..TeacherAnswer::from_vote(vote::vote(&[], &inputs.config.vote))
         };
         Ok(Votes { answers: records.iter().map(teacher_answer).collect(), voter_keys: json_write(VOTER_KEYS, &keys)? })
     }

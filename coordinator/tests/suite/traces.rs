@@ -49,7 +49,7 @@ const ACCEPTED: usize = 4 * 4 + 2 * 3 * fake::TEST;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_shows_each_lease_inside_its_phase() {
     let dir = tempfile::tempdir().unwrap();
-    traced_run(dir.path(), &TraceOptions::of(true, None).unwrap()).await;
+    traced_run(dir.path(), &TraceOptions::new(true, None).unwrap()).await;
     let text = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
     let whole = format!("{}]", text.trim_end().trim_end_matches(','));
     let events: Vec<serde_json::Value> = serde_json::from_str(&whole).unwrap();
@@ -121,7 +121,7 @@ mod collector {
         let service = TraceServiceServer::new(collector.clone());
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
-        traced_run(dir.path(), &TraceOptions::of(false, Some(&url)).unwrap()).await;
+        traced_run(dir.path(), &TraceOptions::new(false, Some(&url)).unwrap()).await;
         let requests = collector.0.lock().unwrap().clone();
         let resources: Vec<_> = requests.iter().flat_map(|r| &r.resource_spans).collect();
         let resource = format!("{:?}", resources[0].resource);
@@ -163,7 +163,7 @@ mod collector {
         let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", hung.local_addr().unwrap());
         let began = Instant::now();
-        traced_run(dir.path(), &TraceOptions::of(false, Some(&url)).unwrap()).await;
+        traced_run(dir.path(), &TraceOptions::new(false, Some(&url)).unwrap()).await;
         assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
     }
 }

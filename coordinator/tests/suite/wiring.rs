@@ -146,7 +146,7 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     };
     assert!(rewards().is_empty(), "no response is rewarded where the teacher said nothing");
     let teacher_answer = |answers: &[&str]| {
-        TeacherAnswer::of(vote::vote(
+        TeacherAnswer::from_vote(vote::vote(
             &answers.iter().map(|a| Some((*a).to_owned())).collect::<Vec<_>>(),
             &m.config.vote,
         ))

@@ -26,7 +26,7 @@ fn sample_streams_are_those_of_the_table() {
             sample,
             view: augmentation,
         };
-        let mut stream = Stream::of_sample(&key);
+        let mut stream = Stream::for_sample(&key);
         let uniforms: Vec<f64> = [0, 1, 2, 3, 17, 5000].map(|counter| stream.uniform(counter)).to_vec();
         let expected: Vec<f64> = case["uniforms"].as_array().unwrap().iter().map(|u| u.as_f64().unwrap()).collect();
         assert_eq!(uniforms, expected, "{key:?}");

@@ -82,6 +82,6 @@ fn a_slab_or_layout_of_another_model_is_refused() {
         CandleModel::new(&config, layout, params, &device()).err().unwrap().to_string()
     };
     assert!(error(layout, &params[1..]).contains("parameter buffer"));
-    let other = Arc::new(Layout::of(&small_vl(true)));
+    let other = Arc::new(Layout::from_config(&small_vl(true)));
     assert!(error(other.clone(), &vec![0.0; other.total()]).contains("lm_head.weight"));
 }

@@ -4,13 +4,13 @@ use crate::common;
 
 use common::{bits, filled, fixture, model_of};
 use quorum_engine::{Device, Engine};
-use quorum_model::{AlphaMode, Checkpoint, EncodedImage, FeatureCache, Layout, Partition, to_rgb};
+use quorum_model::{AlphaMode, Checkpoint, EncodedImage, FeatureCache, Partition, to_rgb};
 use std::path::Path;
 
 /// The features of three images, one of them twice, and the number of the tower's passes.
 fn features(family: &str, on: Device, int8: bool, threads: usize, cache: Option<&Path>) -> (Vec<f32>, u64) {
     let model = Checkpoint::open(&fixture(family)).unwrap();
-    let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
+    let parts = Partition::all_frozen(model.layout.clone());
     let loader = Engine::loader_on(on, &model.config, parts, false, threads).unwrap().with_int8(int8);
     let loader = loader.with_cache(cache.map(|dir| FeatureCache::new(dir.into(), 1 << 30)));
     let engine = filled(loader, &model, &model.load_weights().unwrap()).unwrap();

@@ -227,7 +227,7 @@ fn a_partition_holds_every_tensor_once_and_says_what_is_wrong() {
     let config = &m.checkpoint.config;
     let layout = &m.checkpoint.layout;
     let train = TrainSection { freeze: vec!["vision".into()], ..TrainSection::default() };
-    let parts = Partition::of(config, layout, &train).unwrap();
+    let parts = Partition::from_config(config, layout, &train).unwrap();
     assert_eq!(parts.frozen.total() + parts.trainable.total(), layout.total());
     for e in layout.entries() {
         let part = if e.name.starts_with("visual.") { Part::Frozen } else { Part::Trainable };
@@ -235,7 +235,7 @@ fn a_partition_holds_every_tensor_once_and_says_what_is_wrong() {
     }
     let all = ["vision", "embeddings", "language"].map(str::to_owned).to_vec();
     let nothing = TrainSection { freeze: all, ..TrainSection::default() };
-    assert!(Partition::of(config, layout, &nothing).unwrap_err().to_string().contains("nothing"));
+    assert!(Partition::from_config(config, layout, &nothing).unwrap_err().to_string().contains("nothing"));
     let mut loader = Engine::loader(config, parts, false, 1).unwrap();
     assert!(loader.put("visual.merger.ln_q.weight", &RawTensor::new(SaveDtype::F32, &[0; 4])).is_err());
     assert!(loader.finish().err().unwrap().to_string().contains("visual."));

@@ -53,7 +53,7 @@ fn the_mean_counts_what_was_not_computed() {
     let packs = outline(6, &[0, 2, 3]);
     let part = gradient_batches(&packs, 2, Share::all(8))[0].clone();
     assert_eq!(part.slots, 0..3);
-    let rule = |loss_mean| Rule::of(&ObjectiveSection { loss_mean, ..ObjectiveSection::default() });
+    let rule = |loss_mean| Rule::from_config(&ObjectiveSection { loss_mean, ..ObjectiveSection::default() });
     assert_eq!(rule(LossMean::Token).normaliser(&packs, &part, 9), 1.0 + 2.0 + 3.0);
     assert_eq!(rule(LossMean::Sequence).normaliser(&packs, &part, 9), 3.0);
     assert_eq!(rule(LossMean::Constant).normaliser(&packs, &part, 9), 27.0);

@@ -307,7 +307,7 @@ struct Piece<'a> {
 
 /// Widens all pieces; returns the first entry with values that are not finite.
 fn widen(pieces: Vec<Piece>) -> Option<usize> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS).min(pieces.len());
+    let threads = quorum_core::parallel::count_cores().min(MAX_THREADS).min(pieces.len());
     let queue = Mutex::new(pieces.into_iter());
     let work = || {
         let mut bad: Option<usize> = None;

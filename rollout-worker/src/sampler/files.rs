@@ -76,7 +76,7 @@ fn write_adapters(
     lora: LoraSection,
 ) -> anyhow::Result<()> {
     let train = TrainSection { lora, ..TrainSection::default() };
-    let padded = Partition::of(&model.config, &model.layout, &train)?;
+    let padded = Partition::from_config(&model.config, &model.layout, &train)?;
     let mut values = vec![0.0; padded.trainable.total()];
     for entry in padded.trainable.entries() {
         if let Some(trained) = parts.trainable.get(&entry.name) {

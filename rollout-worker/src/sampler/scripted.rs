@@ -116,7 +116,7 @@ async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: 
     let mut config = RunConfig::default();
     let root = tempfile::tempdir().unwrap();
     config.train.lora.rank = 2;
-    let parts = Partition::of(&model.config, &model.layout, &config.train).unwrap();
+    let parts = Partition::from_config(&model.config, &model.layout, &config.train).unwrap();
     let params = parts.fresh_adapters(0);
     let way = Way::Files(Arc::new(Copies::new(root.path())));
     let sampler = Sampler::Served(Arc::new(Served::new(server, program, way, model, parts)));

@@ -43,7 +43,7 @@ pub struct MutantsArgs {
     #[arg(long, default_value_t = f64::INFINITY)]
     budget: f64,
     /// Tests that run at once.
-    #[arg(long, default_value_t = std::thread::available_parallelism().map_or(1, usize::from))]
+    #[arg(long, default_value_t = quorum_core::parallel::count_cores())]
     jobs: usize,
 }
 

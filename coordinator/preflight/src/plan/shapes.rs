@@ -184,7 +184,7 @@ pub struct Model {
 
 impl Model {
     pub fn new(config: ModelConfig, stored_bf16: bool) -> Self {
-        let layout = Arc::new(Layout::of(&config));
+        let layout = Arc::new(Layout::from_config(&config));
         let shapes = Shapes::new(&config, &layout);
         Self { config, layout, shapes, stored_bf16 }
     }

@@ -28,7 +28,7 @@ pub(super) fn training(
     layout: &Arc<Layout>,
     stored_bf16: bool,
 ) -> Result<Training, String> {
-    let partition = Partition::of(model, layout, train).map_err(|e| e.to_string())?;
+    let partition = Partition::from_config(model, layout, train).map_err(|e| e.to_string())?;
     let spec = model.spec();
     let bf16 = train.precision == Precision::Bf16;
     let held = if bf16 || stored_bf16 { 2 } else { 4 };

@@ -4,7 +4,7 @@ use super::error::PrepareError;
 use quorum_core::config::RunConfig;
 use quorum_core::digest::weight_size;
 use quorum_labels::inputs::Frozen;
-use quorum_model::{Checkpoint, FrozenSource, Layout, Partition};
+use quorum_model::{Checkpoint, FrozenSource, Partition};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,8 +33,8 @@ pub(super) fn check_weights(
     let layout = &checkpoint.layout;
     let precision = config.train.precision;
     let parts = match trains {
-        true => Partition::of(&checkpoint.config, layout, &config.train)?,
-        false => Partition { frozen: layout.clone(), trainable: Arc::new(Layout::new([])), lora: None, precision },
+        true => Partition::from_config(&checkpoint.config, layout, &config.train)?,
+        false => Partition { precision, ..Partition::all_frozen(layout.clone()) },
     };
     let stored = checkpoint.stored()?;
     for note in checkpoint.notes().iter().chain(stored.notes()) {

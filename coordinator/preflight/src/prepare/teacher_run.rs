@@ -133,9 +133,11 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
             .extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
     }
     if !config.imitates() {
-        return Some(TeacherAnswer::of(vote));
+        return Some(TeacherAnswer::from_vote(vote));
     }
-    let Some(response) = &teacher_answer.response else { return (vote.pool() == 0).then(|| TeacherAnswer::of(vote)) };
+    let Some(response) = &teacher_answer.response else {
+        return (vote.pool() == 0).then(|| TeacherAnswer::from_vote(vote));
+    };
     let label = inputs.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
     let label = label.as_deref();
     let responses = blanks(config, TaskKind::Teach, vote.pool());
@@ -146,5 +148,5 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
     let tokens = inputs.own_tokens(response)?;
     let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
     let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
-    Some(TeacherAnswer { response: Some(response), ..TeacherAnswer::of(vote) })
+    Some(TeacherAnswer { response: Some(response), ..TeacherAnswer::from_vote(vote) })
 }

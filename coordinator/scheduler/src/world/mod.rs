@@ -200,7 +200,7 @@ impl World {
             return assert_eq!(self.state.phase(), phase);
         }
         assert_eq!((phase, self.state.phase()), (Phase::Train { step }, Phase::Sample { step }));
-        let anchors = self.state.terms().anchors.of_step(step) as usize;
+        let anchors = self.state.terms().anchors.count_in_step(step) as usize;
         assert_eq!(self.state.counts(), (4 + anchors, 1, 0, 1), "the other groups stay");
         self.durable.remove(&Task { purpose: TaskKind::Train, step, slot: prompt_index }).unwrap();
     }

@@ -91,11 +91,13 @@ impl Actor {
             }
             TaskKind::Teach => {
                 self.given_up.add(row, task);
-                self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?
+                self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?
             }
             // The other rows reveal the spelling, and this row fails again when it is scored.
             TaskKind::Spell => {
-                return Ok(vec![self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?]);
+                return Ok(vec![
+                    self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?,
+                ]);
             }
             // The prompt itself is not at fault, so it is not skipped.
             TaskKind::Blind | TaskKind::Anchor => {
@@ -104,7 +106,9 @@ impl Actor {
                 let blind = task.purpose == TaskKind::Blind;
                 let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
                 self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
-                return Ok(vec![self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?]);
+                return Ok(vec![
+                    self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?,
+                ]);
             }
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 let samples = task.purpose.samples(&self.inputs.config).len();

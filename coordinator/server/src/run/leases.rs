@@ -182,9 +182,10 @@ impl Actor {
                 self.fail(error.to_string()).await;
                 continue;
             }
-            let pending = self.state.counts().1;
+            let (_, pending_before, _) = self.state.counts();
             self.state.recorded(self.epoch.now(), task);
-            if self.state.counts().1 > pending {
+            let (_, pending, _) = self.state.counts();
+            if pending > pending_before {
                 // New prompts are pending, so wake the workers that found none.
                 self.wake();
             }

@@ -16,7 +16,7 @@ use std::path::Path;
 impl Actor {
     /// Feeds a committed step to the sentinel. `metrics` is its line of metrics.jsonl.
     pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
-        let point = Point::of(metrics);
+        let point = Point::from_metrics(metrics);
         let probes = probes(&self.evaluations, &self.inputs);
         self.guard.add(point, step, &probes, &self.inputs.config);
         let patience = self.inputs.config.sentinel.patience;

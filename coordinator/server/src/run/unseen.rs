@@ -53,7 +53,7 @@ impl Actor {
             self.start_votes = self.side_votes(0, TaskKind::Anchor).await?;
         }
         let now = self.side_votes(step, TaskKind::Anchor).await?;
-        Ok(Retention::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
+        Ok(Retention::from_votes(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
     }
 
     /// A step's votes of one task kind, by row.

@@ -66,7 +66,7 @@ impl Interceptor for Authenticator {
             let reason = "the call carries no valid token: give the process --token-file";
             return Err(counted("unauthenticated", Status::unauthenticated(reason)));
         }
-        let holder = Holder::of(request.extensions());
+        let holder = Holder::identify(request.extensions());
         if self.revoked.as_ref().is_some_and(|revoked| revoked.contains(&holder)) {
             let reason = "the certificate is revoked (cluster.tls_revoked): give the process another --tls-cert";
             return Err(counted("revoked", Status::permission_denied(reason)));

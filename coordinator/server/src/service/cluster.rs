@@ -92,7 +92,7 @@ impl ClusterService {
 impl Cluster for ClusterService {
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
         let address = request.remote_addr().map(|a| a.ip().to_canonical());
-        let holder @ Holder { roles, .. } = Holder::of(request.extensions());
+        let holder @ Holder { roles, .. } = Holder::identify(request.extensions());
         let (role, request) = self.admit(request.into_inner())?;
         match role {
             Role::Learner if !roles.learner => return Err(not_its_role(roles, "join as a learner")),
@@ -203,7 +203,7 @@ impl Cluster for ClusterService {
         request: Request<v1::BroadcastRequest>,
     ) -> Result<Response<v1::BroadcastReply>, Status> {
         self.names.check(&request, &request.get_ref().caller)?;
-        let roles = Holder::of(request.extensions()).roles;
+        let roles = Holder::identify(request.extensions()).roles;
         if !roles.learner && !request.get_ref().collective_id.is_empty() {
             return Err(not_its_role(roles, "begin a broadcast"));
         }

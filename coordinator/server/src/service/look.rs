@@ -40,7 +40,7 @@ impl Look {
         let (health, outcome) = match tokio::time::timeout(HEALTH_TIMEOUT, judged).await {
             Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
-            _ => (Value::Null, Outcome::of_newest(&evaluations)),
+            _ => (Value::Null, Outcome::from_newest(&evaluations)),
         };
         status.as_object_mut()?.insert("verdict".into(), health);
         status["outcome"] = serde_json::json!(outcome);

@@ -41,7 +41,7 @@ impl Names {
         call: &Request<T>,
         callers: impl IntoIterator<Item = &'a v1::Caller>,
     ) -> Result<(), Status> {
-        let Some(key) = Holder::of(call.extensions()).key else { return Ok(()) };
+        let Some(key) = Holder::identify(call.extensions()).key else { return Ok(()) };
         let keys = self.keys();
         match callers.into_iter().find(|caller| keys.get(&caller.caller_id).is_some_and(|owner| *owner != key)) {
             Some(caller) => Err(counted("forbidden", Status::permission_denied(taken(&caller.caller_id)))),

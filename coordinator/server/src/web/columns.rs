@@ -46,7 +46,7 @@ impl Columns {
         let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap_or_default();
         let metrics = parse(&row.metrics);
         let timings = parse(&row.timings);
-        self.points.push(Point::of(&metrics));
+        self.points.push(Point::from_metrics(&metrics));
         let at = self.steps.len();
         self.steps.push(row.step);
         self.digest.clone_from(&row.digest);

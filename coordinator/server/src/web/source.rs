@@ -206,7 +206,7 @@ impl Source {
 
     /// Whether the model improved, according to these evaluations and the run's comparisons.
     pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
-        let own = Outcome::of_newest(evaluations);
+        let own = Outcome::from_newest(evaluations);
         self.read(move |source| {
             let dir = Path::new(&source.run_dir);
             let digest = source.columns()?.digest().to_owned();

@@ -12,7 +12,7 @@ pub(super) fn teacher_json(source: &Source, step: u64, row: u64, teacher_answer:
         json!({
             "row": row,
             "similarity": similarity,
-            "answer": inputs.teacher.of(step, row).as_deref().and_then(TeacherAnswer::own_answer),
+            "answer": inputs.teacher.get(step, row).as_deref().and_then(TeacherAnswer::own_answer),
             "image": inputs.training_record(row).and_then(|record| Some(record.images.first()?.hash())),
         })
     };

@@ -75,7 +75,7 @@ pub(super) fn conclude(of: &Comparison, sample: &Sample) -> Vec<FieldResult> {
         let differing = of.pairs.iter().filter(|pair| is_own(&pair.record)).count();
         let judged =
             sample.pairs().iter().filter(|pair| is_own(&pair.record)).filter_map(|pair| sample.judgement(pair));
-        let tally = Tally::of(field.cells, differing, judged);
+        let tally = Tally::from_sample(field.cells, differing, judged);
         let [start_accuracy, candidate_accuracy] =
             super::accuracy::accuracies(&field.labelled).map(|mean| (sample.judged == Judged::Labels).then_some(mean));
         FieldResult {

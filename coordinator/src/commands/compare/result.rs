@@ -62,7 +62,7 @@ pub(super) struct ComparisonResult {
 
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
 pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<ComparisonResult> {
-    let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
+    let tally = Tally::from_sample(of.rows, of.pairs.len(), sample.judgements());
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
     let unfinished = || {
         let made = format!("{} of {} judgements are made", tally.judged, sample.pairs().len());
@@ -129,7 +129,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
         if tally.judged < tally.differing {
             notify("note: this is the result of a sample; the run's own outcome counts all labels");
         }
-        tally = Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled));
+        tally = Tally::from_sample(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled));
         seed = 0;
     }
     let repeated = |one: &Compared| one.tally == tally && (one.seed == seed || tally.judged == tally.differing);
@@ -157,9 +157,9 @@ fn refresh_report(run_dir: &Path, all: &Comparisons) -> anyhow::Result<()> {
     let mut report: serde_json::Map<String, Value> = read_json(&run_dir.join(REPORT))?;
     let old = json!(report);
     let gains = serde_json::from_value(old["eval"]["gain"].clone()).ok();
-    let own = Outcome::of(old["steps"].as_u64().unwrap_or(0), gains, old["eval"]["after"]["n"].as_u64());
+    let own = Outcome::from_gains(old["steps"].as_u64().unwrap_or(0), gains, old["eval"]["after"]["n"].as_u64());
     let weights_sha256 = old["weights_sha256"].as_str().unwrap_or_default();
-    report.insert("outcome".into(), json!(all.of_run(run_dir, weights_sha256, own)));
+    report.insert("outcome".into(), json!(all.combine_outcomes(run_dir, weights_sha256, own)));
     if let Some(forgetting) = find_forgetting(run_dir, weights_sha256) {
         report.insert("forgetting".into(), json!(forgetting));
     }

@@ -26,7 +26,7 @@ use quorum_model::Checkpoint;
 use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
 use quorum_preflight::prepare::training_data;
-use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::unusual::describe_data;
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::{COMPARE, Weights};
 use serde_json::json;
@@ -187,7 +187,7 @@ impl Sides {
         let candidate = |work: &Path| self.candidate_answers(known(&Path::new(&name).join(file)), work);
         let candidate = answers::cached(&dir.join(file), candidate)?;
         if !self.announced.get() {
-            of_data(Some(&self.data), None).iter().for_each(|note| notify(note));
+            describe_data(Some(&self.data), None).iter().for_each(|note| notify(note));
         }
         let comparison = Comparison {
             data: self.config.data.train,

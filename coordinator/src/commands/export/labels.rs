@@ -21,7 +21,7 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
         run_beside(to).display()
     );
     let mut opened = stored::reopen_labels(dir, data)?;
-    let destination = Destination::new(to, &Inputs::of(&opened.inputs.config).run(dir), links)?;
+    let destination = Destination::new(to, &Inputs::from_config(&opened.inputs.config).run(dir), links)?;
     destination.check(opened.inputs.train())?;
     let mut notes = opened.changes();
     let mut labels = read_current_labels(&opened)?.labels;

@@ -80,7 +80,7 @@ impl Relabelled {
                 "pool.neighbours: this run recorded no image features; only a run with pool.neighbours above 0 does"
             );
             for (row, teacher_answer) in pooled(&books.inputs, rule, &answered)? {
-                let recorded = books.inputs.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
+                let recorded = books.inputs.teacher.get(version, row).context("the ledger lacks a pseudo-label")?;
                 let pseudo_label = |teacher_answer: &TeacherAnswer| {
                     teacher_answer.vote.majority.clone().filter(|_| teacher_answer.is_trained_on())
                 };

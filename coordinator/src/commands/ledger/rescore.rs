@@ -219,7 +219,7 @@ fn rescore_group(
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
         bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
-    let teacher = pooled.unwrap_or(&books.inputs.teacher).of(entry.step, entry.row);
+    let teacher = pooled.unwrap_or(&books.inputs.teacher).get(entry.step, entry.row);
     if let Some(teacher_answer) = teacher.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
         let rewarded = teacher_answer.response.as_ref().map_or(0, |response| response.sample);
         let rewards = (0..teacher_answer.vote.pool())

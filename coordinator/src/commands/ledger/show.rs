@@ -95,7 +95,7 @@ fn field_votes(out: &mut String, books: &Books, entry: &GroupEntry) {
 fn votes(out: &mut String, books: &Books, entry: &GroupEntry) {
     let config = &books.inputs.config;
     let truth = books.inputs.training_label(entry.row);
-    let teacher_answer = books.inputs.teacher.of(entry.step, entry.row);
+    let teacher_answer = books.inputs.teacher.get(entry.step, entry.row);
     let teacher_vote = teacher_answer.as_ref().map(|teacher_answer| &teacher_answer.vote);
     let deciding_vote: Option<&VoteRecord> =
         if config.rewards_by_own_vote() { Some(&entry.vote) } else { teacher_vote };

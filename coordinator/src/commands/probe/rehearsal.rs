@@ -46,7 +46,7 @@ impl Rehearsal {
         if !config.data.train_labels.is_empty() {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
-        for note in quorum_preflight::prepare::unusual::of_data(Some(&train), None) {
+        for note in quorum_preflight::prepare::unusual::describe_data(Some(&train), None) {
             quorum_cluster::logging::notify(&format!("note: {note}"));
         }
         let n = (prompts as usize).min(train.len());

@@ -80,7 +80,7 @@ fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
     let real = &rehearsal.real;
     let steps = real.run.steps;
     let per_step = u64::from(real.rollout.prompts_per_step);
-    let anchors = Anchors::of(real, rehearsal.questions as usize).of_run(steps);
+    let anchors = Anchors::from_config(real, rehearsal.questions as usize).count_in_run(steps);
     let asks_blind = real.objective.kind.samples() && images;
     let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
     let trained = steps as f64 * per_step as f64;
@@ -117,7 +117,7 @@ fn judged(
     let learner = HashMap::from([("groups_used".to_owned(), teaching), ("groups_dropped".to_owned(), dropped)]);
     let groups: Vec<Group> = seen.values().map(|(group, _)| group.clone()).collect();
     let line = step_metrics::line(0, 0, "", &groups, Responses::Rollouts, rehearsal.wordless, &learner);
-    let step = Point::of(&serde_json::from_str(&line)?);
+    let step = Point::from_metrics(&serde_json::from_str(&line)?);
     let right: Vec<bool> = sampled.iter().filter_map(|s| s.right).collect();
     let share = right.iter().filter(|r| **r).count() as f64 / right.len().max(1) as f64;
     // Base the advice on the real run's configuration, whose reward may differ from the probe's.

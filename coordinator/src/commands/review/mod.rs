@@ -50,7 +50,7 @@ pub(super) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
         .or_else(|| crate::labelling::run_dir::find_labelling(&options.run))
         .unwrap_or_else(|| options.run.clone());
     let (mut on_disk, mut opened) = RunOnDisk::open(dir, run.data.as_deref())?;
-    let protected = Inputs::of(&opened.inputs.config).run(dir);
+    let protected = Inputs::from_config(&opened.inputs.config).run(dir);
     let _lock = work_dir::lock(&dir.join(REVIEW), "lock")
         .with_context(|| format!("cannot write to {}; review a writable copy of the run", dir.display()))?
         .with_context(|| format!("another `quorum review` is using {}; finish or stop it first", dir.display()))?;

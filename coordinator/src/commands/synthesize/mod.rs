@@ -20,7 +20,7 @@ use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
 use quorum_output::{Inputs, Output};
-use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{RunRequest, configuration, training_data};
 use sampled::Asker;
 use std::cell::Cell;
@@ -35,14 +35,14 @@ pub fn run(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> 
     }
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");
     let config = run.fetch_inputs(config, false)?;
-    let inputs = Inputs::of(&config).files(&run.config);
+    let inputs = Inputs::from_config(&config).files(&run.config);
     let files = [
         Output::fresh(&options.to, &inputs).context("--to")?,
         Output::new(&options.to.with_extension("sources.jsonl"), &inputs)?,
         Output::new(&Summary::beside(&options.to), &inputs)?,
     ];
     let data = training_data(&config)?;
-    of_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::notify(note));
+    describe_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::notify(note));
     let take = options.limit.map_or(data.len(), |n| (n as usize).min(data.len()));
     let from: Vec<&Record> = (0..take).filter_map(|i| data.get(i * data.len() / take.max(1))).collect();
     ensure!(

@@ -5,7 +5,7 @@ use super::spec::{Data, TableSpec};
 use anyhow::Context;
 use quorum_hub::{self as hub, Part};
 use quorum_model::Checkpoint;
-use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{hash_model, test_data, training_data};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -34,7 +34,7 @@ impl Inputs {
             if trains && !config.data.train_labels.is_empty() {
                 questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
             }
-            for note in of_data(trains.then_some(&questions), (!trains).then_some(&questions)) {
+            for note in describe_data(trains.then_some(&questions), (!trains).then_some(&questions)) {
                 // A file may be both trained and tested on.
                 let note = note.split_once(": ").map_or(&*note, |(_key, note)| note);
                 if printed.insert((questions.path().to_owned(), note.to_owned())) {

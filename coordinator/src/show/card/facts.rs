@@ -68,7 +68,7 @@ impl Facts {
     }
 
     fn evaluated(&self) -> Outcome {
-        Outcome::of(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
+        Outcome::from_gains(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
     }
 
     pub(super) fn outcome(&self) -> Outcome {

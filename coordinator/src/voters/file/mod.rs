@@ -99,7 +99,7 @@ impl Reader<'_> {
             return Ballot::cut_off();
         }
         if let Some(text) = line.answer.text.as_ref().filter(|_| self.column.eq_ignore_ascii_case("response")) {
-            return Ballot::of_response(self.inputs, record, text);
+            return Ballot::from_response(self.inputs, record, text);
         }
         let mut scored = self.build_ballot(record, &line.scores);
         let Some(text) = self.single_answer(record, line) else { return scored };
@@ -150,6 +150,6 @@ impl Reader<'_> {
             let name = self.inputs.listed_name_in(self.column, text).or_else(by_id).filter(|_| uses_list);
             (name.unwrap_or(text).to_owned(), *p)
         });
-        Ballot::of(self.inputs, record, named)
+        Ballot::from_answers(self.inputs, record, named)
     }
 }

@@ -175,7 +175,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         points: history
             .steps
             .iter()
-            .map(|s| Point::of(&serde_json::from_str(&s.metrics).unwrap_or_default()))
+            .map(|s| Point::from_metrics(&serde_json::from_str(&s.metrics).unwrap_or_default()))
             .collect(),
         good_checkpoint: history.meta.get("good_checkpoint").and_then(|steps| steps.parse().ok()),
         seconds: history.seconds,

@@ -133,8 +133,8 @@ impl Coordinator {
         });
         let config = &inputs.config;
         let logs = path.join("logs");
-        let reader = Reader::of(config, &logs);
-        let payer = RewardProgram::of(config, &logs);
+        let reader = Reader::from_config(config, &logs);
+        let payer = RewardProgram::from_config(config, &logs);
         let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer, weights, run_id, epoch };
         let page = PrometheusBuilder::new().build_recorder().handle();
         let server = serve(sockets, &inputs.config.cluster, &shared, page).unwrap();

@@ -12,7 +12,7 @@ fn point(metrics: &str) -> Point {
     for (key, value) in metrics.split_whitespace().filter_map(|f| f.split_once('=')) {
         all[key] = Value::from(value.parse::<f64>().unwrap());
     }
-    Point::of(&all)
+    Point::from_metrics(&all)
 }
 
 /// Runs, with their steps separated by `|`, and the rules that should fire.
@@ -94,7 +94,7 @@ fn zeros_of_a_step_without_groups_are_no_figures() {
     let empty = point("votes_used=0 samples=0 agreement_mean=0 answered_ratio=0");
     assert_eq!([empty.samples, empty.agreement, empty.answered], [None; 3]);
     assert_eq!(point("votes_zero_variance=3 votes_above_band=2").unanimous, Some(5.0));
-    assert_eq!(Rollbacks::of(&["rollback_to=0", "", "rollback_to=0"].map(point)).all().len(), 2);
+    assert_eq!(Rollbacks::from_points(&["rollback_to=0", "", "rollback_to=0"].map(point)).all().len(), 2);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn run(steps: usize, key: &str, end: f64, noise: f64) -> Vec<Point> {
         let from = point[key].as_f64().unwrap_or(0.0);
         let t = (i + 1) as f64 / steps as f64;
         point[key] = json!(from + t * (end - from) + noise * (stream.uniform(i as u64) - 0.5) * end.abs());
-        Point::of(&point)
+        Point::from_metrics(&point)
     };
     (0..steps).map(at).collect()
 }
@@ -105,7 +105,7 @@ fn forecasts_stay() {
                     .collect();
                 let mut step = start();
                 step["truncated_ratio"] = json!(votes as f64 / 40.0);
-                let prediction = forecast(&Point::of(&step), &groups, &config);
+                let prediction = forecast(&Point::from_metrics(&step), &groups, &config);
                 writeln!(
                     found,
                     "{name}, {votes} of 8, {alike} in 10 alike, {n} groups: {}",

@@ -76,7 +76,7 @@ pub fn small_text() -> ModelConfig {
 
 /// Random weights in which nothing is at a default value: norms around 1, biases not 0, matrices scaled by their width.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> (Arc<Layout>, Vec<f32>) {
-    let layout = Layout::of(config);
+    let layout = Layout::from_config(config);
     let mut rng = Rng(seed);
     let mut params = vec![0.0; layout.total()];
     for entry in layout.entries() {

@@ -76,7 +76,7 @@ pub fn model_sized(hidden: usize, vocab: usize) -> Model {
     text.intermediate_size = 2 * hidden;
     text.vocab_size = vocab;
     text.num_layers = 1;
-    m.checkpoint.layout = quorum_model::Layout::of(&m.checkpoint.config).into();
+    m.checkpoint.layout = quorum_model::Layout::from_config(&m.checkpoint.config).into();
     m.weights = quorum_model::random_weights(&m.checkpoint.config, 1);
     m
 }
@@ -150,8 +150,7 @@ pub fn with_projector(mut train: TrainSection) -> TrainSection {
 
 /// An engine in which nothing learns, as that of a sample-only run.
 pub fn frozen(on: Device, checkpoint: &Checkpoint, weights: &[f32], cache: Option<FeatureCache>) -> Engine {
-    let nothing = Partition::full(Layout::new([]).into());
-    let parts = Partition { frozen: checkpoint.layout.clone(), ..nothing };
+    let parts = Partition::all_frozen(checkpoint.layout.clone());
     filled(Engine::loader_on(on, &checkpoint.config, parts, false, 2).unwrap().with_cache(cache), checkpoint, weights)
         .unwrap()
 }
@@ -165,7 +164,7 @@ pub fn loaded(
     bf16: bool,
     threads: usize,
 ) -> Result<Engine, EngineError> {
-    let parts = Partition::of(&checkpoint.config, &checkpoint.layout, train).unwrap();
+    let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, train).unwrap();
     filled(Engine::loader_on(on, &checkpoint.config, parts, bf16, threads)?, checkpoint, weights)
 }
 

@@ -80,7 +80,7 @@ fn check_supported(config: &ModelConfig) -> Result<(), EngineError> {
 /// Every tensor that `config` implies is in `layout`, in its shape.
 fn check(config: &ModelConfig, layout: &Layout) -> Result<(), EngineError> {
     check_supported(config)?;
-    for required in Layout::of(config).entries() {
+    for required in Layout::from_config(config).entries() {
         let found = layout.get(&required.name);
         if found.is_none_or(|entry| entry.shape != required.shape) {
             return Err(EngineError::Tensor {

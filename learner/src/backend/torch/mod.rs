@@ -139,7 +139,7 @@ impl Backend for Torch {
         // Python reads into the policy's tensors, so each teacher is read first and then copied aside.
         let layout = &cx.parts.trainable;
         let read_shards =
-            |dir: &Path, stem: &str| self.read_weights(&StoredWeights::of_shards(dir, stem, layout)?, layout);
+            |dir: &Path, stem: &str| self.read_weights(&StoredWeights::open_shards(dir, stem, layout)?, layout);
         for teacher in teachers {
             match &dir {
                 Some(dir) if is_stored(teacher) => read_shards(dir, TEACHER)?,

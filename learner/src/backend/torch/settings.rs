@@ -48,7 +48,7 @@ fn describe_shapes(layout: &Layout) -> Value {
 
 fn describe_projector_adapter(cx: &Context<'_>) -> Result<Option<Value>, LearnerError> {
     let Some((_, _, scale)) = cx.parts.projector_adapter() else { return Ok(None) };
-    let last_layer = Projection::of(&cx.model.config, &cx.model.layout)?;
+    let last_layer = Projection::find(&cx.model.config, &cx.model.layout)?;
     Ok(Some(json!({"weight": last_layer.weight.name, "scale": scale})))
 }
 

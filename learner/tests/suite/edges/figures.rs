@@ -23,23 +23,23 @@ fn figures_are_means_over_gradient_batches_and_tokens() {
     let [prompt, reference] = ["Why?", "How so?"].map(|text| Arc::new(processor.encode_prompt(text, &[]).unwrap()));
     let pack = [TrainPack { slot: 0, prompt, reference, sequences: batch(0).items.remove(0).sequences }];
     assert_eq!(packs(&pack, Reader::Reference)[0].prompt.ids, pack[0].reference.ids);
-    let rule = Rule::of(&config("").objective);
+    let rule = Rule::from_config(&config("").objective);
     let lost = [Vec::new()];
     assert!(
         !GradientBatch { rule: &rule, packs: &pack, old: Some(&lost), reference: None, normaliser: 1.0 }.is_finite()
     );
 
     // One token of four is two nats from the worker's.
-    let apart = Spread::of_pack(&pack[0], &[vec![-1.0, -3.0], vec![-1.0; 2]]);
+    let apart = Spread::from_pack(&pack[0], &[vec![-1.0, -3.0], vec![-1.0; 2]]);
     let part = SequencePart { policy: 1.5, kl: 0.25, stats: Stats { tokens: 2, ..Stats::default() } };
-    let losses = BatchLosses::of(&[PackLosses { sequences: vec![part; 2], entropy: 3.0, mismatch: Some(2.0), apart }]);
+    let losses = BatchLosses::sum(&[PackLosses { sequences: vec![part; 2], entropy: 3.0, mismatch: Some(2.0), apart }]);
     assert!((losses.apart.sum + losses.apart.kl - 3.0 - (-2f64).exp()).abs() < 1e-12);
-    let mut record = StepRecord::of(&batch(0), 0.1, true, 0);
+    let mut record = StepRecord::new(&batch(0), 0.1, true, 0);
     let losses = BatchLosses { mismatched: 1, ..losses };
     (0..3).for_each(|_| record.add(&losses, &StepStats { grad_norm: 1.0, clipped: false, finite: true }));
     let names = ["policy_loss", "kl_loss", "entropy", "tokens", "groups_mismatched", "mismatch_nats_mean"];
     assert_eq!(names.map(|name| record.metrics()[name]), [3.0, 0.5, 0.75, 4.0, 3.0, 0.5]);
-    let gated = |rollbacks| StepRecord::of(&batch(rollbacks), 0.1, true, 0).metrics().get("groups_gated").copied();
+    let gated = |rollbacks| StepRecord::new(&batch(rollbacks), 0.1, true, 0).metrics().get("groups_gated").copied();
     assert_eq!([0, 1].map(gated), [None, Some(0.0)]);
 }
 

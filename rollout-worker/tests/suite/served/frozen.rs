@@ -17,7 +17,7 @@ async fn answer(stub: &Stub, targets: &[&str]) -> Result<v1::GroupMsg, WorkerErr
         if !targets.is_empty() {
             inside.config.train.lora.rank = 2;
             inside.config.train.lora.targets = targets.iter().map(|&name| name.into()).collect();
-            let parts = Partition::of(&model.config, &model.layout, &inside.config.train).unwrap();
+            let parts = Partition::from_config(&model.config, &model.layout, &inside.config.train).unwrap();
             inside.weights.insert(0, vec![0.5; parts.trainable.total()]);
         }
     }

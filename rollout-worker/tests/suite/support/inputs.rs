@@ -82,7 +82,7 @@ pub fn freeze(fake: &super::Fake) {
     let model = checkpoint();
     let mut inside = fake.inside();
     inside.config.train.freeze = vec!["vision".into()];
-    let parts = Partition::of(&model.config, &model.layout, &inside.config.train).unwrap();
+    let parts = Partition::from_config(&model.config, &model.layout, &inside.config.train).unwrap();
     let source = FrozenSource::new(model.stored().unwrap(), &parts);
     inside.frozen_bf16 = source.bf16();
     while (inside.frozen.len() as u64) < source.total() {

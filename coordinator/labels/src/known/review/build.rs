@@ -108,5 +108,5 @@ fn compare_images(pool: &Pool, rows: &[&Row], earlier: &[&EarlierRow], spreads: 
     if features.iter().any(Option::is_some) {
         features.extend(earlier_features.iter().map(Option::as_ref));
     }
-    Similarity::of(&features)
+    Similarity::new(&features)
 }
