@@ -13,7 +13,7 @@ use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetc
 use quorum_core::RunConfig;
 use quorum_core::reward::RewardSource;
 use quorum_engine::{Device, Devices, Engine, EngineError, Loader};
-use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Layout, Partition};
+use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Partition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -228,9 +228,7 @@ impl Model {
         let model = &self.checkpoint;
         let train = &session.config.train;
         if session.reply.sample_only {
-            let frozen = model.layout.clone();
-            let trainable = Arc::new(Layout::new([]));
-            return Ok(Partition { frozen, trainable, lora: None, precision: train.precision });
+            return Ok(Partition { precision: train.precision, ..Partition::all_frozen(model.layout.clone()) });
         }
         Ok(Partition::from_config(&model.config, &model.layout, train)?)
     }

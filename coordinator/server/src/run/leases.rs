@@ -182,9 +182,9 @@ impl Actor {
                 self.fail(error.to_string()).await;
                 continue;
             }
-            let (_, pending_before, _) = self.state.counts();
+            let (_, pending_before, ..) = self.state.counts();
             self.state.recorded(self.epoch.now(), task);
-            let (_, pending, _) = self.state.counts();
+            let (_, pending, ..) = self.state.counts();
             if pending > pending_before {
                 // New prompts are pending, so wake the workers that found none.
                 self.wake();
