@@ -94,6 +94,22 @@ pub fn small(dir: &Path, workers: u32, sets: &[&str]) -> Command {
     command
 }
 
+/// A model with a twentieth of the bundled one's weights, made by `tests/fixtures/make_tiny_digits.py`.
+pub const TINY_MODEL: &str = "tests/fixtures/tiny_digits/model";
+/// The setting that gives a [`tiny`] run the labels of its questions.
+pub const TINY_LABELS: &str = "data.train_labels=tests/fixtures/tiny_digits/labels.jsonl";
+
+/// `sets`, after the settings for [`TINY_MODEL`] and its 64 questions. Its votes are as divided as the bundled model's,
+/// so it serves every test that does not depend on accuracy.
+pub fn tiny<'a>(sets: &[&'a str]) -> Vec<&'a str> {
+    let inputs = [
+        "model.path=tests/fixtures/tiny_digits/model",
+        "data.train=tests/fixtures/tiny_digits/questions.parquet",
+        "data.test=tests/fixtures/tiny_digits/questions.parquet",
+    ];
+    [&inputs, sets].concat()
+}
+
 /// A coordinator process and its run directory; killed on drop, and its children die with it.
 pub struct Cluster {
     child: Child,
@@ -132,10 +148,13 @@ impl Cluster {
     /// the report.
     pub fn killed_three_ways(dir: &Path, sets: &[&str], within: Duration) -> Value {
         let mut cluster = Self::fresh(dir, 2, sets);
+        // Found in advance, since a step may take less time than the search.
+        let worker = cluster.pid_of("worker-0", within);
+        let learner = cluster.pid_of("learner-0", within);
         cluster.wait_for_steps(1, within);
-        kill(cluster.pid_of("worker-0", within));
+        kill(worker);
         cluster.wait_for_steps(2, within);
-        kill(cluster.pid_of("learner-0", within));
+        kill(learner);
         cluster.wait_for_steps(3, within);
         assert!(!cluster.ended(), "the coordinator is killed while it runs");
         cluster.kill();

@@ -2,7 +2,7 @@
 //! optimiser, and a lost rank is named.
 
 use crate::learning;
-use crate::ranks;
+use crate::ranks::{self, bits};
 
 use learning::threads::Threads;
 use learning::{Outcome, at, head, learn, learn_together, sample, training};
@@ -31,9 +31,12 @@ fn any_number_of_ranks_sums_like_one_and_holds_its_part() {
     for reduction in [Reduction::Fixed, Reduction::Fast] {
         for world in [2, 3, 4, 5] {
             let outcomes = together(Threads::world(world, DEADLINE), |rank| ranks::train(rank, reduction).unwrap());
-            for outcome in &outcomes {
-                ranks::check(outcome, &one, world, reduction);
-                assert!(outcome.weights == outcomes[0].weights && outcome.stats == outcomes[0].stats, "ranks differ");
+            let first = &outcomes[0];
+            ranks::check(first, &one, world, reduction);
+            for other in &outcomes[1..] {
+                ranks::check_moments(other, world);
+                assert!(bits(&other.gradients.concat()) == bits(&first.gradients.concat()), "gradients differ");
+                assert!(bits(&other.weights) == bits(&first.weights) && other.stats == first.stats, "ranks differ");
             }
             let held: usize = outcomes.iter().map(|o| o.moments).sum();
             assert_eq!(held, 2 * one.total, "every element has one owner");

@@ -1,7 +1,7 @@
 //! Torn, bit-flipped, swapped and stale ledger and checkpoint files: a resumed run reports the damage, and either ends
 //! bit-identically or stops.
 
-use quorum_tests::{Cluster, coordinator, report};
+use quorum_tests::{Cluster, coordinator, report, tiny};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -31,8 +31,8 @@ fn flipped(mut bytes: Vec<u8>, text: &str) -> Vec<u8> {
 fn damage_is_said_and_never_leads_to_another_end() {
     let scratch = tempfile::tempdir().unwrap();
     let [run, older, foreign, whole] = ["run", "older", "foreign", "whole"].map(|name| scratch.path().join(name));
-    Cluster::fresh(&foreign, 1, &[SETS[0], SETS[1], "run.seed=8"]).finish(LIMIT);
-    Cluster::fresh(&run, 1, &[SETS[0], SETS[1], "run.steps=2"]).finish(LIMIT);
+    Cluster::fresh(&foreign, 1, &tiny(&[SETS[0], SETS[1], "run.seed=8"])).finish(LIMIT);
+    Cluster::fresh(&run, 1, &tiny(&[SETS[0], SETS[1], "run.steps=2"])).finish(LIMIT);
     copy(&run, &older);
     let digest = extend(&run, "4").finish(LIMIT)["weights_sha256"].as_str().unwrap().to_owned();
     copy(&run, &whole);

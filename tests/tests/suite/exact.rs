@@ -1,7 +1,7 @@
 //! The end state is a function of configuration, data and seed: not of the number of workers, and not of who was killed
 //! when.
 
-use quorum_tests::{Cluster, coordinator};
+use quorum_tests::{Cluster, TINY_LABELS, coordinator, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -58,6 +58,7 @@ fn another_seed_ends_elsewhere() {
 /// Asserts that a run ends identically undisturbed with one worker, and with two when each of its parts is killed.
 /// Returns the step metrics.
 fn survives(set: &[&str]) -> Vec<Value> {
+    let set = &tiny(set);
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let dir = scratch.path().join("whole");
     let report = Cluster::fresh(&dir, 1, set).finish(LIMIT);
@@ -164,7 +165,11 @@ fn a_run_that_judges_itself_ends_with_the_same_bits() {
         "judge.samples=2",
         "judge.max_new_tokens=40",
     ];
-    survives(&[&["objective.kind=dpo", "objective.beta=0.1", "view.count=1"], &judge[..]].concat());
+    // The tiny model cannot give points.
+    survives(
+        &[&["model.path=assets/model", "objective.kind=dpo", "objective.beta=0.1", "view.count=1"], &judge[..]]
+            .concat(),
+    );
 }
 
 #[test]
@@ -219,11 +224,7 @@ fn runs_with_every_other_reward_end_with_the_same_bits() {
     for reward in rewards {
         survives(&[&format!("rollout.reward={reward}")]);
     }
-    survives(&[
-        "rollout.reward=ground_truth",
-        "data.train=assets/data/unlabelled.parquet",
-        "data.train_labels=assets/data/unlabelled.labels.jsonl",
-    ]);
+    survives(&["rollout.reward=ground_truth", TINY_LABELS]);
 }
 
 #[test]
@@ -236,7 +237,7 @@ fn anchored(set: &[&str]) {
     let mut anchored = survives(&[set, &["rollout.anchor_share=1"]].concat());
     let dir = tempfile::tempdir().expect("a scratch directory");
     let run = dir.path().join("run");
-    let plain = step_metrics(&end_state(&Cluster::fresh(&run, 1, set).finish(LIMIT), &run).1);
+    let plain = step_metrics(&end_state(&Cluster::fresh(&run, 1, &tiny(set)).finish(LIMIT), &run).1);
     for step in anchored.iter_mut().skip(1).filter_map(Value::as_object_mut) {
         assert!(step.shift_remove("anchor_groups").is_some() && step.shift_remove("anchor_kept_ratio").is_some());
     }
@@ -247,11 +248,11 @@ fn anchored(set: &[&str]) {
 fn a_run_that_doubts_its_votes_learns_otherwise_and_ends_with_the_same_bits() {
     // No checkpoint before the kills: every step is replayed, with its blind votes.
     let set =
-        ["rollout.blind_share=1", "checkpoint.every=4", "rollout.prompts_per_step=48", "objective.negative_below=0.6"];
+        ["rollout.blind_share=1", "checkpoint.every=4", "rollout.prompts_per_step=16", "objective.negative_below=0.6"];
     let weighed = survives(&[&set[..], &["objective.blind_weight=0.25"]].concat());
     let dir = tempfile::tempdir().unwrap();
     let run = dir.path().join("run");
-    let plain = end_state(&Cluster::fresh(&run, 1, &set).finish(LIMIT), &run).1;
+    let plain = end_state(&Cluster::fresh(&run, 1, &tiny(&set)).finish(LIMIT), &run).1;
     assert_ne!(
         step_metrics(&plain)[2]["grad_norm"],
         weighed[2]["grad_norm"],

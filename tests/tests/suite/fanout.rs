@@ -1,7 +1,7 @@
 //! Relays and weight differences change nothing that is learned: whole runs end with the same bits without them, with
 //! them, and with a relay killed.
 
-use quorum_tests::{Cluster, kill, repository};
+use quorum_tests::{Cluster, kill, repository, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn start(dir: &Path, sets: &[&str]) -> Cluster {
     let config = config.to_str().expect("utf-8");
     let mut args =
         vec!["--config", config, "--workers", "3", "--log", "info,quorum_rollout_worker=debug", "--set", &dir_setting];
-    for set in sets {
+    for set in tiny(sets) {
         args.extend(["--set", set]);
     }
     Cluster::start(dir, &args)

@@ -1,7 +1,7 @@
 //! A child that hangs (stopped, so that its connections stay open) is noticed by its missing heartbeats, killed and
 //! started again; the result is the same. A coordinator that hangs ends itself.
 
-use quorum_tests::{Cluster, signal, stop};
+use quorum_tests::{Cluster, signal, stop, tiny};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[test]
 fn hung_children_are_replaced_and_the_end_state_is_the_same() {
     let scratch = tempfile::tempdir().unwrap();
-    let sets = ["eval.enabled=false", "cluster.heartbeat_seconds=0.3", "run.steps=40"];
+    let sets = tiny(&["eval.enabled=false", "cluster.heartbeat_seconds=0.3", "run.steps=40"]);
     let undisturbed = Cluster::fresh(&scratch.path().join("undisturbed"), 1, &sets).finish(LIMIT);
 
     let dir = scratch.path().join("hung");

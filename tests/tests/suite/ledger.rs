@@ -1,7 +1,7 @@
 //! `quorum ledger` and `quorum probe` on real runs: rescoring reproduces the rewards, and predictions match what was
 //! sampled.
 
-use quorum_tests::{Cluster, coordinator};
+use quorum_tests::{Cluster, TINY_LABELS, coordinator, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Output;
@@ -31,17 +31,13 @@ fn every_reward_of_a_run_is_paid_again_by_its_own_rule() {
         &["rollout.reward=confidence_weighted"],
         &["rollout.reward=entropy", "vote.gate_all=true", "vote.band_low=0.5"],
         &["rollout.reward=self_certainty"],
-        &[
-            "rollout.reward=ground_truth",
-            "data.train=assets/data/unlabelled.parquet",
-            "data.train_labels=assets/data/unlabelled.labels.jsonl",
-        ],
+        &["rollout.reward=ground_truth", TINY_LABELS],
         &["rollout.reward=cross_view", "view.count=2"],
         &["teacher.samples=4", "vote.band_low=0.5"],
     ];
     for (i, rule) in rules.into_iter().enumerate() {
         let dir = scratch.path().join(i.to_string());
-        Cluster::fresh(&dir, 1, &[&["eval.enabled=false", "run.steps=2"], rule].concat()).finish(LIMIT);
+        Cluster::fresh(&dir, 1, &tiny(&[&["eval.enabled=false", "run.steps=2"], rule].concat())).finish(LIMIT);
         let text = stdout_of(&ledger(&dir, &["rescore"]));
         assert!(text.contains("every reward matches the ledger"), "{rule:?}: {text}");
     }

@@ -1,7 +1,7 @@
 //! Runs the manual's commands, page by page, with tiny models in the place of those that it names.
 
 use quorum_tests::chat::{message, serve};
-use quorum_tests::{Cluster, executables, repository};
+use quorum_tests::{Cluster, TINY_MODEL, executables, repository};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -40,8 +40,10 @@ fn belongings(home: &Path, page: &str) {
     for name in ["HuggingFaceTB/SmolVLM-256M-Instruct", "my-model", "MODEL"] {
         link(name, "tests/fixtures/smolvlm");
     }
-    ["large", "small", "first", "second"].iter().for_each(|name| link(name, "assets/model"));
-    ["questions.parquet", "test.parquet"].iter().for_each(|name| link(name, "assets/data/validation.parquet"));
+    ["large", "small", "first", "second"].iter().for_each(|name| link(name, TINY_MODEL));
+    ["questions.parquet", "test.parquet"]
+        .iter()
+        .for_each(|name| link(name, "tests/fixtures/tiny_digits/questions.parquet"));
     ["tests", "deploy"].iter().for_each(|name| link(name, name));
     link("other-model", "tests/fixtures/internvl");
     link("google/siglip2-base-patch16-224", "tests/fixtures/siglip");

@@ -1,7 +1,7 @@
 //! Failing to print must never end a run: it finishes normally when its outputs are full, closed or unread, or its
 //! terminal is gone.
 
-use quorum_tests::{Cluster, executable, small};
+use quorum_tests::{Cluster, executable, small, tiny};
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::{FromRawFd, OwnedFd};
@@ -47,12 +47,12 @@ fn terminal() -> (OwnedFd, OwnedFd) {
 #[test]
 fn outputs_that_take_nothing_change_nothing() {
     let scratch = tempfile::tempdir().unwrap();
-    let usual = Cluster::fresh(&scratch.path().join("usual"), 1, &SETS).finish(LIMIT);
+    let usual = Cluster::fresh(&scratch.path().join("usual"), 1, &tiny(&SETS)).finish(LIMIT);
     let same = |cluster: Cluster| assert_eq!(cluster.finish(LIMIT)["weights_sha256"], usual["weights_sha256"]);
 
     for (name, output) in [("full", full as fn() -> Stdio), ("closed", closed), ("stalled", stalled)] {
         let dir = scratch.path().join(name);
-        let mut command = small(&dir, 0, &SETS);
+        let mut command = small(&dir, 0, &tiny(&SETS));
         let cluster = Cluster::redirected(&dir, command.args(["--log", "trace"]).stdout(output()).stderr(output()));
         let members = ["learner", "rollout-worker"].map(|program| {
             let mut command = Command::new(executable(program));
@@ -64,7 +64,7 @@ fn outputs_that_take_nothing_change_nothing() {
     }
 
     let json = |dir: &Path| {
-        let mut command = small(dir, 1, &SETS);
+        let mut command = small(dir, 1, &tiny(&SETS));
         command.args(["--log", "json,debug"]).stdout(closed()).stderr(full());
         Cluster::redirected(dir, &mut command)
     };

@@ -1,6 +1,6 @@
 //! Two models that teach each other, and a run that only answers.
 
-use quorum_tests::{Cluster, coordinator, copy_model, kill, report, small};
+use quorum_tests::{Cluster, TINY_MODEL, coordinator, copy_model, kill, report, small, tiny};
 use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
@@ -12,9 +12,9 @@ fn digest(run: &Path) -> String {
     report(run)["weights_sha256"].as_str().unwrap().to_owned()
 }
 
-/// Generations of two steps and one, of the bundled model and `with`.
+/// Generations of two steps and one, of the tiny model and `with`.
 fn peers(to: &Path, with: &Path, set: &[&str]) -> Cluster {
-    let set = [&IMITATES[..], &["run.steps=3", "teacher.every=2"], set].concat();
+    let set = tiny(&[&IMITATES[..], &["run.steps=3", "teacher.every=2"], set].concat());
     Cluster::spawn(to, small(to, 1, &set).arg("peers").arg("--with").arg(with).arg("--to").arg(to))
 }
 
@@ -26,7 +26,7 @@ fn succeeds(mut cluster: Cluster) -> String {
 /// The weights of `model` after it has learned from the answers of `teacher`, by two runs in `dir`.
 fn student_digest(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
     let answers = dir.with_extension("answers");
-    let set = [&IMITATES[..], set].concat();
+    let set = tiny(&[&IMITATES[..], set].concat());
     let output =
         succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg("--model").arg(teacher).arg("--answers-only")));
     let from = format!("teacher.run={}", answers.display());
@@ -40,8 +40,9 @@ fn each_peer_learns_from_the_other_as_that_is_then_also_after_a_kill() {
     let scratch = tempfile::tempdir().unwrap();
     let at = |name: &str| scratch.path().join(name);
     // A model that errs otherwise.
-    Cluster::fresh(&at("other"), 1, &["run.steps=1", "eval.enabled=false", "optim.learning_rate=1e-3"]).finish(LIMIT);
-    let first = Path::new("assets/model");
+    Cluster::fresh(&at("other"), 1, &tiny(&["run.steps=1", "eval.enabled=false", "optim.learning_rate=1e-3"]))
+        .finish(LIMIT);
+    let first = Path::new(TINY_MODEL);
     let second = &at("other-model");
     succeeds(Cluster::spawn(&at("export"), coordinator(&["export"]).arg(at("other")).arg("--to").arg(second)));
 

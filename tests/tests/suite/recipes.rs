@@ -1,14 +1,12 @@
 //! The methods that a table compares, by their names: each keeps the promise of exactness, and so does the table with
 //! its stages.
 
-use quorum_tests::{Cluster, coordinator, repository};
+use quorum_tests::{Cluster, TINY_LABELS, coordinator, repository, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(240);
-const LABELLED: [&str; 2] =
-    ["data.train=assets/data/unlabelled.parquet", "data.train_labels=assets/data/unlabelled.labels.jsonl"];
 /// It can ask, judge and describe.
 const MODEL: &str = "model.path=assets/miniature-model";
 
@@ -16,7 +14,7 @@ const MODEL: &str = "model.path=assets/miniature-model";
 fn ends_the_same(recipe: &str, own: &[&str]) {
     let scratch = tempfile::tempdir().unwrap();
     let recipe = format!("recipe={recipe}");
-    let set = [&[&recipe, "run.steps=5", "rollout.prompts_per_step=6", "eval.enabled=true"], own].concat();
+    let set = tiny(&[&[&recipe, "run.steps=5", "rollout.prompts_per_step=6", "eval.enabled=true"], own].concat());
     let ends = ["one", "three", "killed"].map(|name| {
         let dir = scratch.path().join(name);
         let report = match name {
@@ -37,15 +35,15 @@ fn read(path: &Path) -> String {
 #[test]
 fn recipes_that_pay_rollouts_end_with_the_same_bits() {
     ends_the_same("mm_upt", &[]);
-    ends_the_same("grpo", &LABELLED);
+    ends_the_same("grpo", &[TINY_LABELS]);
     ends_the_same("ttrl", &["rollout.prompts_per_step=2"]);
 }
 
 #[test]
 fn recipes_that_fine_tune_end_with_the_same_bits() {
-    ends_the_same("sft", &LABELLED);
+    ends_the_same("sft", &[TINY_LABELS]);
     ends_the_same("lmsi", &[]);
-    ends_the_same("genixer", &["data.train=assets/data/warmup.parquet"]);
+    ends_the_same("genixer", &[]);
 }
 
 #[test]
@@ -75,14 +73,15 @@ fn a_table_gives_each_method_the_candidate_that_validates_best() {
     let file = scratch.path().join("table.toml");
     let rest = r#"
         config = "tests/configs/small.toml"
+        model = "tests/fixtures/tiny_digits/model"
         set = ["run.steps=2", "eval.questions=24"]
         method = [{ name = "mm_upt" }]
-        train = [{ name = "digits", data = "assets/data/validation.parquet" }]
-        test = [{ name = "test", data = "assets/data/test.parquet" }]
+        train = [{ name = "digits", data = "tests/fixtures/tiny_digits/questions.parquet" }]
+        test = [{ name = "test", data = "assets/data/validation.parquet" }]
         [tuning]
         candidates = [["optim.learning_rate=0.1"], ["optim.learning_rate=0.00002"], ["optim.learning_rate=0.2"]]
         train = "digits"
-        validation = { name = "validation", data = "assets/data/validation.parquet" }"#;
+        validation = { name = "validation", data = "tests/fixtures/tiny_digits/questions.parquet" }"#;
     std::fs::write(&file, format!("out = {out:?}{rest}")).unwrap();
     let mut table = Cluster::spawn(&out, &mut coordinator(&["--workers", "1", "table", file.to_str().unwrap()]));
     assert!(table.status(LIMIT).success(), "{}", table.log());
@@ -91,7 +90,7 @@ fn a_table_gives_each_method_the_candidate_that_validates_best() {
 
 const TABLE: &str = r#"
     model = "assets/miniature-model"
-    set = ["run.steps=2", "rollout.max_new_tokens=56", "rollout.prompts_per_step=4", "eval.questions=24", "vote.extract.phrase=true"]
+    set = ["run.steps=2", "rollout.max_new_tokens=56", "rollout.prompts_per_step=4", "eval.questions=6", "vote.extract.phrase=true"]
     train = [{ name = "digits", data = "assets/data/validation.parquet" }]
     [[method]]
     name = "genixer"
@@ -116,7 +115,7 @@ const TABLE: &str = r#"
 #[test]
 fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
     let scratch = tempfile::tempdir().unwrap();
-    let [config, test] = ["tests/configs/small.toml", "assets/data/validation.parquet"].map(|from| {
+    let [config, test] = ["tests/configs/small.toml", "tests/fixtures/tiny_digits/questions.parquet"].map(|from| {
         let copy = scratch.path().join(Path::new(from).file_name().unwrap());
         std::fs::copy(repository().join(from), &copy).unwrap();
         copy
@@ -141,7 +140,7 @@ fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
         (digests, read(&out.join("table.csv")), read(&out.join("direct-digits-1-stage2.sources.jsonl")))
     };
     let whole = table("whole", "1", &[]);
-    assert!(whole.1.contains("\ndirect,digits,held,greedy,1,24,"), "{}", whole.1);
+    assert!(whole.1.contains("\ndirect,digits,held,greedy,1,6,"), "{}", whole.1);
     let written = read(&scratch.path().join("whole/in_context-digits-1-stage1.summary.json"));
     assert!(written.contains("\"written\": 8,"), "one question an image: {written}");
     let moments = [

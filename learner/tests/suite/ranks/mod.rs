@@ -137,6 +137,10 @@ pub fn poisoned(ranks: &mut dyn Collective, reduction: Reduction) -> Result<[boo
     Ok([first.finite, second.finite])
 }
 
+pub fn bits(numbers: &[f32]) -> &[u32] {
+    bytemuck::cast_slice(numbers)
+}
+
 /// Distance of two gradients relative to the second, in the Euclidean norm.
 pub fn distance(a: &[f32], b: &[f32]) -> f64 {
     let norm = |x: &mut dyn Iterator<Item = f64>| x.map(|x| x * x).sum::<f64>().sqrt();
@@ -154,7 +158,6 @@ pub fn check(outcome: &RankOutcome, one: &RankOutcome, world: usize, reduction: 
     let what = format!("{world} ranks, {reduction:?}");
     match reduction {
         Reduction::Fixed => {
-            let bits = |x: &[f32]| x.iter().map(|x| x.to_bits()).collect::<Vec<_>>();
             for (ours, theirs) in outcome.gradients.iter().zip_eq(&one.gradients) {
                 assert!(ours == theirs, "{what}: gradients differ");
             }
@@ -170,12 +173,17 @@ pub fn check(outcome: &RankOutcome, one: &RankOutcome, world: usize, reduction: 
         }
     }
     assert_eq!(outcome.gradients.len(), BATCHES.len());
+    check_moments(outcome, world);
+    assert_eq!(one.moments, 2 * one.total);
+}
+
+/// Checks that a rank holds no more than its share of the optimiser's state.
+pub fn check_moments(outcome: &RankOutcome, world: usize) {
     let most = 2 * outcome.total.div_ceil(4096).div_ceil(world) * 4096;
     assert!(
         outcome.moments <= most,
-        "{what}: {} of {} moments are held, at most {most} should be",
+        "{world} ranks: {} of {} moments are held, at most {most} should be",
         outcome.moments,
         2 * outcome.total
     );
-    assert_eq!(one.moments, 2 * one.total);
 }

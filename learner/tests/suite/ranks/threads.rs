@@ -52,11 +52,11 @@ impl Threads {
 }
 
 fn bytes(numbers: &[f32]) -> Vec<u8> {
-    numbers.iter().flat_map(|x| x.to_le_bytes()).collect()
+    bytemuck::cast_slice(numbers).to_vec()
 }
 
 fn numbers(bytes: &[u8]) -> Vec<f32> {
-    bytes.as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect()
+    bytemuck::pod_collect_to_vec(bytes)
 }
 
 impl Collective for Threads {
