@@ -26,16 +26,18 @@ pub(super) fn collect_facts(
     let metrics = |version: u64| evaluation(version).and_then(|e| e.metrics(e.answered_questions()));
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let gain = evaluation(0).zip(evaluation(row.steps)).and_then(|(before, after)| before.gain(after));
-    // Runs from older versions record no count of skipped rows, only a list that may be truncated.
-    let list = || std::fs::read_to_string(run.join(skipped::FILE)).unwrap_or_default();
-    let listed = |list: String| {
-        list.lines().filter_map(|l| serde_json::from_str::<Skipped>(l).ok()).filter(|a| a.step.is_none()).count()
-    };
+    let points = recovery.points.get(..row.steps as usize).unwrap_or_default();
+    let weights_sha256 = recorded_digest(history, row);
+    let mut quorum_version = meta("quorum_version");
+    if quorum_version.is_empty() {
+        quorum_version = env!("CARGO_PKG_VERSION").to_owned();
+    }
+
     Ok(Facts {
         steps: row.steps,
-        rollbacks: Rollbacks::from_points(recovery.points.get(..row.steps as usize).unwrap_or_default()).all().to_vec(),
+        rollbacks: Rollbacks::from_points(points).all().to_vec(),
         samples: recovery.samples,
-        weights_sha256: recorded_digest(history, row).to_owned(),
+        weights_sha256: weights_sha256.to_owned(),
         start_sha256: meta("start_weights"),
         config_digest: meta("config_digest"),
         run_id: meta("run_id"),
@@ -44,12 +46,12 @@ pub(super) fn collect_facts(
         data_test: meta("data_test"),
         train_rows: meta("train_rows"),
         test_rows: meta("test_rows"),
-        set_aside: meta("set_aside").parse().unwrap_or_else(|_| listed(list()) as u64),
+        set_aside: meta("set_aside").parse().unwrap_or_else(|_| count_listed_skips(run)),
         before: metrics(0),
         after: metrics(row.steps),
         gain,
-        compared: Comparisons::shown(run).find_outcomes(recorded_digest(history, row)),
-        forgetting: find_forgetting(run, recorded_digest(history, row)),
+        compared: Comparisons::shown(run).find_outcomes(weights_sha256),
+        forgetting: find_forgetting(run, weights_sha256),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
         pool_steps: None,
@@ -61,18 +63,30 @@ pub(super) fn collect_facts(
         row_system: meta("row_system"),
         images: checkpoint.config.sees(),
         dtype: dtype.torch_name().to_owned(),
-        quorum_version: match meta("quorum_version") {
-            version if version.is_empty() => env!("CARGO_PKG_VERSION").to_owned(),
-            version => version,
-        },
+        quorum_version,
     })
 }
 
+/// Counts the rows that were skipped before training, for a run whose ledger lacks that count.
+/// The list that this reads may be truncated.
+fn count_listed_skips(run: &Path) -> u64 {
+    let list = std::fs::read_to_string(run.join(skipped::FILE)).unwrap_or_default();
+    let skips = list.lines().filter_map(|line| serde_json::from_str::<Skipped>(line).ok());
+    skips.filter(|skip| skip.step.is_none()).count() as u64
+}
+
 /// Whether the prior correction, the neighbours and the selection each applied to any row.
-pub(super) fn pool_steps(history: &History) -> Option<[bool; 3]> {
-    let labels = history.teacher_answers().filter_map(|row| row.read::<TeacherAnswer>().ok());
-    let applied = |answer: TeacherAnswer| {
-        answer.pseudo_label().map_or([false; 3], |l| [!l.uncorrected, !l.neighbours.is_empty(), true])
-    };
-    labels.map(applied).reduce(|a, b| std::array::from_fn(|step| a[step] || b[step]))
+/// Returns `None` if the ledger has no readable answer of a teacher.
+pub(super) fn find_applied_pool_steps(history: &History) -> Option<[bool; 3]> {
+    let mut applied = None;
+    for row in history.teacher_answers() {
+        let Ok(answer) = row.read::<TeacherAnswer>() else { continue };
+        let [prior, neighbours, selection] = applied.get_or_insert([false; 3]);
+        if let Some(label) = answer.pseudo_label() {
+            *prior |= !label.uncorrected;
+            *neighbours |= !label.neighbours.is_empty();
+            *selection = true;
+        }
+    }
+    applied
 }

@@ -11,28 +11,32 @@ use std::path::{Path, PathBuf};
 /// Returns the checkpoint of `step`, or by default the newest one on disk.
 pub(crate) fn choose(
     run: &Path,
-    named: &[CheckpointRow],
+    newest_first: &[CheckpointRow],
     step: Option<u64>,
 ) -> anyhow::Result<(CheckpointRow, PathBuf)> {
-    let there: Vec<(&CheckpointRow, PathBuf)> =
-        named.iter().map(|c| (c, run.join("checkpoints").join(&c.name))).filter(|(_, d)| d.is_dir()).collect();
-    let found = match step {
-        None => there.first(),
-        Some(step) => there.iter().find(|(c, _)| c.steps == step),
-    };
-    if let Some((row, dir)) = found {
-        return Ok(((*row).clone(), dir.clone()));
+    let mut other_steps = Vec::new();
+    for row in newest_first {
+        let dir = run.join("checkpoints").join(&row.name);
+        if !dir.is_dir() {
+            continue;
+        }
+        if step.is_none_or(|step| step == row.steps) {
+            return Ok((row.clone(), dir));
+        }
+        other_steps.push(row.steps.to_string());
     }
-    let have: Vec<String> = there.iter().map(|(c, _)| c.steps.to_string()).collect();
     match step {
-        Some(step) => bail!("run {} has no checkpoint of step {step}; it has: {}", run.display(), have.join(", ")),
+        Some(step) => {
+            bail!("run {} has no checkpoint of step {step}; it has: {}", run.display(), other_steps.join(", "))
+        }
         None => bail!("run {} has no checkpoint yet", run.display()),
     }
 }
 
 /// The digest that the ledger records for a checkpoint's weights.
 pub(crate) fn recorded_digest<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
-    history.steps.iter().find(|s| s.version == row.steps).map(|s| s.digest.as_str()).unwrap_or_default()
+    let step = history.steps.iter().find(|step| step.version == row.steps);
+    step.map_or("", |step| step.digest.as_str())
 }
 
 /// Fails if the start model (`checkpoint`, at `path`) has changed since the run began. `verb` is for the error message.
@@ -45,7 +49,7 @@ pub(crate) fn check_start_model(
 ) -> anyhow::Result<()> {
     let files = hash_model(Path::new(path), checkpoint, &Default::default())?;
     ensure!(
-        history.meta.get("model_files").is_none_or(|began| *began == files),
+        history.meta.get("model_files").is_none_or(|recorded| *recorded == files),
         "the content of model.path {path} changed since run {} began; put the old files back to {verb} it",
         run.display()
     );
@@ -61,24 +65,28 @@ pub(super) fn load_weights(
     dir: &Path,
     parts: &Partition,
 ) -> anyhow::Result<Vec<f32>> {
-    let another = "use another checkpoint with --step";
+    let remedy = "use another checkpoint with --step";
     let layout = &parts.trainable;
-    let sharded = config.learner.uses_torch();
-    let path = if sharded { dir.to_owned() } else { dir.join(if parts.lora.is_some() { ADAPTER } else { MODEL }) };
-    let weights = match sharded {
-        true => StoredWeights::open_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout)),
-        false => quorum_model::load_safetensors(&path, layout),
+    let is_sharded = config.learner.uses_torch();
+    let file_name = if parts.lora.is_some() { ADAPTER } else { MODEL };
+    let path = if is_sharded { dir.to_owned() } else { dir.join(file_name) };
+    let loaded = if is_sharded {
+        StoredWeights::open_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout))
+    } else {
+        quorum_model::load_safetensors(&path, layout)
     };
-    let weights = weights.with_context(|| another)?;
-    let digest = match sharded {
-        true => quorum_model::weights::sharded_digest(layout, &weights, parts.precision),
-        false => quorum_core::digest::policy_digest(&weights, parts.precision),
+    let weights = loaded.context(remedy)?;
+
+    let digest = if is_sharded {
+        quorum_model::weights::sharded_digest(layout, &weights, parts.precision)
+    } else {
+        quorum_core::digest::policy_digest(&weights, parts.precision)
     };
+    let recorded = recorded_digest(history, row);
     ensure!(
-        digest == recorded_digest(history, row),
-        "{} is damaged: it holds weights {digest}, the ledger says {}; {another}",
-        path.display(),
-        recorded_digest(history, row)
+        digest == recorded,
+        "{} is damaged: it holds weights {digest}, the ledger says {recorded}; {remedy}",
+        path.display()
     );
     Ok(weights)
 }

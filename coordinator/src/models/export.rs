@@ -1,12 +1,13 @@
 //! Writes a run's checkpoint as a model directory with a model card.
 
-use super::card_facts::{collect_facts, pool_steps};
+use super::card_facts::{collect_facts, find_applied_pool_steps};
 use super::checkpoint::{check_start_model, choose, load_weights};
 use super::export_options::ExportOptions;
 use super::tensor_names::rename_tensors;
 use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card, describe_rounding_loss};
 use anyhow::Context;
+use quorum_cluster::logging::notify;
 use quorum_core::config::RunConfig;
 use quorum_core::text::count;
 use quorum_labels::forgetting::ForgettingLevel;
@@ -50,59 +51,85 @@ pub(crate) struct ExportedModel {
     pub from: PathBuf,
 }
 
+/// Writes the model directory, and warns of what is known against the model.
 pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> anyhow::Result<ExportedModel> {
     let run = &options.run_dir;
-    let as_trained = matches!(audience, Audience::User | Audience::Converter);
+    let is_for_user = matches!(audience, Audience::User | Audience::Converter);
     let (history, config) = crate::runs::stored::read_run(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
     let to = quorum_output::directory(&options.to).context("--to")?;
+
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
     check_start_model(run, &history, &config.model.path, &checkpoint, "export")?;
     if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
-        quorum_cluster::logging::notify(&format!("writing the model of step {} …", row.steps));
+        notify(&format!("writing the model of step {} …", row.steps));
     }
     let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = load_weights(&history, &config, &row, &dir, &parts)?;
+
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
-    let mut facts =
-        Facts { adapter: options.adapter, ..collect_facts(run, &history, &row, &config, &checkpoint, dtype)? };
-    if as_trained {
+    let mut facts = collect_facts(run, &history, &row, &config, &checkpoint, dtype)?;
+    facts.adapter = options.adapter;
+    if is_for_user {
         // This reads every pseudo-label, and only a user reads the card.
-        facts.pool_steps = config.pools().then(|| pool_steps(&history)).flatten();
+        facts.pool_steps = if config.pools() { find_applied_pool_steps(&history) } else { None };
         checkpoint = checkpoint.configured(&config)?.with_greedy_decoding(config.eval_tokens())?;
     }
+
     if options.adapter {
         let files = checkpoint.configured_files()?;
         // With a config.json, the directory would pass for a whole model.
         let processor = files.iter().filter(|(name, _)| *name != "config.json");
         let texts = processor.map(|(name, bytes)| (name.as_str(), String::from_utf8_lossy(bytes).into_owned()));
-        let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).chain(schema_files(&config)).collect();
+        let mut extra: Vec<_> = texts.collect();
+        extra.extend(make_documents(&config, &facts));
         let base = quorum_hub::named(&config.model.path).or_else(|| history.meta.get(MODEL_AS_GIVEN).cloned());
         let base = base.as_ref().unwrap_or(&config.model.path);
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, base, &extra)?;
     } else {
-        let (mut checkpoint, whole) = match audience {
+        let (mut checkpoint, merged_weights) = match audience {
             Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
-            _ => quorum_model::merged(&checkpoint, &parts, &weights).map(|whole| (checkpoint, whole))?,
+            _ => {
+                let merged = quorum_model::merged(&checkpoint, &parts, &weights)?;
+                (checkpoint, merged)
+            }
         };
-        facts.update_kept = (dtype == SaveDtype::Bf16).then(|| retained_in_bf16(&checkpoint, &whole)).transpose()?;
+        if dtype == SaveDtype::Bf16 {
+            facts.update_kept = Some(retained_in_bf16(&checkpoint, &merged_weights)?);
+        }
         if audience == Audience::Converter {
             checkpoint.layout = rename_tensors(&checkpoint).into();
         }
-        let extra = [vec![("README.md", card(&config, &facts))], schema_files(&config)].concat();
-        checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
+        let extra = make_documents(&config, &facts);
+        let save_options = SaveOptions { dtype, shard_bytes: options.max_shard_size, extra };
+        checkpoint.save_with(&to, &merged_weights, &save_options)?;
     }
-    if let Some(worse) = facts.worse().filter(|_| as_trained) {
-        quorum_cluster::logging::notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
-    }
-    if let Some(result) =
-        facts.forgetting.as_ref().filter(|result| as_trained && result.level == ForgettingLevel::Warning)
-    {
-        quorum_cluster::logging::notify(&format!("other questions: {}", result.line));
+
+    if is_for_user {
+        warn_of_regressions(&facts);
     }
     if let Some(loss) = describe_rounding_loss(&config, &facts) {
-        quorum_cluster::logging::notify(&format!("warning: {loss}"));
+        notify(&format!("warning: {loss}"));
     }
     Ok(ExportedModel { facts, config, from: dir })
+}
+
+/// The names and texts of the model card and, if the run has a schema, of its files.
+fn make_documents(config: &RunConfig, facts: &Facts) -> Vec<(&'static str, String)> {
+    let mut documents = vec![("README.md", card(config, facts))];
+    documents.extend(schema_files(config));
+    documents
+}
+
+/// Warns if the model was measured as worse than the start model, on its task or on other questions.
+fn warn_of_regressions(facts: &Facts) {
+    if let Some(worse) = facts.worse() {
+        notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
+    }
+    if let Some(result) = &facts.forgetting
+        && result.level == ForgettingLevel::Warning
+    {
+        notify(&format!("other questions: {}", result.line));
+    }
 }

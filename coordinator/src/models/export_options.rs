@@ -20,7 +20,7 @@ pub enum Dtype {
 }
 
 impl Dtype {
-    /// Whether a Hugging Face checkpoint can have it.
+    /// Fails unless a Hugging Face checkpoint can have this format.
     pub(crate) fn check_for_transformers(self) -> anyhow::Result<()> {
         ensure!(
             matches!(self, Self::Bf16 | Self::F32),
@@ -49,7 +49,7 @@ pub enum Format {
     Gguf,
 }
 
-/// `5GB`, `500MB`, `1000000`: powers of 1000, as the Python ecosystem counts them.
+/// Parses `5GB`, `500MB` or `1000000` as bytes. Units are powers of 1000, as the Python ecosystem counts them.
 pub(crate) fn parse_size(text: &str) -> Result<usize, String> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

@@ -11,7 +11,6 @@ use quorum_core::config::{DataSection, Precision, load_resolved, preset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
-use std::iter::once;
 use std::path::{Path, PathBuf};
 
 pub(crate) struct QueriedModel {
@@ -28,14 +27,20 @@ impl QueriedModel {
     /// `--model` may name a run directory, too.
     pub fn new(options: &RunOptions, run_dir: Option<&Path>, step: Option<u64>) -> anyhow::Result<Self> {
         let mut options = RunOptions { resume: None, ..options.clone() };
-        let run_dir = run_dir.map(Path::to_owned).or_else(|| options.model.take_if(|dir| dir.join(LEDGER).is_file()));
+        let run_dir = match run_dir {
+            Some(dir) => Some(dir.to_owned()),
+            None => options.model.take_if(|dir| dir.join(LEDGER).is_file()),
+        };
         ensure!(
             run_dir.is_none() || (options.model.is_none() && options.config.is_none()),
             "RUN_DIR supplies the model and settings: remove --model and --config, or RUN_DIR"
         );
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
-        if let Some(trained) = run_dir.as_ref().and_then(|dir| load_resolved(&dir.join(CONFIG), &[]).ok()) {
-            // The run's own schema implies nothing again, so that its tiles and token limit stay as they were trained.
+
+        if let Some(dir) = &run_dir
+            && let Ok(trained) = load_resolved(&dir.join(CONFIG), &[])
+        {
+            // Ignore a --schema that the run already has, so that its tiles and token limit stay as in training.
             options.schema_file.take_if(|file| file.compact == trained.data.schema);
         }
         Ok(Self {
@@ -53,13 +58,13 @@ impl QueriedModel {
         if let Some(run_dir) = &self.run_dir {
             let mut config = load_run_config(run_dir, &self.request)?;
             // A list that is given now is read, and put to the model, by today's rules.
-            if self.choices.is_some() && !self.sets("data.rules=") {
+            if self.choices.is_some() && !self.has_setting("data.rules=") {
                 config.data.upgrade_rules();
             }
             return Ok(config);
         }
         let mut request = self.request.clone();
-        if request.config.is_none() && !self.sets("preset=") {
+        if request.config.is_none() && !self.has_setting("preset=") {
             request.set.splice(..0, defaults.iter().map(|&set| set.to_owned()));
         }
         Ok(configuration(&request)?)
@@ -68,10 +73,13 @@ impl QueriedModel {
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
         let files = Inputs::from_config(config).files(&self.request.config).files(&self.choices).files(&self.schema);
-        self.run_dir.iter().fold(files, |inputs, dir| inputs.run(dir))
+        match &self.run_dir {
+            Some(dir) => files.run(dir),
+            None => files,
+        }
     }
 
-    fn sets(&self, prefix: &str) -> bool {
+    fn has_setting(&self, prefix: &str) -> bool {
         self.request.set.iter().any(|set| set.starts_with(prefix))
     }
 
@@ -83,10 +91,8 @@ impl QueriedModel {
         let (row, _) = super::checkpoint::choose(run_dir, &history.checkpoints(), self.step)?;
         let export_dir = scratch.join("export");
         // An interrupted command may have left another checkpoint, or half of one.
-        let cleared = if export_dir.exists() { std::fs::remove_dir_all(&export_dir) } else { Ok(()) };
-        cleared
-            .and_then(|()| std::fs::create_dir_all(&export_dir))
-            .with_context(|| format!("cannot make {}", export_dir.display()))?;
+        make_empty_dir(&export_dir).with_context(|| format!("cannot make {}", export_dir.display()))?;
+
         let export = ExportOptions {
             run_dir: run_dir.clone(),
             to: export_dir.join("model"),
@@ -102,19 +108,30 @@ impl QueriedModel {
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
         let audience = self.audience;
         run_interruptibly(move || super::export::export_and_summarize(&export, audience))?;
+
         // Adapters are merged, and bf16 would round away what they learned.
-        if config.train.lora.rank > 0 && !self.sets("train.precision=") {
+        if config.train.lora.rank > 0 && !self.has_setting("train.precision=") {
             config.train.precision = Precision::F32;
         }
         Ok((format!("{}, step {}", run_dir.display(), row.steps), config))
     }
 }
 
+fn make_empty_dir(dir: &Path) -> std::io::Result<()> {
+    if dir.exists() {
+        std::fs::remove_dir_all(dir)?;
+    }
+    std::fs::create_dir_all(dir)
+}
+
 /// The run's configuration, with the request's overrides for test data and evaluation.
 fn load_run_config(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     RunDir::check(run_dir)?;
     // A run that trained with --int8 is measured as it is exported, unless the flag is given again.
-    let set = Vec::from_iter(once("model.int8=false".into()).chain(request.set.iter().flat_map(|set| laid_out(set))));
+    let mut set = vec!["model.int8=false".to_owned()];
+    for setting in &request.set {
+        set.extend(expand_data_preset(setting));
+    }
     let config = with_resolved_paths(load_resolved(&run_dir.join(CONFIG), &set)?, request);
     let describes = config.rollout.reward.rule().between_views;
     ensure!(
@@ -127,23 +144,27 @@ fn load_run_config(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunCo
 
 /// Expands `data.preset=NAME` into its keys, because a resolved configuration already sets them all.
 /// Other settings pass through.
-fn laid_out(set: &str) -> Vec<String> {
-    let layout = set.strip_prefix("data.preset=").map(|name| preset(name.trim()));
-    let Some(layout) = layout.filter(|keys| !keys.is_empty()) else { return vec![set.to_owned()] };
+fn expand_data_preset(set: &str) -> Vec<String> {
+    let Some(name) = set.strip_prefix("data.preset=") else { return vec![set.to_owned()] };
+    let preset_keys = preset(name.trim());
+    if preset_keys.is_empty() {
+        return vec![set.to_owned()];
+    }
+
     // Keys that the preset does not set revert to their defaults, not to the run's values.
-    let usual = DataSection::default();
-    let before = [
-        ("question_column", usual.question_column),
-        ("image_column", usual.image_column),
-        ("answer_column", usual.answer_column),
-        ("response_column", usual.response_column),
-        ("id_column", usual.id_column),
-        ("template", usual.template),
+    let defaults = DataSection::default();
+    let reset_keys = [
+        ("question_column", defaults.question_column),
+        ("image_column", defaults.image_column),
+        ("answer_column", defaults.answer_column),
+        ("response_column", defaults.response_column),
+        ("id_column", defaults.id_column),
+        ("template", defaults.template),
+        ("answer_form", "as_written".to_owned()),
+        ("image_placement", "first_if_none".to_owned()),
     ];
-    let before = before.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
-    let form = [("answer_form", "as_written"), ("image_placement", "first_if_none")];
-    let form = form.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
-    let keys = before.into_iter().chain(form).chain(layout);
+    let reset_keys = reset_keys.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
+    let keys = reset_keys.into_iter().chain(preset_keys);
     keys.map(|(key, value)| format!("data.{key}={value}")).collect()
 }
 
@@ -153,14 +174,21 @@ mod tests {
 
     #[test]
     fn a_run_takes_another_layout_for_its_test_data() {
-        let keys = laid_out("data.preset=mathvista");
+        let keys = expand_data_preset("data.preset=mathvista");
         assert!(
             keys.contains(&r#"data.answer_form="letter""#.to_owned())
                 && keys.len() > 8
                 && keys.iter().any(|k| k.starts_with("data.image_placement=")),
             "{keys:?}"
         );
-        assert_eq!(laid_out("data.preset=none such"), ["data.preset=none such"], "the mistake is told by its name");
-        assert_eq!(laid_out("eval.samples=4"), ["eval.samples=4"]);
+        assert_eq!(
+            expand_data_preset("data.preset=none such"),
+            ["data.preset=none such"],
+            "the mistake is told by its name"
+        );
+        assert_eq!(expand_data_preset("eval.samples=4"), ["eval.samples=4"]);
+
+        let last_form = keys.iter().rfind(|key| key.starts_with("data.answer_form=")).unwrap();
+        assert_eq!(last_form, r#"data.answer_form="letter""#, "the preset overrides the default");
     }
 }

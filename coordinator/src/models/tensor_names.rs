@@ -5,7 +5,8 @@ use quorum_model::{Checkpoint, Layout};
 /// The model's layout with the names that the converter looks for. It drops other spellings in silence.
 pub(super) fn rename_tensors(model: &Checkpoint) -> Layout {
     let family = model.config.family.model_type;
-    Layout::new(model.layout.entries().iter().map(|entry| (rename_tensor(family, &entry.name), entry.shape.clone())))
+    let entries = model.layout.entries().iter();
+    Layout::new(entries.map(|entry| (rename_tensor(family, &entry.name), entry.shape.clone())))
 }
 
 fn rename_tensor(family: &str, name: &str) -> String {
