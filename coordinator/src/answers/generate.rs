@@ -1,4 +1,4 @@
-//! Has a model answer a data set in a sample-only run.
+//! Generates a model's answers to a data set in a sample-only run.
 
 use super::rows::{self, Row};
 use crate::runs::scratch::make_eval_config;

@@ -1,5 +1,6 @@
 //! A model's answers to a data set: how they are generated, graded and summarised.
 
+pub(crate) mod files;
 pub(crate) mod generate;
 pub(crate) mod judge;
 pub(crate) mod metric;

@@ -48,30 +48,38 @@ pub(crate) struct Answered {
 }
 
 impl Answered {
+    /// Identifies the question within its evaluation.
+    fn key(&self) -> (u64, Option<&str>) {
+        (self.row, self.field.as_deref())
+    }
+
     fn score(&self, metric: Metric) -> f64 {
         self.metrics.get(&metric).copied().unwrap_or(0.0)
     }
 }
 
+/// Computes a metric's value for one question.
+type MetricFn = fn(&Answered) -> f64;
+
 /// A metric's name and its value for one question.
-pub(crate) type NamedMetric = (&'static str, fn(&Answered) -> f64);
+pub(crate) type NamedMetric = (&'static str, MetricFn);
 
 pub(crate) const BASE_METRICS: [NamedMetric; 5] = [
-    ("greedy", |a| f64::from(u8::from(a.greedy))),
+    ("greedy", |a| f64::from(a.greedy)),
     ("mean", |a| f64::from(a.correct) / f64::from(a.samples.max(1))),
     ("mean_cool", |a| f64::from(a.correct_cool) / f64::from(a.samples.max(1))),
-    ("vote", |a| f64::from(u8::from(a.vote))),
-    ("pass", |a| f64::from(u8::from(a.correct > 0))),
+    ("vote", |a| f64::from(a.vote)),
+    ("pass", |a| f64::from(a.correct > 0)),
 ];
 
 /// The additional metric when a judge is used.
-const JUDGED: NamedMetric = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
+const JUDGED: NamedMetric = ("judged", |a| f64::from(a.judged.unwrap_or(a.greedy)));
 
 /// The additional metric with a schema.
-const VALID: NamedMetric = ("valid", |a| f64::from(u8::from(a.valid == Some(true))));
+const VALID: NamedMetric = ("valid", |a| f64::from(a.valid == Some(true)));
 
 /// The additional metric for each `--metric`.
-const METRICS: [(Metric, NamedMetric); 3] = [
+const BENCHMARK_METRICS: [(Metric, NamedMetric); 3] = [
     (Metric::Vqa, ("vqa", |a| a.score(Metric::Vqa))),
     (Metric::Anls, ("anls", |a| a.score(Metric::Anls))),
     (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
@@ -119,22 +127,50 @@ pub(crate) fn estimate_mean(values: &[f64], range: [f64; 2]) -> Mean {
     Mean { mean: average(values), interval: interval(values, range) }
 }
 
-fn part(
+/// The metrics that these questions have values for.
+fn list_metrics(questions: &[&Answered]) -> Vec<NamedMetric> {
+    let mut metrics = BASE_METRICS.to_vec();
+    if questions.iter().all(|question| question.judge.is_some()) {
+        metrics.push(JUDGED);
+    }
+    if questions.iter().any(|question| question.valid.is_some()) {
+        metrics.push(VALID);
+    }
+    for (metric, named) in BENCHMARK_METRICS {
+        if questions.iter().any(|question| question.metrics.contains_key(&metric)) {
+            metrics.push(named);
+        }
+    }
+    metrics
+}
+
+/// For each metric, averages what `measure` gives for the questions. Its values lie within `range`.
+fn summarize_with(
     questions: &[&Answered],
     range: [f64; 2],
-    value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64,
+    measure: impl Fn(&Answered, MetricFn) -> f64,
 ) -> SubsetMetrics {
     // The fields of one image are right or wrong together, so an image counts once in an interval.
     let rows = Vec::from_iter(questions.chunk_by(|a, b| a.row == b.row));
-    let mean = |of: fn(&Answered) -> f64| {
-        let of_row = |fields: &&[&Answered]| average(&Vec::from_iter(fields.iter().map(|a| value(a, of))));
-        estimate_mean(&Vec::from_iter(rows.iter().map(of_row)), range)
-    };
-    let valid = questions.iter().any(|a| a.valid.is_some()).then_some(&VALID);
-    let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
-    let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
-    let metrics = BASE_METRICS.iter().chain(judged).chain(valid).chain(scored.map(|(_, named)| named));
-    SubsetMetrics { n: rows.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
+    let mut figures = BTreeMap::new();
+    for (name, metric) in list_metrics(questions) {
+        let mut row_means = Vec::with_capacity(rows.len());
+        for fields in &rows {
+            let values: Vec<f64> = fields.iter().map(|field| measure(field, metric)).collect();
+            row_means.push(average(&values));
+        }
+        figures.insert(name, estimate_mean(&row_means, range));
+    }
+    SubsetMetrics { n: rows.len(), figures }
+}
+
+fn summarize(questions: &[&Answered]) -> SubsetMetrics {
+    summarize_with(questions, SCORE, |question, metric| metric(question))
+}
+
+/// Summarises the answers that have a key, separately for each key.
+fn summarize_by(answers: &[Answered], key: fn(&Answered) -> Option<&String>) -> BTreeMap<String, SubsetMetrics> {
+    group_by(answers, key).into_iter().map(|(name, group)| (name, summarize(&group))).collect()
 }
 
 /// The answers that have a key, by that key.
@@ -149,17 +185,7 @@ fn group_by(answers: &[Answered], key: fn(&Answered) -> Option<&String>) -> BTre
 }
 
 impl EvalSummary {
-    pub fn new(
-        model: String,
-        test: String,
-        eval: &EvalSection,
-        answers: &[Answered],
-        change: Option<SubsetMetrics>,
-    ) -> Self {
-        let alone = |a: &Answered, of: fn(&Answered) -> f64| of(a);
-        let parts = |key: fn(&Answered) -> Option<&String>| {
-            group_by(answers, key).into_iter().map(|(name, of)| (name, part(&of, SCORE, alone))).collect()
-        };
+    pub fn new(model: String, test: String, eval: &EvalSection, answers: &[Answered]) -> Self {
         Self {
             model,
             test,
@@ -167,10 +193,10 @@ impl EvalSummary {
             temperature: eval.temperature,
             cool_temperature: eval.cool_temperature,
             judge: answers.first().and_then(|a| a.judge.clone()),
-            all: part(&answers.iter().collect::<Vec<_>>(), SCORE, alone),
-            categories: parts(|a| a.category.as_ref()),
-            change,
-            fields: parts(|a| a.field.as_ref()),
+            all: summarize(&Vec::from_iter(answers)),
+            categories: summarize_by(answers, |a| a.category.as_ref()),
+            change: None,
+            fields: summarize_by(answers, |a| a.field.as_ref()),
             field_changes: BTreeMap::new(),
         }
     }
@@ -181,42 +207,49 @@ impl EvalSummary {
 /// # Errors
 /// Fails if the other evaluation has different questions.
 pub(crate) fn compute_change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<SubsetMetrics> {
-    let before: HashMap<_, &Answered> = other.iter().map(|a| ((a.row, &a.field), a)).collect();
+    let before: HashMap<_, &Answered> = other.iter().map(|a| (a.key(), a)).collect();
     ensure!(
-        before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&(a.row, &a.field))),
+        before.len() == answers.len() && answers.iter().all(|a| before.contains_key(&a.key())),
         "--against has {} questions, this evaluation {}, and not in the same rows: evaluate both on the same data",
         before.len(),
         answers.len()
     );
+
     let all: Vec<&Answered> = answers.iter().collect();
-    let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&(a.row, &a.field)).map_or(0.0, |b| of(b)));
+    let mut change = summarize_with(&all, DIFFERENCE, |question, metric| {
+        let value_before = before.get(&question.key()).copied().map_or(0.0, metric);
+        metric(question) - value_before
+    });
     // Scores from different judges are not comparable: judges differ by more than most models do.
     if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
-        change.figures.remove(JUDGED.0);
+        let (name, _) = JUDGED;
+        change.figures.remove(name);
     }
     Ok(change)
 }
 
 /// [`compute_change`] for each field of a schema whose questions are the same in both.
 pub(crate) fn compute_changes_by_field(answers: &[Answered], other: &[Answered]) -> BTreeMap<String, SubsetMetrics> {
-    let of_field = |all: &[Answered], name: &String| {
+    let select_field = |all: &[Answered], name: &String| {
         Vec::from_iter(all.iter().filter(|a| a.field.as_ref() == Some(name)).cloned())
     };
-    let names = group_by(answers, |a| a.field.as_ref()).into_keys();
-    names
-        .filter_map(|name| {
-            Some((name.clone(), compute_change(&of_field(answers, &name), &of_field(other, &name)).ok()?))
-        })
-        .collect()
+    let mut changes = BTreeMap::new();
+    for name in group_by(answers, |a| a.field.as_ref()).into_keys() {
+        if let Ok(change) = compute_change(&select_field(answers, &name), &select_field(other, &name)) {
+            changes.insert(name, change);
+        }
+    }
+    changes
 }
 
+/// Reads a file that `quorum eval --to` wrote.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let line = |(at, line): (usize, &str)| {
+    let parse_line = |(at, line): (usize, &str)| {
         serde_json::from_str(line)
             .with_context(|| format!("{}, line {}: this is not what `quorum eval --to` writes", path.display(), at + 1))
     };
-    text.lines().enumerate().map(line).collect()
+    text.lines().enumerate().map(parse_line).collect()
 }
 
 pub(crate) fn to_json_lines(answers: &[Answered]) -> serde_json::Result<String> {
@@ -227,7 +260,7 @@ pub(crate) fn to_json_lines(answers: &[Answered]) -> serde_json::Result<String> 
 mod tests {
     use super::*;
 
-    fn answered(row: u64, greedy: bool, correct: u32, category: &str) -> Answered {
+    fn make_answer(row: u64, greedy: bool, correct: u32, category: &str) -> Answered {
         Answered {
             row,
             greedy,
@@ -248,26 +281,26 @@ mod tests {
         }
     }
 
-    fn seen(answers: &[Answered]) -> EvalSummary {
-        EvalSummary::new("m".into(), "t".into(), &EvalSection::default(), answers, None)
+    fn make_summary(answers: &[Answered]) -> EvalSummary {
+        EvalSummary::new("m".into(), "t".into(), &EvalSection::default(), answers)
     }
 
     #[test]
     fn figures_are_means_over_questions_and_differences_are_paired() {
         let answers = [
-            answered(0, true, 4, "a"),
-            answered(1, false, 1, "a"),
-            answered(2, false, 0, "b"),
-            answered(5, true, 3, "b"),
+            make_answer(0, true, 4, "a"),
+            make_answer(1, false, 1, "a"),
+            make_answer(2, false, 0, "b"),
+            make_answer(5, true, 3, "b"),
         ];
-        let all = seen(&answers);
-        let of = |part: &SubsetMetrics| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
-        assert_eq!(of(&all.all), [0.5, 0.5, 1.0, 0.5, 0.75]);
-        assert_eq!(of(&all.categories["b"]), [0.5, 0.375, 1.0, 0.5, 0.5]);
+        let all = make_summary(&answers);
+        let means = |part: &SubsetMetrics| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
+        assert_eq!(means(&all.all), [0.5, 0.5, 1.0, 0.5, 0.75]);
+        assert_eq!(means(&all.categories["b"]), [0.5, 0.375, 1.0, 0.5, 0.5]);
         assert!(all.all.figures["greedy"].interval[0] < 0.5 && all.change.is_none());
         let worse = answers.clone().map(|a| Answered { greedy: false, ..a });
-        let by = compute_change(&answers, &worse).unwrap();
-        assert_eq!((by.n, of(&by)), (4, [0.5, 0.0, 0.0, 0.0, 0.0]));
+        let change = compute_change(&answers, &worse).unwrap();
+        assert_eq!((change.n, means(&change)), (4, [0.5, 0.0, 0.0, 0.0, 0.0]));
         let fewer = compute_change(&answers, &worse[1..]).unwrap_err().to_string();
         assert!(fewer.contains("3 questions") && fewer.contains("same data"), "{fewer}");
     }
@@ -276,7 +309,7 @@ mod tests {
     fn what_is_written_is_read_again() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.jsonl");
-        let answers = vec![answered(3, true, 2, "a"), Answered { category: None, ..answered(4, false, 0, "") }];
+        let answers = vec![make_answer(3, true, 2, "a"), Answered { category: None, ..make_answer(4, false, 0, "") }];
         std::fs::write(&path, to_json_lines(&answers).unwrap()).unwrap();
         assert_eq!(read(&path).unwrap(), answers);
         std::fs::write(&path, "{}\n").unwrap();

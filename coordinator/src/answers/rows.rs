@@ -66,8 +66,8 @@ impl AsRef<Self> for Row {
 }
 
 /// The columns of the file that `answer` writes.
-pub(crate) fn answer_columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
-    let text = |of: fn(&Row) -> &Option<String>| Column::text(move |row| of(row).clone());
+pub(crate) fn answer_columns(rows: &[Row], with_votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
+    let text = |get: fn(&Row) -> &Option<String>| Column::text(move |row| get(row).clone());
     let mut columns = input_columns();
     columns.extend([("response", text(|r| &r.response)), ("answer", text(|r| &r.answer))]);
     if rows.iter().any(|row| row.answer_id.is_some()) {
@@ -77,19 +77,20 @@ pub(crate) fn answer_columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Co
         columns.push(("probability", Column::Real(|r| r.probability)));
         columns.push(("probabilities", Column::Json(|r| r.probabilities.clone())));
     }
-    if votes {
+    if with_votes {
         columns.extend([("vote", text(|r| &r.vote)), ("agreement", Column::Real(|r| r.agreement))]);
     }
     columns.extend([("finish_reason", text(|r| &r.finish_reason)), ("error", text(|r| &r.error))]);
     columns
 }
 
-/// The same with a schema: a typed column for each field instead of `question` and `answer`.
-pub(crate) fn field_columns<'a>(schema: &'a Schema, votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
-    let mut all: Vec<(&str, Column<Row>)> = answer_columns(&[], votes);
+/// The columns that `answer` writes with a schema: a typed column for each field instead of `question` and `answer`.
+pub(crate) fn field_columns<'a>(schema: &'a Schema, with_votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
+    let mut columns: Vec<(&str, Column<Row>)> = answer_columns(&[], with_votes);
     // A field takes the place of a column with its name.
     let is_field = |name: &str| schema.fields.iter().any(|field| field.name == name);
-    all.retain(|(name, _)| !["question", "answer"].contains(name) && !is_field(name));
+    columns.retain(|(name, _)| !["question", "answer"].contains(name) && !is_field(name));
+
     let typed = schema.fields.iter().map(|field| {
         let value = |row: &Row| {
             let object: Option<Value> = row.answer.as_deref().and_then(|json| serde_json::from_str(json).ok());
@@ -97,23 +98,26 @@ pub(crate) fn field_columns<'a>(schema: &'a Schema, votes: bool) -> Vec<(&'a str
         };
         (field.name.as_str(), Column::Typed(field.column_type(), Box::new(value)))
     });
-    let after_image = all.iter().position(|(name, _)| *name == "image").map_or(0, |at| at + 1);
-    all.splice(after_image..after_image, typed);
-    all
+    let after_image = columns.iter().position(|(name, _)| *name == "image").map_or(0, |at| at + 1);
+    columns.splice(after_image..after_image, typed);
+    columns
 }
 
 /// Converts to `f64` via the decimal text, to avoid spurious digits.
-pub(crate) fn wide(p: f32) -> Option<f64> {
+fn widen(p: f32) -> Option<f64> {
     p.to_string().parse().ok()
 }
 
 /// Writes the rows of a complete run.
 pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> anyhow::Result<()> {
     let mut rows = run_inputs.test().map(list_input_rows).unwrap_or_default();
-    let mut coverage = Vec::new();
     for failed in &history.quarantine {
-        rows.entry(failed.row).and_modify(|row| row.error = Some(skipped::quarantined(run_inputs, failed).reason));
+        if let Some(row) = rows.get_mut(&failed.row) {
+            row.error = Some(skipped::quarantined(run_inputs, failed).reason);
+        }
     }
+
+    let mut coverage = Vec::new();
     for answered in history.evals.iter().filter(|e| TaskKind::named(&e.purpose).is_some_and(TaskKind::grades)) {
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
         let graded: Graded = answered.read()?;
@@ -122,30 +126,51 @@ pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> a
             continue;
         }
         if answered.purpose == TaskKind::EvalGreedy.name() {
-            row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
-            row.response = graded.tail.map(|text| text.trim().to_owned());
-            coverage.extend(graded.scores.as_ref().map(|scores| scores.coverage));
-            row.probability = graded.scores.as_ref().and_then(|scores| wide(scores.answers.first()?.1));
-            row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
-            row.answer = graded.answers.into_iter().next().flatten();
-            name_as_listed(run_inputs, row);
-            if let Some(schema) = run_inputs.schema().filter(|_| graded.valid == Some(0)) {
-                row.error = Some(describe_gaps(schema, row.answer.as_deref()));
+            if let Some(scores) = &graded.scores {
+                coverage.push(scores.coverage);
             }
+            fill_in_greedy_answer(run_inputs, row, graded);
         } else {
-            if let Some(agreement) = run_inputs.agreement_on_fields(&graded.answers) {
-                row.vote = graded.vote;
-                row.agreement = wide(agreement);
-                continue;
-            }
-            let grader = run_inputs.grader(run_inputs.test().and_then(|data| data.by_row(answered.row)));
-            let most = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
-            row.vote = graded.vote;
-            row.agreement = Some(f64::from(most) / graded.answers.len() as f64);
+            fill_in_vote(run_inputs, row, graded);
         }
     }
-    low_coverage(coverage).into_iter().for_each(|warning| notify(&format!("warning: {warning}")));
-    Ok(dir.write(FILE, &serde_json::to_string(&Vec::from_iter(rows.into_values()))?)?)
+    if let Some(warning) = low_coverage(coverage) {
+        notify(&format!("warning: {warning}"));
+    }
+
+    let rows: Vec<Row> = rows.into_values().collect();
+    Ok(dir.write(FILE, &serde_json::to_string(&rows)?)?)
+}
+
+fn fill_in_greedy_answer(run_inputs: &RunInputs, row: &mut Row, graded: Graded) {
+    let finish_reason = if graded.truncated > 0 { "length" } else { "stop" };
+    row.finish_reason = Some(finish_reason.into());
+    row.response = graded.tail.map(|text| text.trim().to_owned());
+
+    let choices = graded.scores.map(|scores| scores.answers);
+    let likeliest = choices.as_ref().and_then(|choices| choices.first());
+    row.probability = likeliest.and_then(|(_, probability)| widen(*probability));
+    row.probabilities = choices.map(|choices| choices.into_iter().map(|(name, p)| (name, widen(p))).collect());
+
+    row.answer = graded.answers.into_iter().next().flatten();
+    name_as_listed(run_inputs, row);
+    if let Some(schema) = run_inputs.schema()
+        && graded.valid == Some(0)
+    {
+        row.error = Some(describe_gaps(schema, row.answer.as_deref()));
+    }
+}
+
+fn fill_in_vote(run_inputs: &RunInputs, row: &mut Row, graded: Graded) {
+    row.vote = graded.vote;
+    if let Some(agreement) = run_inputs.agreement_on_fields(&graded.answers) {
+        row.agreement = widen(agreement);
+        return;
+    }
+    let record = run_inputs.test().and_then(|data| data.by_row(row.row));
+    let grader = run_inputs.grader(record);
+    let top_votes = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
+    row.agreement = Some(f64::from(top_votes) / graded.answers.len() as f64);
 }
 
 /// Why a response is no valid object, so that a field without a value is not taken for an absent one.
@@ -160,10 +185,13 @@ fn describe_gaps(schema: &Schema, answer: Option<&str>) -> String {
 /// Gives a listed answer its id and, if the model says it in other words than `red_apple`, the user's name.
 fn name_as_listed(run_inputs: &RunInputs, row: &mut Row) {
     let data = &run_inputs.config.data;
-    let record = run_inputs.test().and_then(|test| test.by_row(row.row)).filter(|record| run_inputs.uses_list(record));
-    let name =
-        record.zip(row.answer.as_ref()).and_then(|(record, answer)| run_inputs.grader(Some(record)).choice(answer));
-    let Some(name) = name.filter(|_| data.speaks_choices()) else { return };
+    let Some(record) = run_inputs.test().and_then(|test| test.by_row(row.row)) else { return };
+    if !run_inputs.uses_list(record) || !data.speaks_choices() {
+        return;
+    }
+    let Some(answer) = &row.answer else { return };
+    let Some(name) = run_inputs.grader(Some(record)).choice(answer) else { return };
+
     row.answer_id = data.choice_id(&name).cloned();
     if natural(&name) != name {
         row.answer = Some(name);
@@ -177,18 +205,21 @@ pub(crate) fn load(run_dir: &Path) -> anyhow::Result<Vec<Row>> {
 
 /// All rows of the data, usable or not.
 pub(crate) fn list_input_rows(data: &Dataset) -> BTreeMap<u64, Row> {
-    let input = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
+    let make_row = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
         let image = joined(images.iter().map(|name| relative(name, data.path())));
         let question = question.map(|text| text.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());
         Row { row, id: id.clone(), image, question, ..Row::default() }
     };
-    let usable = data.records().iter().map(|record| {
+
+    let mut rows = BTreeMap::new();
+    for record in data.records() {
         let images: Vec<String> = record.images.iter().filter_map(|image| image.path.clone()).collect();
-        input(record.row, &record.id, &images, Some(&record.question))
-    });
-    let skipped = data.skipped().iter().map(|skipped| Row {
-        error: Some(skipped.reason.clone()),
-        ..input(skipped.row, &skipped.id, &skipped.images, skipped.question.as_deref())
-    });
-    usable.chain(skipped).map(|row| (row.row, row)).collect()
+        rows.insert(record.row, make_row(record.row, &record.id, &images, Some(&record.question)));
+    }
+    for skipped in data.skipped() {
+        let mut row = make_row(skipped.row, &skipped.id, &skipped.images, skipped.question.as_deref());
+        row.error = Some(skipped.reason.clone());
+        rows.insert(skipped.row, row);
+    }
+    rows
 }

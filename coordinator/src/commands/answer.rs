@@ -46,57 +46,70 @@ pub(super) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
+
     // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
     let output = TableFile::new(&options.to, &queried.inputs(&config).data(folder))?;
     let config = run.fetch_inputs(config, false)?;
+
     let work = options.to.with_added_extension("work");
     let lock = work_dir::claim(&work, "answer", |_| false)?;
     let schema = Schema::from_section(&config.data);
+    let with_votes = options.samples > 0;
     let write = |rows: &[Row]| match &schema {
-        Some(schema) => output.write(rows, &rows::field_columns(schema, options.samples > 0)),
-        None => output.write(rows, &rows::answer_columns(rows, options.samples > 0)),
+        Some(schema) => output.write(rows, &rows::field_columns(schema, with_votes)),
+        None => output.write(rows, &rows::answer_columns(rows, with_votes)),
     };
-    let rows = queried
-        .prepare_weights(config, &work)
-        .and_then(|(_, config)| generate_answers(&Subruns::new(run, options.workers), &config, options.samples, &work))
-        .and_then(|rows| write(&rows).map(|()| rows));
-    work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN_SUBDIR).join(LEDGER)));
+    let rows = queried.prepare_weights(config, &work).and_then(|(_, config)| {
+        let subruns = Subruns::new(run, options.workers);
+        let rows = generate_answers(&subruns, &config, options.samples, &work)?;
+        write(&rows)?;
+        Ok(rows)
+    });
+    let is_resumable = rows.is_err() && is_worth_resuming(&work.join(RUN_SUBDIR).join(LEDGER));
+    work_dir::release(lock, &work, is_resumable);
+
     let advice = match schema {
         Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
         None if run.short_answers => None,
         None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
     };
-    summarize(&rows?, &options.to, advice)
+    print_summary(&rows?, &options.to, advice)
 }
 
 /// A run that only checked its choices would stand in the way of a corrected list.
 fn is_worth_resuming(ledger: &Path) -> bool {
-    let only_spelled = |history: History| {
-        !history.evals.is_empty() && history.evals.iter().all(|answer| answer.purpose == TaskKind::Spell.name())
-    };
-    ledger.exists() && !Ledger::inspect(ledger).is_ok_and(only_spelled)
+    if !ledger.exists() {
+        return false;
+    }
+    let Ok(History { evals, .. }) = Ledger::inspect(ledger) else { return true };
+    evals.is_empty() || evals.iter().any(|answer| answer.purpose != TaskKind::Spell.name())
 }
 
-/// `advice` says what most responses have, and what to do, if they have no answer.
-fn summarize(rows: &[Row], to: &Path, advice: Option<&str>) -> anyhow::Result<()> {
-    let number = |is: fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
+/// Prints what was written and what went wrong. If most responses lack an answer, `advice` completes the
+/// sentence "N of M responses have …".
+fn print_summary(rows: &[Row], to: &Path, advice: Option<&str>) -> anyhow::Result<()> {
+    let count_rows = |matches: fn(&Row) -> bool| rows.iter().filter(|row| matches(row)).count() as u64;
     print(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
     if let Some((row, error)) = rows.iter().find_map(|row| Some((row.row, row.error.as_ref()?))) {
-        let failed = count(number(|row| row.error.is_some()), "row");
+        let failed = count(count_rows(|row| row.error.is_some()), "row");
         logging::notify(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
     }
-    let responses = number(|row| row.response.is_some());
-    let answers = number(|row| row.answer.is_some());
+
+    let responses = count_rows(|row| row.response.is_some());
     ensure!(responses > 0, "no row could be answered");
-    let cut_off = number(|row| row.finish_reason.as_deref() == Some("length"));
+    let cut_off = count_rows(|row| row.finish_reason.as_deref() == Some("length"));
     if cut_off > 0 {
         logging::notify(&format!(
             "{} reached the token limit; --set eval.max_new_tokens=N raises it",
             count(cut_off, "response")
         ));
     }
-    if let Some(advice) = advice.filter(|_| 2 * answers < responses) {
+
+    let answers = count_rows(|row| row.answer.is_some());
+    if let Some(advice) = advice
+        && 2 * answers < responses
+    {
         logging::notify(&format!("{} of {responses} responses have {advice}", responses - answers));
     }
     Ok(())

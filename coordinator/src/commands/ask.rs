@@ -35,7 +35,7 @@ pub struct AskOptions {
 
 pub(super) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
     ensure!(run.data.is_none(), "ask takes one question; for --data use `quorum answer`");
-    let (run_dir, question) = run_and_question(&options.words, run.question.as_deref())?;
+    let (run_dir, question) = split_arguments(&options.words, run.question.as_deref())?;
     let queried = QueriedModel::new(run, run_dir, options.step)?;
     // By default, use no bundled model and add no suffix to the question.
     let mut config = queried.configuration(&["data.train=", "data.suffix="])?;
@@ -43,10 +43,15 @@ pub(super) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
         !config.model.path.is_empty(),
         "give a model: quorum ask --model MODEL QUESTION, or quorum ask RUN_DIR QUESTION"
     );
+
     let scratch = ScratchDir::new("ask");
-    config.data = one_row(&config.data, question, &options.image, &scratch.0)?;
-    let (_, config) = queried.prepare_weights(run.fetch_inputs(config, false)?, &scratch.0)?;
-    let row = generate_answers(&Subruns::new(run, options.workers), &config, 0, &scratch.0)?.pop().unwrap_or_default();
+    config.data = write_question(&config.data, question, &options.image, &scratch.0)?;
+    let config = run.fetch_inputs(config, false)?;
+    let (_, config) = queried.prepare_weights(config, &scratch.0)?;
+    let subruns = Subruns::new(run, options.workers);
+    let mut rows = generate_answers(&subruns, &config, 0, &scratch.0)?;
+
+    let row = rows.pop().unwrap_or_default();
     let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
     if row.finish_reason.as_deref() == Some("length") {
         logging::notify("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
@@ -55,9 +60,10 @@ pub(super) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
 }
 
 /// Splits the arguments into an optional run directory and the question, which may also come from `--question`.
-fn run_and_question<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
+fn split_arguments<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
     let run_dir = args.first().map(Path::new).filter(|dir| dir.join(LEDGER).is_file());
-    let rest: Vec<&str> = args.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
+    let words = if run_dir.is_some() { &args[1..] } else { args };
+    let rest: Vec<&str> = words.iter().map(String::as_str).chain(flag).collect();
     match rest[..] {
         [question] if !question.trim().is_empty() => Ok((run_dir, question)),
         [] | [_] => bail!("give a question: quorum ask --model MODEL --image FILE \"What is this?\""),
@@ -72,16 +78,18 @@ fn run_and_question<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Re
 }
 
 /// Writes the question and its images into `dir`, and returns the settings that read them.
-fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) -> anyhow::Result<DataSection> {
+fn write_question(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) -> anyhow::Result<DataSection> {
     let question =
         place_images(question, images.len(), given.image_placement).map_err(|fault| anyhow!(fault.reason))?;
     let unwritable = || format!("cannot write to {}; TMPDIR names another place", dir.display());
     fs::create_dir_all(dir).with_context(unwritable)?;
+
     let names: Vec<String> = (1..=images.len()).map(|n| format!("image-{n}")).collect();
     for (path, name) in images.iter().zip(&names) {
         let bytes = read_image(path, &Limits::from(given)).with_context(|| format!("--image {}", path.display()))?;
         fs::write(dir.join(name), bytes).with_context(unwritable)?;
     }
+
     let file = dir.join("question.jsonl");
     let row = serde_json::json!({"problem": question, "images": names});
     fs::write(&file, format!("{row}\n")).with_context(unwritable)?;

@@ -1,6 +1,7 @@
 //! Asks a model general questions in a sample-only run.
 
-use crate::runs::scratch::{make_eval_config, make_rendered_data_section};
+use crate::answers::files::write_questions;
+use crate::runs::scratch::make_eval_config;
 use crate::runs::subrun::{Subruns, run_visibly};
 use anyhow::Context;
 use quorum_core::config::SHORT_ANSWERS;
@@ -17,7 +18,7 @@ use std::path::Path;
 const RESPONSE_TOKENS: u32 = 24;
 
 /// The run's settings without its list of answers and its schema, which belong to its task.
-pub(super) fn without_task(run: &RunConfig) -> RunConfig {
+pub(super) fn make_general_config(run: &RunConfig) -> RunConfig {
     let mut config = make_eval_config(run, Path::new(""));
     config.data.choices.clear();
     config.data.choice_ids.clear();
@@ -28,12 +29,13 @@ pub(super) fn without_task(run: &RunConfig) -> RunConfig {
     config
 }
 
-/// The same, with questions asked as they stand and responses read as `--short-answers` reads them.
-pub(super) fn for_short_answers(run: &RunConfig) -> anyhow::Result<RunConfig> {
+/// Like [`make_general_config`], but questions are asked as they stand, and responses are read as `--short-answers`
+/// reads them.
+pub(super) fn make_short_answer_config(run: &RunConfig) -> anyhow::Result<RunConfig> {
     let mut settings = Vec::from(SHORT_ANSWERS.map(str::to_owned));
     settings.push("data.train=".to_owned());
     let short = quorum_core::config::load(None, &settings)?;
-    let mut config = without_task(run);
+    let mut config = make_general_config(run);
     config.data.suffix.clear();
     config.vote = quorum_core::vote::VoteRule { open_thought: run.vote.open_thought, ..short.vote };
     config.rollout.max_new_tokens = RESPONSE_TOKENS;
@@ -51,19 +53,22 @@ pub(super) fn ask(
     within: Option<&Path>,
 ) -> anyhow::Result<Vec<Option<Reply>>> {
     std::fs::create_dir_all(work).with_context(|| format!("cannot make {}", work.display()))?;
-    let file = work.join("questions.parquet");
-    quorum_data::writer::write_parquet(&file, records)?;
     let dir = work.join("run");
     let mut config = model.clone();
     config.run.dir = dir.display().to_string();
-    config.data =
-        make_rendered_data_section(&model.data, &file, records.iter().any(|record| !record.images.is_empty()));
+    config.data = write_questions(records, &model.data, work)?;
+
     let mut command = subruns.sample(&config, SampleOnly::Greedy)?;
     if let Some(within) = within {
         command.arg("--within").arg(within);
     }
     run_visibly(&mut command)?;
-    let mut replies = vec![None; records.len()];
+    read_replies(&dir, records.len())
+}
+
+/// Reads the greedy responses of the run in `dir`, by row.
+fn read_replies(dir: &Path, rows: usize) -> anyhow::Result<Vec<Option<Reply>>> {
+    let mut replies = vec![None; rows];
     let history = Ledger::inspect(&dir.join(LEDGER))?;
     for answered in history.evals.iter().filter(|row| row.purpose == TaskKind::EvalGreedy.name()) {
         let graded: Graded = answered.read()?;
@@ -72,10 +77,4 @@ pub(super) fn ask(
         *reply = graded.tail.map(|text| Reply { text, answer, is_cut: graded.truncated > 0 });
     }
     Ok(replies)
-}
-
-pub(super) fn remove_work(work: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(work) {
-        tracing::warn!("cannot remove {}: {error}", work.display());
-    }
 }

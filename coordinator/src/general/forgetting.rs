@@ -1,7 +1,8 @@
 //! The check for forgetting: the start model and a checkpoint answer other questions than the task's. The result is
 //! stored in the run directory, where reports and cards find it. The rules are in [`quorum_labels::forgetting`].
 
-use super::ask::{ask, for_short_answers, remove_work, without_task};
+use super::ask::{ask, make_general_config, make_short_answer_config};
+use crate::answers::files::{digest_json, remove_work};
 use crate::models::checkpoint;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
@@ -31,10 +32,13 @@ use std::path::{Path, PathBuf};
 /// The task's answers are taken from the votes on at most this many of the last prompts.
 const RECENT_PROMPTS: u64 = 20_000;
 
-/// Whether a run with this configuration can be checked, and is to be.
+/// Whether a run with this configuration asks for the check, and its model suits it.
 pub(crate) fn is_applicable(config: &RunConfig) -> bool {
-    let is_checked = |model: Checkpoint| checks_forgetting(config, model.layout.total() as u64, model.config.sees());
-    config.forgetting.check && Checkpoint::open(config.model.path.as_ref()).is_ok_and(is_checked)
+    if !config.forgetting.check {
+        return false;
+    }
+    let Ok(model) = Checkpoint::open(config.model.path.as_ref()) else { return false };
+    checks_forgetting(config, model.layout.total() as u64, model.config.sees())
 }
 
 /// What to check, and on which workers.
@@ -61,64 +65,86 @@ impl CheckRequest {
         run.forgetting = self.settings.clone();
         let (row, _) = checkpoint::choose(&self.run_dir, &history.checkpoints(), self.step)?;
         let checkpoint = Weights::new(&row, checkpoint::recorded_digest(&history, &row));
-        let stored = Check::find(&self.run_dir, &checkpoint.weights_sha256);
+
+        let stored_check = Check::find(&self.run_dir, &checkpoint.weights_sha256);
         let train = match usable_training_data(&run) {
             Ok(train) => train,
             // A result without the training images would say less than the stored one.
-            Err(_) if stored.is_some() && run.forgetting.questions.is_empty() => return Ok(()),
+            Err(_) if stored_check.is_some() && run.forgetting.questions.is_empty() => return Ok(()),
             Err(error) => {
                 notify(&format!("warning: checking for forgetting without the training data: {error}"));
                 Dataset::absent(Path::new(""))
             }
         };
-        let exam = Exam::new(&run, &train)?;
-        if stored.is_some_and(|check| check.questions == exam.digest) {
+        let asked = CheckQuestions::new(&run, &train)?;
+        if stored_check.is_some_and(|check| check.questions == asked.digest) {
             return Ok(());
         }
+
         let dir = std::path::absolute(self.run_dir.join(FORGETTING))?;
         let lock = work_dir::lock(&dir, "lock").with_context(|| format!("cannot write to {}", dir.display()))?;
         ensure!(lock.is_some(), "another command is checking this run");
-        let questions = exam.list_questions(self.ask_start_model(&exam, &history, &dir)?);
+
+        let start_replies = self.ask_start_model(&asked, &history, &dir)?;
+        let questions = asked.list_questions(start_replies);
         let result = match Forgetting::find_unjudged(questions.iter().flatten()) {
             Some(unjudged) => unjudged,
             None => {
-                let replies = self.ask_checkpoint(&exam, &checkpoint, &dir)?;
-                let answered = questions.into_iter().zip(replies).filter_map(|(question, reply)| question.zip(reply));
-                let pairs = Vec::from_iter(answered);
+                let replies = self.ask_checkpoint(&asked, &checkpoint, &dir)?;
+                let mut pairs = Vec::new();
+                for (question, reply) in questions.into_iter().zip(replies) {
+                    if let Some(question) = question
+                        && let Some(reply) = reply
+                    {
+                        pairs.push((question, reply));
+                    }
+                }
                 ensure!(!pairs.is_empty(), "no question was answered by both models");
-                Forgetting::assess(&pairs, &self.collect_task_answers(&run, &train, row.steps)?, &run)
+                let task_answers = self.collect_task_answers(&run, &train, row.steps)?;
+                Forgetting::assess(&pairs, &task_answers, &run)
             }
         };
-        Ok(Check { checkpoint, questions: exam.digest, result }.save(&self.run_dir)?)
+        Ok(Check { checkpoint, questions: asked.digest, result }.save(&self.run_dir)?)
     }
 
     /// The start model's responses, which are kept for the run's other checkpoints.
-    fn ask_start_model(&self, exam: &Exam, history: &History, dir: &Path) -> anyhow::Result<Vec<Option<Reply>>> {
-        let name = format!("start-{}.json", exam.digest);
+    fn ask_start_model(
+        &self,
+        asked: &CheckQuestions,
+        history: &History,
+        dir: &Path,
+    ) -> anyhow::Result<Vec<Option<Reply>>> {
+        let name = format!("start-{}.json", asked.digest);
         if let Ok(replies) = read_json(&dir.join(&name)) {
             return Ok(replies);
         }
-        let path = &exam.config.model.path;
+
+        let path = &asked.config.model.path;
         let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
         checkpoint::check_start_model(&self.run_dir, history, path, &model, "check")?;
         notify(&format!(
             "checking for forgetting: the start model answers {} (to turn this off: --set forgetting.check=false)",
-            count(exam.records.len() as u64, "other question")
+            count(asked.records.len() as u64, "other question")
         ));
         let work = dir.join(&name).with_extension("work");
-        let replies = ask(&self.subruns(), &exam.config, &exam.records, &work, None)?;
+        let replies = ask(&self.subruns(), &asked.config, &asked.records, &work, None)?;
         replace(dir, &name, &serde_json::to_string(&replies)?)?;
         remove_work(&work);
         Ok(replies)
     }
 
-    fn ask_checkpoint(&self, exam: &Exam, checkpoint: &Weights, dir: &Path) -> anyhow::Result<Vec<Option<Reply>>> {
+    fn ask_checkpoint(
+        &self,
+        asked: &CheckQuestions,
+        checkpoint: &Weights,
+        dir: &Path,
+    ) -> anyhow::Result<Vec<Option<Reply>>> {
         notify("checking for forgetting: the trained model answers");
         let options = RunOptions { model: None, config: None, ..self.options.clone() };
         let queried = QueriedModel::new(&options, Some(&self.run_dir), Some(checkpoint.step))?;
-        let work = dir.join(format!("{:.16}-{}.work", checkpoint.weights_sha256, exam.digest));
-        let (_, config) = queried.prepare_weights(exam.config.clone(), &work)?;
-        let replies = ask(&self.subruns(), &config, &exam.records, &work, None);
+        let work = dir.join(format!("{:.16}-{}.work", checkpoint.weights_sha256, asked.digest));
+        let (_, config) = queried.prepare_weights(asked.config.clone(), &work)?;
+        let replies = ask(&self.subruns(), &config, &asked.records, &work, None);
         // It holds a whole model, so it is not kept for a second try.
         remove_work(&work);
         replies
@@ -132,30 +158,34 @@ impl CheckRequest {
     fn collect_task_answers(&self, run: &RunConfig, train: &Dataset, steps: u64) -> anyhow::Result<TaskAnswers> {
         let mut answers = TaskAnswers::new(run);
         let recent_steps = RECENT_PROMPTS.div_ceil(run.rollout.prompts_per_step.max(1).into());
-        for group in Browser::new(&self.run_dir.join(LEDGER)).groups(steps.saturating_sub(recent_steps), steps)? {
+        let browser = Browser::new(&self.run_dir.join(LEDGER));
+        for group in browser.groups(steps.saturating_sub(recent_steps), steps)? {
             answers.add_vote(&serde_json::from_str::<VoteRecord>(&group.vote)?);
         }
+
         // Supervised training stores no votes.
         let responses = train.records().iter().filter_map(|record| record.response.as_deref());
-        responses.filter_map(|response| run.vote.answer(response)).for_each(|answer| answers.add(&answer));
+        for answer in responses.filter_map(|response| run.vote.answer(response)) {
+            answers.add(&answer);
+        }
         Ok(answers)
     }
 }
 
 /// The questions, and the settings under which both models are asked them.
-struct Exam {
+struct CheckQuestions {
     records: Vec<Record>,
     config: RunConfig,
     digest: String,
 }
 
-impl Exam {
+impl CheckQuestions {
     fn new(run: &RunConfig, train: &Dataset) -> anyhow::Result<Self> {
         let mut records = open_own_check(run)?;
-        let mut config = without_task(run);
+        let mut config = make_general_config(run);
         if records.is_empty() {
             records = open_bundled_check(run, train.input_rows().records())?;
-            config = for_short_answers(run)?;
+            config = make_short_answer_config(run)?;
             // These questions need no detail, and tiles would cost many times as much.
             config.data.tiles = false;
             config.data.max_tiles = 0;
@@ -167,9 +197,9 @@ impl Exam {
         // Greedy responses depend on no seed.
         config.run.seed = RunConfig::default().run.seed;
         config.data = make_rendered_data_section(&config.data, Path::new(""), true);
+
         let contents = Vec::from_iter(records.iter().map(|record| (record.content(), &record.answer)));
-        let asked = serde_json::json!([quorum_core::config::digest(&config), contents]);
-        let digest = format!("{:.16}", blake3::hash(asked.to_string().as_bytes()).to_hex());
+        let digest = digest_json(&serde_json::json!([quorum_core::config::digest(&config), contents]));
         Ok(Self { records, config, digest })
     }
 
@@ -178,9 +208,12 @@ impl Exam {
         let no_data = Dataset::absent(Path::new(""));
         let inputs = RunInputs::new(self.config.clone(), String::new(), no_data, None, Model::default());
         let is_bundled = self.config.forgetting.questions.is_empty();
-        let question = |(record, start): (&Record, Option<Reply>)| {
+        let make_question = |(record, start): (&Record, Option<Reply>)| {
             // The id of a bundled question begins with its kind.
-            let kind = record.id.as_deref().filter(|_| is_bundled).and_then(|id| id.split('-').next());
+            let kind = match &record.id {
+                Some(id) if is_bundled => id.split('-').next(),
+                _ => None,
+            };
             let image = record.images.first().and_then(|image| Path::new(image.path.as_ref()?).file_name());
             Some(Question {
                 kind: kind.unwrap_or("own questions").to_owned(),
@@ -191,6 +224,6 @@ impl Exam {
                 start: start?,
             })
         };
-        self.records.iter().zip(start).map(question).collect()
+        self.records.iter().zip(start).map(make_question).collect()
     }
 }

@@ -1,7 +1,8 @@
-//! Has the start model answer the questions that a run replays. Its responses enter the ledger before the first step,
-//! so a resumed run trains on the same rows.
+//! Collects the start model's responses to the questions that a run replays.
+//! They enter the ledger before the first step, so a resumed run trains on the same rows.
 
-use super::ask::{ask, for_short_answers, remove_work};
+use super::ask::{ask, make_short_answer_config};
+use crate::answers::files::remove_work;
 use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
 use anyhow::{Context, anyhow, ensure};
@@ -40,22 +41,34 @@ pub(crate) async fn collect(
     let run_dir = std::path::absolute(prepared.dir.path())?;
     let work = run_dir.join(WORK);
     let subruns = Subruns::with_workers(options, options.workers);
-    prepared.notes.drain(..).for_each(|note| notify(&note));
-    let replay = tokio::task::spawn_blocking(move || answer(&subruns, &config, &questions, &run_dir)).await??;
+    for note in prepared.notes.drain(..) {
+        notify(&note);
+    }
+
+    let replay =
+        tokio::task::spawn_blocking(move || ask_start_model(&subruns, &config, &questions, &run_dir)).await??;
     let seconds = Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() };
     prepared.ledger.commit(vec![json_write(REPLAY, &replay)?, seconds]).await?;
     remove_work(&work);
     Ok(prepared.reopened()?)
 }
 
-fn answer(subruns: &Subruns, run: &RunConfig, questions: &[Vec<Record>], run_dir: &Path) -> anyhow::Result<Replay> {
-    let mut config = for_short_answers(run)?;
+/// `questions` has a list of records for each of `replay.sources`.
+fn ask_start_model(
+    subruns: &Subruns,
+    run: &RunConfig,
+    questions: &[Vec<Record>],
+    run_dir: &Path,
+) -> anyhow::Result<Replay> {
+    let mut config = make_short_answer_config(run)?;
     // At the run's own addresses, so that its workers and scrapers find this run too.
     config.cluster = run.cluster.clone();
     config.cluster.colocate = false;
-    let all = questions.concat();
-    notify(&format!("the start model answers {} for replay", count(all.len() as u64, "general question")));
-    let mut replies = ask(subruns, &config, &all, &run_dir.join(WORK), Some(run_dir))?.into_iter();
+
+    let all_questions = questions.concat();
+    notify(&format!("the start model answers {} for replay", count(all_questions.len() as u64, "general question")));
+    let mut replies = ask(subruns, &config, &all_questions, &run_dir.join(WORK), Some(run_dir))?.into_iter();
+
     let mut replay = Replay::default();
     for (name, records) in run.replay.sources.iter().zip(questions) {
         let answered = records.iter().zip(replies.by_ref());
