@@ -28,20 +28,22 @@ pub(super) struct ValidObjects {
 
 impl ValidObjects {
     pub fn count(schema: &Schema, start: &[Row], candidate: &[Row]) -> Self {
-        let is_valid =
-            |row: &&Row| schema.read_labels(row.answer.as_deref().unwrap_or_default()).iter().all(Option::is_some);
+        let is_valid = |row: &&Row| {
+            let labels = schema.read_labels(row.answer.as_deref().unwrap_or_default());
+            labels.iter().all(Option::is_some)
+        };
         let valid_rows = |rows: &[Row]| HashSet::<u64>::from_iter(rows.iter().filter(is_valid).map(|row| row.row));
-        let of_start = valid_rows(start);
-        let of_candidate = valid_rows(candidate);
+        let valid_in_start = valid_rows(start);
+        let valid_in_candidate = valid_rows(candidate);
         Self {
             images: candidate.iter().filter(|row| row.response.is_some()).count(),
-            start: of_start.len(),
-            candidate: of_candidate.len(),
-            both: of_start.intersection(&of_candidate).count(),
+            start: valid_in_start.len(),
+            candidate: valid_in_candidate.len(),
+            both: valid_in_start.intersection(&valid_in_candidate).count(),
         }
     }
 
-    /// What the outcome's evidence adds.
+    /// Describes the counts, for the outcome's evidence.
     pub fn describe(&self) -> String {
         let Self { images, start, candidate, both } = *self;
         let caveat = if both == 0 { format!(", and {ONLY_FORMAT}") } else { String::new() };

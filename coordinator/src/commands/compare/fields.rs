@@ -1,8 +1,9 @@
 //! With a schema, both models write an object for each image, and they are compared cell by cell.
 
+use super::accuracy::estimate_accuracies;
 use super::cells::{FieldCells, ValidObjects, field_name};
 use super::pairs::Comparison;
-use super::sample::{Judged, Sample};
+use super::sample::Sample;
 use crate::answers::results::Mean;
 use crate::answers::rows::Row;
 use quorum_data::schema::Schema;
@@ -29,20 +30,21 @@ pub(super) struct FieldResult {
 }
 
 impl Comparison {
-    /// Like [`Self::paired`], for the `cells` of the images that `answers` and `trained_on` are about.
+    /// Like [`Self::pair_rows`], for the `cells` of the images that the rows and `trained_on` are about.
     pub fn pair_cells(
         mut self,
         inputs: &RunInputs,
         schema: &Schema,
         cells: &Dataset,
-        answers: [&[Row]; 2],
+        start_rows: &[Row],
+        candidate_rows: &[Row],
         trained_on: &HashSet<u64>,
     ) -> anyhow::Result<Self> {
-        self.valid = Some(ValidObjects::count(schema, answers[0], answers[1]));
+        self.valid = Some(ValidObjects::count(schema, start_rows, candidate_rows));
         for field in &schema.fields {
             self.fields.push(FieldCells { name: field.name.clone(), ..FieldCells::default() });
         }
-        let [start, candidate] = answers.map(|images| {
+        let [start, candidate] = [start_rows, candidate_rows].map(|images| {
             let mut rows = split_into_cells(schema, images);
             // A cell without a label is not compared by labels, and was not skipped for that.
             rows.retain(|row| row.response.is_none() || cells.by_row(row.row).is_some());
@@ -50,7 +52,7 @@ impl Comparison {
         });
         let rows = cells.records().iter().map(|cell| cell.row);
         let trained_on = rows.filter(|&cell| trained_on.contains(&schema.image_row(cell))).collect();
-        self.paired(inputs, cells.records().to_vec(), [&start, &candidate], &trained_on)
+        self.pair_rows(inputs, cells.records().to_vec(), &start, &candidate, &trained_on)
     }
 }
 
@@ -69,35 +71,36 @@ fn split_into_cells(schema: &Schema, images: &[Row]) -> Vec<Row> {
 }
 
 /// The result on each field, from a finished sample.
-pub(super) fn conclude(of: &Comparison, sample: &Sample) -> Vec<FieldResult> {
-    let conclude_field = |field: &FieldCells| {
-        let is_own = |record: &Record| field_name(record) == Some(&field.name);
-        let differing = of.pairs.iter().filter(|pair| is_own(&pair.record)).count();
-        let judged =
-            sample.pairs().iter().filter(|pair| is_own(&pair.record)).filter_map(|pair| sample.judgement(pair));
-        let tally = Tally::from_sample(field.cells, differing, judged);
-        let [start_accuracy, candidate_accuracy] =
-            super::accuracy::accuracies(&field.labelled).map(|mean| (sample.judged == Judged::Labels).then_some(mean));
-        FieldResult {
-            name: field.name.clone(),
-            rows: tally.rows,
-            differing: tally.differing,
-            judged: tally.judged,
-            wins: tally.wins,
-            losses: tally.losses,
-            gain: tally.gain_at(1),
-            start_accuracy,
-            candidate_accuracy,
-        }
-    };
-    of.fields.iter().map(conclude_field).collect()
+pub(super) fn conclude(comparison: &Comparison, sample: &Sample) -> Vec<FieldResult> {
+    comparison.fields.iter().map(|field| conclude_field(comparison, sample, field)).collect()
+}
+
+fn conclude_field(comparison: &Comparison, sample: &Sample, field: &FieldCells) -> FieldResult {
+    let is_in_field = |record: &Record| field_name(record) == Some(&field.name);
+    let differing = comparison.pairs.iter().filter(|pair| is_in_field(&pair.record)).count();
+    let sampled = sample.pairs().iter().filter(|pair| is_in_field(&pair.record));
+    let judgements = sampled.filter_map(|pair| sample.judgement(pair));
+    let tally = Tally::from_sample(field.cells, differing, judgements);
+    let [start_accuracy, candidate_accuracy] = estimate_accuracies(&field.labelled, &sample.judge);
+    FieldResult {
+        name: field.name.clone(),
+        rows: tally.rows,
+        differing: tally.differing,
+        judged: tally.judged,
+        wins: tally.wins,
+        losses: tally.losses,
+        gain: tally.gain_at(1),
+        start_accuracy,
+        candidate_accuracy,
+    }
 }
 
 /// A table with a line for each field; empty without a schema.
-pub(super) fn table(fields: &[FieldResult]) -> String {
-    let Some(width) = fields.iter().map(|field| field.name.chars().count().max("field".len())).max() else {
+pub(super) fn format_table(fields: &[FieldResult]) -> String {
+    if fields.is_empty() {
         return String::new();
-    };
+    }
+    let width = fields.iter().map(|field| field.name.chars().count()).fold("field".len(), usize::max);
     let mut out = format!("{:width$}  differ  judged  wins  losses  change, points\n", "field");
     for FieldResult { name, differing, judged, wins, losses, gain, .. } in fields {
         // Writing to a String cannot fail.

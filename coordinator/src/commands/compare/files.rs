@@ -1,16 +1,15 @@
-//! Names and lists the files of a comparison.
+//! Lists the files of a comparison.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A short hash of `parts`, for use in file names.
-pub(super) fn key(parts: &serde_json::Value) -> String {
-    format!("{:.16}", blake3::hash(parts.to_string().as_bytes()).to_hex())
-}
-
 /// The entries of a folder, the most recently changed last.
-pub(super) fn entries(dir: &Path) -> Vec<PathBuf> {
-    let mut all = Vec::from_iter(fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()));
-    all.sort_by_cached_key(|path| (path.metadata().and_then(|found| found.modified()).ok(), path.clone()));
-    all
+pub(super) fn list_oldest_first(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.sort_by_cached_key(|path| {
+        let modified = path.metadata().and_then(|metadata| metadata.modified());
+        (modified.ok(), path.clone())
+    });
+    paths
 }

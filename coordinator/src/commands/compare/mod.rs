@@ -3,11 +3,13 @@
 
 mod accuracy;
 mod answers;
+mod candidate;
 mod cells;
 mod fields;
 mod files;
 mod model;
 mod options;
+mod outcome;
 mod overlap;
 mod page;
 mod pairs;
@@ -24,7 +26,7 @@ use crate::options::RunOptions;
 use anyhow::Context;
 use page::Conclude;
 use quorum_store::rundir::compared::{COMPARE, Comparisons};
-use sample::{Judged, Sample};
+use sample::{JudgeKind, Sample};
 use sheet::Sheet;
 use sides::Sides;
 use std::fs::File;
@@ -32,29 +34,37 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Where the judgements come from.
-enum Source {
+enum JudgementSource {
     Page(Page),
     Sheet(Sheet),
     Model(Box<Judge>),
     Labels,
 }
 
-impl Source {
+impl JudgementSource {
     /// Validates the source before any model answers.
     fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
-        Ok(match (&options.csv, options.judge_url.as_ref().zip(options.judge_model.clone())) {
-            (Some(path), _) => Self::Sheet(Sheet::new(path, &sides.inputs())?),
-            (_, Some((url, model))) => Self::Model(Box::new(Judge::connect(url, model, options.judge_calls)?)),
-            _ if options.by_labels => sides.check_labels().map(|()| Self::Labels)?,
-            _ => Self::Page(Page::bind(options.http.as_deref())?),
-        })
+        if let Some(path) = &options.csv {
+            return Ok(Self::Sheet(Sheet::new(path, &sides.inputs())?));
+        }
+        if let Some(url) = &options.judge_url
+            && let Some(model) = &options.judge_model
+        {
+            let judge = Judge::connect(url, model.clone(), options.judge_calls)?;
+            return Ok(Self::Model(Box::new(judge)));
+        }
+        if options.by_labels {
+            sides.check_labels()?;
+            return Ok(Self::Labels);
+        }
+        Ok(Self::Page(Page::bind(options.http.as_deref())?))
     }
 
-    fn judged(&self) -> Judged {
+    fn judge_kind(&self) -> JudgeKind {
         match self {
-            Self::Page(_) | Self::Sheet(_) => Judged::Person,
-            Self::Model(judge) => Judged::Model(judge.model.clone()),
-            Self::Labels => Judged::Labels,
+            Self::Page(_) | Self::Sheet(_) => JudgeKind::Person,
+            Self::Model(judge) => JudgeKind::Model(judge.model.clone()),
+            Self::Labels => JudgeKind::Labels,
         }
     }
 
@@ -72,29 +82,32 @@ impl Source {
 
 pub(super) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<()> {
     let sides = Sides::open(run, options)?;
-    let _lock = claim(&options.run_dir)?;
+    let _lock = lock_comparisons(&options.run_dir)?;
     Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;
-    let source = Source::new(options, &sides)?;
+    let source = JudgementSource::new(options, &sides)?;
     let check = sides.request_check(run, options.workers)?;
-    let comparison = Arc::new(sides.answered()?);
+
+    let comparison = Arc::new(sides.answer_and_pair()?);
     if let Some(check) = check {
         check.check_or_warn();
     }
-    let sample = Sample::open(&comparison, source.judged(), options.judgements, options.seed)?;
+
+    let sample = Sample::open(&comparison, source.judge_kind(), options.judgements, options.seed)?;
     let run_dir = options.run_dir.clone();
-    let of = comparison.clone();
-    let outcome = move |sample: &Sample| Ok(serde_json::json!(result::conclude(&run_dir, &of, sample)?.outcome));
-    let sample = source.judge(sample, Box::new(outcome))?;
+    let page_comparison = Arc::clone(&comparison);
+    let conclude: Conclude = Box::new(move |sample| {
+        let result = result::conclude(&run_dir, &page_comparison, sample)?;
+        Ok(serde_json::json!(result.outcome))
+    });
+    let sample = source.judge(sample, conclude)?;
+
     let result = result::conclude(&options.run_dir, &comparison, &sample)?;
-    quorum_output::print::show(&if options.json {
-        serde_json::to_string_pretty(&result)? + "\n"
-    } else {
-        result.text()
-    })
+    let text = if options.json { serde_json::to_string_pretty(&result)? + "\n" } else { result.to_text() };
+    quorum_output::print::show(&text)
 }
 
 /// Creates and locks the run's comparisons folder.
-fn claim(run_dir: &Path) -> anyhow::Result<File> {
+fn lock_comparisons(run_dir: &Path) -> anyhow::Result<File> {
     let dir = run_dir.join(COMPARE);
     crate::runs::work_dir::lock(&dir, "lock")
         .with_context(|| format!("cannot write to {}; compare a writable copy of the run", dir.display()))?

@@ -44,7 +44,8 @@ pub struct CompareOptions {
     #[arg(long, value_name = "NAME", requires = "judge_url")]
     pub judge_model: Option<String>,
     /// Concurrent requests to the judge.
-    #[arg(long, value_name = "N", default_value_t = 8, requires = "judge_url", value_parser = value_parser!(u8).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 8, requires = "judge_url")]
+    #[arg(value_parser = value_parser!(u8).range(1..))]
     pub judge_calls: u8,
     /// Print JSON.
     #[arg(long)]

@@ -6,15 +6,17 @@ use quorum_data::{DataError, Dataset, ImageCheck, OpenOptions, Record};
 use std::collections::HashSet;
 
 /// The rows of `records` that share an image with a training row or, for text-only rows, the question.
-pub(super) fn trained_on(run: &RunConfig, records: &[Record]) -> Result<HashSet<u64>, DataError> {
+pub(super) fn find_trained_rows(run: &RunConfig, records: &[Record]) -> Result<HashSet<u64>, DataError> {
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..run.data.clone() };
     let options = OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions).lazy() };
-    Ok(shared(Dataset::open(run.data.train.as_ref(), &options)?.records(), records))
+    let train = Dataset::open(run.data.train.as_ref(), &options)?;
+    Ok(find_shared_rows(train.records(), records))
 }
 
-fn shared(train: &[Record], records: &[Record]) -> HashSet<u64> {
+fn find_shared_rows(train: &[Record], records: &[Record]) -> HashSet<u64> {
     let seen: HashSet<String> = train.iter().flat_map(Record::identify).collect();
-    records.iter().filter(|record| record.identify().iter().any(|mark| seen.contains(mark))).map(|r| r.row).collect()
+    let is_seen = |record: &&Record| record.identify().iter().any(|identity| seen.contains(identity));
+    records.iter().filter(is_seen).map(|record| record.row).collect()
 }
 
 #[cfg(test)]
@@ -31,6 +33,6 @@ mod tests {
         let train = [record(0, "What?", &[1]), record(1, "2 + 2?", &[])];
         let held_out =
             [record(0, "What?", &[2]), record(1, "Why?", &[3, 1]), record(2, "2 + 2? ", &[]), record(3, "3?", &[])];
-        assert_eq!(shared(&train, &held_out), HashSet::from([1, 2]));
+        assert_eq!(find_shared_rows(&train, &held_out), HashSet::from([1, 2]));
     }
 }

@@ -1,6 +1,6 @@
 //! The judging page, which shows one row at a time. No response reveals which model is on which side.
 
-use super::pairs::Choice;
+use super::pairs::{Choice, Pair};
 use super::sample::Sample;
 use crate::forms::images::encode_image_urls;
 use crate::forms::page::{Page, Session};
@@ -53,31 +53,49 @@ impl Session for Judging {
     }
 
     fn act(&mut self, action: Option<JudgingAction>) -> anyhow::Result<Value> {
-        let Self { sample, result, conclude } = self;
-        let shown = sample.open_pairs().next().cloned();
-        match (action.filter(|_| result.is_none()), shown) {
-            (Some(JudgingAction::Judge { item, choice }), Some(pair)) if pair.item == item => {
-                sample.record([(&pair, pair.judgement(choice))])?;
+        if let Some(action) = action
+            && !self.is_over()
+        {
+            self.apply(action)?;
+        }
+        let next_pair = self.sample.open_pairs().next();
+        let row = next_pair.map(describe_pair).transpose()?;
+        Ok(json!({
+            "judged": self.sample.judgements().count(),
+            "size": self.sample.pairs().len(),
+            "row": row,
+            "outcome": self.result,
+        }))
+    }
+}
+
+impl Judging {
+    fn apply(&mut self, action: JudgingAction) -> anyhow::Result<()> {
+        let shown = self.sample.open_pairs().next().cloned();
+        match (action, shown) {
+            (JudgingAction::Judge { item, choice }, Some(pair)) if pair.item == item => {
+                self.sample.record([(&pair, pair.judgement(choice))])?;
             }
-            (Some(JudgingAction::Undo), _) => sample.undo()?,
-            (Some(JudgingAction::Finish), None) => *result = Some(conclude(sample)?),
+            (JudgingAction::Undo, _) => self.sample.undo()?,
+            (JudgingAction::Finish, None) => self.result = Some((self.conclude)(&self.sample)?),
             // Ignore stale actions from a second tab or a repeated request.
             _ => {}
         }
-        let row = sample.open_pairs().next().map(|pair| {
-            let [left, right] = pair.shown();
-            let images = encode_image_urls(&pair.record)?;
-            anyhow::Ok(json!({
-                "item": pair.item,
-                "name": pair.record.id.as_ref().or_else(|| pair.record.images.first()?.path.as_ref()),
-                "question": pair.question(),
-                "images": images,
-                "left": left,
-                "right": right,
-            }))
-        });
-        Ok(
-            json!({"judged": sample.judgements().count(), "size": sample.pairs().len(), "row": row.transpose()?, "outcome": result}),
-        )
+        Ok(())
     }
+}
+
+/// What the page shows of a pair.
+fn describe_pair(pair: &Pair) -> anyhow::Result<Value> {
+    let [left, right] = pair.shown_answers();
+    let images = encode_image_urls(&pair.record)?;
+    let first_image_path = pair.record.images.first().and_then(|image| image.path.as_ref());
+    Ok(json!({
+        "item": pair.item,
+        "name": pair.record.id.as_ref().or(first_image_path),
+        "question": pair.question(),
+        "images": images,
+        "left": left,
+        "right": right,
+    }))
 }

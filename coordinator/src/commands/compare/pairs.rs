@@ -43,17 +43,23 @@ pub(super) struct Pair {
 
 impl Pair {
     pub fn new(record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
-        Self::named(&json!([record.content(), answers]), record, answers, labelled)
+        Self::from_identity(&json!([record.content(), answers]), record, answers, labelled)
     }
 
     /// The same pair under the id, and with the sides, that earlier releases gave it in the comparison in `folder`.
-    pub fn by_position(&self, folder: &str) -> Self {
+    pub fn with_positional_id(&self, folder: &str) -> Self {
         let Self { record, answers, labelled, .. } = self.clone();
-        Self::named(&json!([folder, record.row, answers]), record, answers, labelled)
+        Self::from_identity(&json!([folder, record.row, answers]), record, answers, labelled)
     }
 
-    fn named(by: &Value, record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
-        let hash = blake3::hash(by.to_string().as_bytes());
+    /// Derives the id, and the side of each model, from a hash of `identity`.
+    fn from_identity(
+        identity: &Value,
+        record: Record,
+        answers: [Option<String>; 2],
+        labelled: Option<Judgement>,
+    ) -> Self {
+        let hash = blake3::hash(identity.to_string().as_bytes());
         let [side, rest @ ..] = hash.as_bytes();
         let item = rest.iter().take(ITEM_LETTERS).map(|byte| char::from(LETTERS[usize::from(byte % 16)])).collect();
         Self { item, record, answers, labelled, start_is_left: side.is_multiple_of(2) }
@@ -63,14 +69,9 @@ impl Pair {
         without_images(&self.record.question)
     }
 
-    /// The left and right answers. A final full stop is dropped, because it could reveal the model.
-    pub fn shown(&self) -> [&str; 2] {
-        let [start, candidate] = self.answers.each_ref().map(|answer| match answer.as_deref().map(str::trim) {
-            Some(text) => {
-                text.strip_suffix('.').filter(|rest| !rest.is_empty() && !rest.ends_with('.')).unwrap_or(text)
-            }
-            None => "(no answer)",
-        });
+    /// The left and right answers.
+    pub fn shown_answers(&self) -> [&str; 2] {
+        let [start, candidate] = self.answers.each_ref().map(|answer| present_answer(answer.as_deref()));
         if self.start_is_left { [start, candidate] } else { [candidate, start] }
     }
 
@@ -79,10 +80,17 @@ impl Pair {
         let left = matches!(choice, Choice::Left | Choice::Both);
         let right = matches!(choice, Choice::Right | Choice::Both);
         let (start, candidate) = if self.start_is_left { (left, right) } else { (right, left) };
-        Judgement {
-            start_right: start && self.answers[0].is_some(),
-            candidate_right: candidate && self.answers[1].is_some(),
-        }
+        let [has_start, has_candidate] = self.answers.each_ref().map(Option::is_some);
+        Judgement { start_right: start && has_start, candidate_right: candidate && has_candidate }
+    }
+}
+
+/// An answer as the judge sees it. A final full stop is dropped, because it could reveal the model.
+fn present_answer(answer: Option<&str>) -> &str {
+    let Some(text) = answer.map(str::trim) else { return "(no answer)" };
+    match text.strip_suffix('.') {
+        Some(rest) if !rest.is_empty() && !rest.ends_with('.') => rest,
+        _ => text,
     }
 }
 
@@ -93,8 +101,9 @@ pub(super) struct Comparison {
     pub dir: PathBuf,
     pub folder: String,
     pub data: String,
-    /// The start model's answers and the candidate's.
-    pub files: [PathBuf; 2],
+    /// The files of the start model's answers and of the candidate's.
+    pub start_file: PathBuf,
+    pub candidate_file: PathBuf,
     /// None for pseudo-labels.
     pub checkpoint: Option<Weights>,
     /// Number of rows that both sides answered; `trained_on` counts those that are also in the training data.
@@ -114,48 +123,65 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Pairs the start model's and the candidate's `answers` to `records`.
-    pub fn paired(
+    /// Pairs the start model's and the candidate's answers to `records`.
+    pub fn pair_rows(
         mut self,
         inputs: &RunInputs,
         records: Vec<Record>,
-        answers: [&[Row]; 2],
+        start_rows: &[Row],
+        candidate_rows: &[Row],
         trained_on: &HashSet<u64>,
     ) -> anyhow::Result<Self> {
-        let responded = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
-        let by_row = responded.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
+        let start_answers = index_answers(start_rows);
+        let candidate_answers = index_answers(candidate_rows);
         let mut unanswered = 0;
         let mut seen = HashSet::new();
         for record in records {
-            let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
+            let Some(&start) = start_answers.get(&record.row) else { continue };
+            let Some(&candidate) = candidate_answers.get(&record.row) else { continue };
             if !seen.insert(record.content()) {
                 self.repeated += 1;
                 continue;
             }
+            if trained_on.contains(&record.row) {
+                self.trained_on += 1;
+            }
+            if start.is_none() || candidate.is_none() {
+                unanswered += 1;
+            }
             let grader = inputs.grader(Some(&record));
-            let answers = [(*start).clone(), (*candidate).clone()];
-            let labelled = by_label(&grader, &record, &answers);
-            self.rows += 1;
-            self.trained_on += usize::from(trained_on.contains(&record.row));
-            self.labelled.extend(labelled);
-            unanswered += usize::from(answers.contains(&None));
-            if let Some(field) = self.fields.iter_mut().find(|field| field_name(&record) == Some(&field.name)) {
-                field.cells += 1;
-                field.labelled.extend(labelled);
-            }
-            let differs = match &record.field {
-                Some(question) => {
-                    start.as_ref().map(|a| question.key(a)) != candidate.as_ref().map(|a| question.key(a))
-                }
-                None => differ(&grader, start.as_deref(), candidate.as_deref()),
-            };
-            if differs {
-                self.pairs.push(Pair::new(record, answers, labelled));
-            }
+            self.add_row(&grader, record, [start.clone(), candidate.clone()]);
         }
+
         self.fields.retain(|field| field.cells > 0);
-        ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.files[0].display());
-        self.skipped = answers[1].len().saturating_sub(self.rows + self.repeated);
+        ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.start_file.display());
+        self.skipped = candidate_rows.len().saturating_sub(self.rows + self.repeated);
+        self.warn_of_missing_answers(unanswered);
+        Ok(self)
+    }
+
+    /// Counts a row that both sides responded to, and keeps it as a pair if their answers differ.
+    fn add_row(&mut self, grader: &Grader, record: Record, answers: [Option<String>; 2]) {
+        let labelled = judge_by_label(grader, &record, &answers);
+        self.rows += 1;
+        self.labelled.extend(labelled);
+        if let Some(field) = self.fields.iter_mut().find(|field| field_name(&record) == Some(&field.name)) {
+            field.cells += 1;
+            field.labelled.extend(labelled);
+        }
+
+        let [start, candidate] = answers.each_ref().map(Option::as_deref);
+        let differs = match &record.field {
+            Some(question) => start.map(|answer| question.key(answer)) != candidate.map(|answer| question.key(answer)),
+            None => differ(grader, start, candidate),
+        };
+        if differs {
+            self.pairs.push(Pair::new(record, answers, labelled));
+        }
+    }
+
+    /// `unanswered` is the number of rows in which either side's response has no answer.
+    fn warn_of_missing_answers(&self, unanswered: usize) {
         if self.skipped > 0 {
             let rows = count(self.skipped as u64, "row");
             notify(&format!(
@@ -167,23 +193,29 @@ impl Comparison {
             notify(&format!(
                 "warning: in {unanswered} of {} rows a response has no answer, which counts as wrong; see {}",
                 self.rows,
-                self.files[1].display()
+                self.candidate_file.display()
             ));
         }
-        Ok(self)
     }
 }
 
-fn by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<Judgement> {
+/// The answers of the rows that have a response, by row.
+fn index_answers(rows: &[Row]) -> HashMap<u64, &Option<String>> {
+    rows.iter().filter(|row| row.response.is_some()).map(|row| (row.row, &row.answer)).collect()
+}
+
+/// Returns `None` if the row has no label.
+fn judge_by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<Judgement> {
     let written = record.answer.as_deref()?;
     let label = grader.label(written);
-    let [start_right, candidate_right] = answers.each_ref().map(|answer| {
+    let is_right = |answer: &str| {
         if let Some(question) = &record.field {
-            return answer.as_ref().is_some_and(|answer| question.key(answer) == question.key(written));
+            return question.key(answer) == question.key(written);
         }
-        let answer = answer.as_deref().and_then(|answer| grader.read(answer));
-        label.as_ref().zip(answer).is_some_and(|(label, answer)| label.accepts_answer(&answer))
-    });
+        let Some(label) = &label else { return false };
+        grader.read(answer).is_some_and(|answer| label.accepts_answer(&answer))
+    };
+    let [start_right, candidate_right] = answers.each_ref().map(|answer| answer.as_deref().is_some_and(is_right));
     Some(Judgement { start_right, candidate_right })
 }
 
@@ -199,10 +231,10 @@ mod tests {
     #[test]
     fn sides_are_random_and_a_choice_goes_to_the_model_behind_it() {
         let pairs = Vec::from_iter((0..400).map(|row| pair(&row.to_string(), row, Some(" old."))));
-        let left = pairs.iter().filter(|pair| pair.shown() == ["old", "new"]).count();
+        let left = pairs.iter().filter(|pair| pair.shown_answers() == ["old", "new"]).count();
         assert!((160..240).contains(&left), "{left}");
         for pair in &pairs {
-            let choice = if pair.shown()[0] == "new" { Choice::Left } else { Choice::Right };
+            let choice = if pair.shown_answers()[0] == "new" { Choice::Left } else { Choice::Right };
             assert_eq!(pair.judgement(choice), Judgement { start_right: false, candidate_right: true });
         }
         assert!(!pair("a", 0, None).judgement(Choice::Both).start_right, "a missing answer is never right");
@@ -210,7 +242,7 @@ mod tests {
 
     #[test]
     fn an_item_belongs_to_one_comparison_row_and_answer() {
-        let item = |(folder, row, a)| pair("q", row, Some(a)).by_position(folder).item;
+        let item = |(folder, row, a)| pair("q", row, Some(a)).with_positional_id(folder).item;
         assert_eq!(HashSet::from([("a", 0, "x"), ("b", 0, "x"), ("a", 1, "x"), ("a", 0, "y")].map(item)).len(), 4);
     }
 

@@ -1,8 +1,9 @@
 //! The rows sampled for one judge, and the judgements so far.
 //! A judgement is saved to disk before it counts, and then counts in all of the run's comparisons.
 
-use super::files::{entries, key};
+use super::files::list_oldest_first;
 use super::pairs::{Comparison, Pair};
+use crate::answers::files::digest_json;
 use crate::runs::json::read_json;
 use anyhow::Context;
 use quorum_core::seed::Stream;
@@ -13,21 +14,22 @@ use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-const LINE: &str = "a judgement; correct or remove the line";
+const LINE_FORMAT: &str = "a judgement; correct or remove the line";
 
+/// Who judges the pairs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Judged {
+pub(super) enum JudgeKind {
     Person,
     Model(String),
     Labels,
 }
 
-impl Judged {
+impl JudgeKind {
     /// The judge's name in file names and results. Judgements are stored separately per judge.
     pub fn name(&self) -> String {
         match self {
             Self::Person => "person".into(),
-            Self::Model(model) => format!("model-{}", key(&json!(model))),
+            Self::Model(model) => format!("model-{}", digest_json(&json!(model))),
             Self::Labels => "labels".into(),
         }
     }
@@ -44,20 +46,56 @@ struct Plan {
 }
 
 impl Plan {
-    /// The pairs in the order of the draw, which more rows leave alone.
+    /// Reads the plan in the file `name` of the comparison in `dir`, or else that of the newest of the `others` that
+    /// compares the same models. Also returns whether the plan is the comparison's own.
+    fn find(dir: &Path, others: &[PathBuf], name: &str) -> anyhow::Result<Option<(Self, bool)>> {
+        let same_models =
+            others.iter().rev().map(PathBuf::as_path).filter(|other| other.file_name() == dir.file_name());
+        for folder in std::iter::once(dir).chain(same_models) {
+            let file = folder.join(name);
+            if file.is_file() {
+                let plan =
+                    read_json(&file).context("remove the damaged file, and give --judgements and --seed again")?;
+                return Ok(Some((plan, folder == dir)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Puts the pairs in the order of the draw. Adding rows to the data does not reorder the existing ones.
     /// A plan that was drawn by position records its order first.
-    fn drawn(&mut self, pairs: &[Pair]) -> Vec<Pair> {
-        let all = pairs.len();
-        let mut pairs = Vec::from_iter(draw(all, all, self.seed).into_iter().map(|at| pairs[at].clone()));
-        let by_position =
-            || pairs.iter().zip(0..).map(|(p, at)| (p.item.clone(), (f64::from(at) + 0.5) / all as f64)).collect();
-        let places = self.places.get_or_insert_with(by_position);
-        let by_content = |item: &str| Stream::named(item, &[self.seed]).uniform(0);
-        // The bits of positive floats are in their order.
-        pairs
-            .sort_by_cached_key(|pair| places.get(&pair.item).map_or_else(|| by_content(&pair.item), |p| *p).to_bits());
+    fn draw_pairs(&mut self, pairs: &[Pair]) -> Vec<Pair> {
+        let total = pairs.len();
+        let order = draw(total, total, self.seed);
+        let mut pairs: Vec<Pair> = order.into_iter().map(|at| pairs[at].clone()).collect();
+        let places = self.places.get_or_insert_with(|| place_evenly(&pairs));
+        pairs.sort_by_cached_key(|pair| {
+            let place = match places.get(&pair.item) {
+                Some(place) => *place,
+                None => Stream::named(&pair.item, &[self.seed]).uniform(0),
+            };
+            // Positive floats sort as their bits do.
+            place.to_bits()
+        });
         pairs
     }
+}
+
+/// Spreads the pairs' items between 0 and 1, in their order.
+fn place_evenly(pairs: &[Pair]) -> BTreeMap<String, f64> {
+    let total = pairs.len() as f64;
+    pairs.iter().enumerate().map(|(at, pair)| (pair.item.clone(), (at as f64 + 0.5) / total)).collect()
+}
+
+/// The directories of the run's comparisons other than `dir`, oldest first. Each is `ROOT/QUESTIONS/CANDIDATE`.
+fn list_other_comparisons(dir: &Path) -> Vec<PathBuf> {
+    let root = dir.ancestors().nth(2).unwrap_or(dir);
+    let mut others = Vec::new();
+    for questions in list_oldest_first(root) {
+        others.extend(list_oldest_first(&questions));
+    }
+    others.retain(|other| other != dir);
+    others
 }
 
 /// A line of the file of judgements.
@@ -73,7 +111,7 @@ struct Line {
 
 #[derive(Debug, Clone)]
 pub(super) struct Sample {
-    pub judged: Judged,
+    pub judge: JudgeKind,
     pub seed: u64,
     pub file: PathBuf,
     /// The comparison's folder, as in [`Comparison::folder`].
@@ -90,41 +128,46 @@ pub(super) struct Sample {
 
 impl Sample {
     /// Opens a judge's sample. `size` and `seed` default to the values last used for this judge.
-    pub fn open(comparison: &Comparison, judged: Judged, size: Option<u32>, seed: Option<u64>) -> anyhow::Result<Self> {
+    pub fn open(
+        comparison: &Comparison,
+        judge: JudgeKind,
+        size: Option<u32>,
+        seed: Option<u64>,
+    ) -> anyhow::Result<Self> {
         let dir = &comparison.dir;
-        let name = judged.name();
-        let all = comparison.pairs.len();
-        let plan_name = format!("sample-{name}.json");
-        let file_name = format!("judgements-{name}.jsonl");
-        let by_labels = judged == Judged::Labels;
-        let root = dir.ancestors().nth(2).unwrap_or(dir);
-        let others = Vec::from_iter(entries(root).iter().flat_map(|data| entries(data)).filter(|other| other != dir));
-        let same_models = others.iter().rev().filter(|other| other.file_name() == dir.file_name());
-        let found = std::iter::once(dir).chain(same_models).find(|dir| dir.join(&plan_name).is_file());
-        let fix = "remove the damaged file, and give --judgements and --seed again";
-        let mut plan = match found {
-            Some(found) => read_json(&found.join(&plan_name)).context(fix)?,
-            None => Plan { judgements: if by_labels { all } else { JUDGEMENTS }, seed: 0, places: None },
-        };
-        // Labels are drawn by position, as `Tally::drawn` does.
-        if !by_labels && (plan.places.is_none() && found != Some(dir) || seed.is_some_and(|seed| seed != plan.seed)) {
+        let differing = comparison.pairs.len();
+        let by_labels = judge == JudgeKind::Labels;
+        let others = list_other_comparisons(dir);
+
+        let plan_name = format!("sample-{}.json", judge.name());
+        let default_plan = Plan { judgements: if by_labels { differing } else { JUDGEMENTS }, seed: 0, places: None };
+        let (mut plan, is_own_plan) = Plan::find(dir, &others, &plan_name)?.unwrap_or((default_plan, false));
+        let has_order = is_own_plan || plan.places.is_some();
+        let has_new_seed = seed.is_some_and(|seed| seed != plan.seed);
+        // A new draw goes by content. Labels are drawn by position, as `Tally::drawn` does.
+        if !by_labels && (!has_order || has_new_seed) {
             plan.places = Some(BTreeMap::new());
         }
         plan.judgements = size.map_or(plan.judgements, |n| n as usize);
         plan.seed = seed.unwrap_or(plan.seed);
-        let pairs = plan.drawn(&comparison.pairs);
-        let seed = plan.seed;
-        let other_files = others.iter().map(|other| other.join(&file_name)).filter(|file| !by_labels && file.is_file());
-        let file = dir.join(&file_name);
-        let folder = comparison.folder.clone();
-        let lines = Default::default();
-        let by_item = Default::default();
-        let other_files = other_files.collect();
-        let size = plan.judgements.min(all);
-        let mut sample = Self { judged, seed, file, folder, other_files, pairs, size, lines, by_item };
+
+        let file_name = format!("judgements-{}.jsonl", judge.name());
+        let mut sample = Self {
+            judge,
+            seed: plan.seed,
+            file: dir.join(&file_name),
+            folder: comparison.folder.clone(),
+            other_files: Vec::new(),
+            pairs: plan.draw_pairs(&comparison.pairs),
+            size: plan.judgements.min(differing),
+            lines: Vec::new(),
+            by_item: HashMap::new(),
+        };
         if by_labels {
             sample.record(comparison.pairs.iter().filter_map(|pair| Some((pair, pair.labelled?))))?;
         } else {
+            let other_files = others.iter().map(|other| other.join(&file_name));
+            sample.other_files = other_files.filter(|file| file.is_file()).collect();
             write_lines(&dir.join(plan_name), [json!(plan)])?;
             sample.load()?;
         }
@@ -133,25 +176,43 @@ impl Sample {
 
     /// Reads this comparison's judgements, and takes over those that others have of the same pairs.
     fn load(&mut self) -> anyhow::Result<()> {
-        let mut lines = if self.file.is_file() { read_lines(&self.file, LINE)? } else { Vec::<Line>::new() };
-        let renamed: HashMap<_, _> = self.pairs.iter().map(|p| (p.by_position(&self.folder).item, &p.item)).collect();
+        let mut lines = if self.file.is_file() { read_lines(&self.file, LINE_FORMAT)? } else { Vec::<Line>::new() };
+
+        // A stored line may name its pair by position.
+        let current_ids: HashMap<_, _> =
+            self.pairs.iter().map(|pair| (pair.with_positional_id(&self.folder).item, &pair.item)).collect();
         for line in &mut lines {
-            renamed.get(&line.item).into_iter().for_each(|item| line.item.clone_from(item));
+            if let Some(item) = current_ids.get(&line.item) {
+                line.item.clone_from(item);
+            }
         }
-        let mut open: HashMap<_, _> = self.pairs.iter().map(|pair| (&pair.item, pair.record.row)).collect();
-        lines.iter().for_each(|line| _ = open.remove(&line.item));
+
+        let mut unjudged_rows: HashMap<_, _> = self.pairs.iter().map(|pair| (&pair.item, pair.record.row)).collect();
+        for line in &lines {
+            unjudged_rows.remove(&line.item);
+        }
+        // The newest judgement of a pair wins, and older files' lines go first.
         for file in self.other_files.iter().rev() {
-            let taken = |line: Line| Some(Line { row: open.remove(&line.item)?, ..line });
-            lines.splice(..0, read_lines(file, LINE)?.into_iter().filter_map(taken));
+            let mut taken = Vec::new();
+            for line in read_lines::<Line>(file, LINE_FORMAT)? {
+                if let Some(row) = unjudged_rows.remove(&line.item) {
+                    taken.push(Line { row, ..line });
+                }
+            }
+            lines.splice(..0, taken);
         }
         if lines.is_empty() { Ok(()) } else { self.save(lines) }
     }
 
     /// Removes judgements from the other comparisons, from which they would otherwise come back.
     fn withdraw_elsewhere(&self, items: &[&String]) -> anyhow::Result<()> {
-        for file in self.other_files.iter().filter(|_| !items.is_empty()) {
-            let lines: Vec<Line> = read_lines(file, LINE)?;
-            write_lines(file, lines.iter().filter(|line| !items.contains(&&line.item)).map(|line| json!(line)))?;
+        if items.is_empty() {
+            return Ok(());
+        }
+        for file in &self.other_files {
+            let mut lines: Vec<Line> = read_lines(file, LINE_FORMAT)?;
+            lines.retain(|line| !items.contains(&&line.item));
+            write_lines(file, lines.iter().map(|line| json!(line)))?;
         }
         Ok(())
     }
@@ -194,40 +255,44 @@ impl Sample {
 
     /// Saves judgements, replacing earlier ones for the same rows.
     pub fn record<'a>(&mut self, new: impl IntoIterator<Item = (&'a Pair, Judgement)>) -> anyhow::Result<()> {
-        let line = |(pair, judgement): (&Pair, Judgement)| {
+        let mut new_lines = Vec::new();
+        let mut changed_items = Vec::new();
+        for (pair, judgement) in new {
+            if self.judgement(pair).is_some_and(|old| old != judgement) {
+                changed_items.push(&pair.item);
+            }
             let [start, candidate] = pair.answers.clone();
-            Line { item: pair.item.clone(), row: pair.record.row, start, candidate, judgement }
-        };
-        let new: Vec<Line> = new.into_iter().map(line).collect();
-        let changes = |line: &&Line| self.by_item.get(&line.item).is_some_and(|old| *old != line.judgement);
-        self.withdraw_elsewhere(&Vec::from_iter(new.iter().filter(changes).map(|line| &line.item)))?;
-        let retained = self.lines.iter().filter(|old| new.iter().all(|line| line.item != old.item));
-        self.save(retained.chain(&new).cloned().collect())
+            new_lines.push(Line { item: pair.item.clone(), row: pair.record.row, start, candidate, judgement });
+        }
+        self.withdraw_elsewhere(&changed_items)?;
+
+        let mut lines = self.lines.clone();
+        lines.retain(|old| new_lines.iter().all(|line| line.item != old.item));
+        lines.extend(new_lines);
+        self.save(lines)
     }
 
     /// Counts a row as a tie without saving that, so that the next command asks again.
-    pub fn pass_over(&mut self, pair: &Pair) {
+    pub fn count_as_tie(&mut self, pair: &Pair) {
         self.by_item.insert(pair.item.clone(), Judgement { start_right: false, candidate_right: false });
     }
 
     /// Removes the sample's newest judgement, if any.
     pub fn undo(&mut self) -> anyhow::Result<()> {
         let mut lines = self.lines.clone();
-        if let Some(at) = lines.iter().rposition(|line| self.pairs().iter().any(|pair| pair.item == line.item)) {
-            self.withdraw_elsewhere(&[&lines.remove(at).item])?;
+        let is_in_sample = |line: &Line| self.pairs().iter().any(|pair| pair.item == line.item);
+        if let Some(at) = lines.iter().rposition(is_in_sample) {
+            let newest = lines.remove(at);
+            self.withdraw_elsewhere(&[&newest.item])?;
         }
         self.save(lines)
     }
 
     fn save(&mut self, lines: Vec<Line>) -> anyhow::Result<()> {
         write_lines(&self.file, lines.iter().map(|line| json!(line)))?;
-        self.adopt(lines);
-        Ok(())
-    }
-
-    fn adopt(&mut self, lines: Vec<Line>) {
         self.by_item = lines.iter().map(|line| (line.item.clone(), line.judgement)).collect();
         self.lines = lines;
+        Ok(())
     }
 }
 
@@ -237,7 +302,7 @@ mod tests {
     use crate::commands::compare::pairs::Choice;
     use quorum_data::Record;
 
-    fn comparison(root: &Path, data: &str, rows: u64) -> Comparison {
+    fn make_comparison(root: &Path, data: &str, rows: u64) -> Comparison {
         let record = |row: u64| Record { row, question: row.to_string(), ..Record::default() };
         let pairs = (0..rows).map(|row| Pair::new(record(row), [None, Some("new".into())], None)).collect();
         let folder = format!("{data}/step-1");
@@ -247,16 +312,20 @@ mod tests {
     #[test]
     fn a_stored_sample_keeps_its_rows_and_judgements_when_rows_are_added() {
         let root = tempfile::tempdir().unwrap();
-        let old = comparison(root.path(), "a", 300);
-        let more = comparison(root.path(), "b", 303);
+        let old = make_comparison(root.path(), "a", 300);
+        let more = make_comparison(root.path(), "b", 303);
         let line = |at: usize| {
-            let item = old.pairs[at].by_position(&old.folder).item;
-            json!({"item": item, "row": at, "start": null, "candidate": "new", "start_right": false, "candidate_right": true})
+            let item = old.pairs[at].with_positional_id(&old.folder).item;
+            json!({
+                "item": item, "row": at, "start": null, "candidate": "new",
+                "start_right": false, "candidate_right": true,
+            })
         };
         write_lines(&old.dir.join("sample-person.json"), [json!({"judgements": 20, "seed": 4})]).unwrap();
         write_lines(&old.dir.join("judgements-person.jsonl"), draw(300, 20, 4).into_iter().map(line)).unwrap();
-        let open = |of: &Comparison| Sample::open(of, Judged::Person, None, None).unwrap();
+        let open = |comparison: &Comparison| Sample::open(comparison, JudgeKind::Person, None, None).unwrap();
         assert!(open(&old).is_finished());
+        assert_eq!(open(&old).judgements().count(), 20);
         let larger = open(&more);
         assert!(larger.pairs().len() == 20 && larger.open_pairs().all(|pair| pair.record.row >= 300));
     }
@@ -264,12 +333,12 @@ mod tests {
     #[test]
     fn a_judgement_that_is_undone_does_not_come_back_from_another_comparison() {
         let root = tempfile::tempdir().unwrap();
-        let few = comparison(root.path(), "a", 2);
-        let more = comparison(root.path(), "b", 3);
-        let open = |of: &Comparison| Sample::open(of, Judged::Person, None, None).unwrap();
+        let few = make_comparison(root.path(), "a", 2);
+        let more = make_comparison(root.path(), "b", 3);
+        let open = |comparison: &Comparison| Sample::open(comparison, JudgeKind::Person, None, None).unwrap();
         open(&few).record(few.pairs.iter().map(|pair| (pair, pair.judgement(Choice::Both)))).unwrap();
         assert_eq!(open(&more).judgements().count(), 2);
         open(&more).undo().unwrap();
-        assert_eq!([&few, &more].map(|of| open(of).judgements().count()), [1, 1]);
+        assert_eq!([&few, &more].map(|comparison| open(comparison).judgements().count()), [1, 1]);
     }
 }

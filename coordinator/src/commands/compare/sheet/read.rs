@@ -18,25 +18,25 @@ pub(in crate::commands::compare) struct SheetRow {
     pub choice: Option<Choice>,
 }
 
-pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<SheetRow>> {
-    let mut entries = Vec::new();
-    let mut seen = HashMap::new();
+pub(super) fn read_rows(bytes: &[u8]) -> anyhow::Result<Vec<SheetRow>> {
+    let mut rows = Vec::new();
+    let mut first_judgements = HashMap::new();
     for (line, cells) in sheet::read(bytes, [&[ITEM], &[JUDGEMENT, "judgment"]])? {
-        let [item, said] = &cells.map(|cell| sheet::normalize_keyword(&cell));
-        if item.is_empty() && said.is_empty() {
+        let [item, judgement] = &cells.map(|cell| sheet::normalize_keyword(&cell));
+        if item.is_empty() && judgement.is_empty() {
             continue;
         }
-        let choice = choice(said).with_context(|| format!("line {line}"))?;
+        let choice = parse_choice(judgement).with_context(|| format!("line {line}"))?;
         if let Some(choice) = choice {
-            let (first, earlier) = *seen.entry(item.to_owned()).or_insert((line, choice));
+            let (first, earlier) = *first_judgements.entry(item.to_owned()).or_insert((line, choice));
             ensure!(earlier == choice, "lines {first} and {line} judge the same item differently; remove one");
         }
-        entries.push(SheetRow { line, item: item.to_owned(), choice });
+        rows.push(SheetRow { line, item: item.to_owned(), choice });
     }
-    Ok(entries)
+    Ok(rows)
 }
 
-fn choice(text: &str) -> anyhow::Result<Option<Choice>> {
+fn parse_choice(text: &str) -> anyhow::Result<Option<Choice>> {
     Ok(Some(match text {
         "" => return Ok(None),
         "left" | "l" => Choice::Left,
@@ -54,7 +54,7 @@ mod tests {
     const PLAIN: &str = "item,question,judgement\nbcd,\"Why,\n\"\"so\"\"?\",left\nfgh,é,\nkmn,x,neither\n";
 
     fn read(bytes: &[u8]) -> Vec<(String, Option<Choice>)> {
-        let mut read = Vec::from_iter(entries(bytes).unwrap().into_iter().map(|entry| (entry.item, entry.choice)));
+        let mut read = Vec::from_iter(read_rows(bytes).unwrap().into_iter().map(|row| (row.item, row.choice)));
         read.sort_by(|a, b| a.0.cmp(&b.0));
         read
     }
@@ -86,7 +86,7 @@ mod tests {
             (PLAIN.replace("item", "id"), "restore the header"),
             ("PK\x03\x04".to_owned(), "save it as CSV"),
         ] {
-            let error = format!("{:#}", entries(text.as_bytes()).unwrap_err());
+            let error = format!("{:#}", read_rows(text.as_bytes()).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
     }
