@@ -26,22 +26,15 @@ pub(super) struct GroupEntry {
 impl GroupEntry {
     pub fn read(row: GroupRow) -> anyhow::Result<Self> {
         let location = || format!("group of step {}, slot {}", row.step + 1, row.slot);
-        let responses = row.body.as_deref().filter(|body| !body.is_empty()).map(|body| {
-            let message = v1::GroupMsg::decode(body)?;
-            Group::try_from(message).map(|group| group.completions).map_err(|e| anyhow!("{e}"))
-        });
         let vote: VoteRecord = serde_json::from_str(&row.vote).context("its vote").with_context(location)?;
-        // A self-training group stores only one response, so fill in blanks for the others.
-        let whole = |stored: Vec<Completion>| match stored.len() == vote.pool() as usize {
-            true => stored,
-            false => {
-                let of = |i| stored.iter().find(|c| c.sample == i).cloned().unwrap_or_else(|| Completion::blank(i));
-                (0..vote.pool()).map(of).collect()
-            }
+        let rewards = serde_json::from_str(&row.rewards).context("its rewards").with_context(location)?;
+        let responses = match row.body.as_deref() {
+            None | Some([]) => None,
+            Some(body) => Some(decode_responses(body, vote.pool()).with_context(location)?),
         };
         Ok(Self {
-            rewards: serde_json::from_str(&row.rewards).context("its rewards").with_context(location)?,
-            responses: responses.transpose().with_context(location)?.map(whole),
+            rewards,
+            responses,
             vote,
             step: row.step,
             prompt_index: row.slot,
@@ -54,8 +47,11 @@ impl GroupEntry {
     /// Converts the teacher's answers to a question into the equivalent self-training group.
     pub fn from_teacher_answer(row: &EvalRow) -> anyhow::Result<Self> {
         let TeacherAnswer { vote, response, .. } = row.read()?;
-        let rewarded = response.iter().filter(|stored| stored.paid);
-        let rewards = rewarded.flat_map(|stored| (0..vote.pool()).map(|i| f32::from(i == stored.sample))).collect();
+        let rewards = match &response {
+            Some(stored) if stored.paid => reward_only(stored.sample, vote.pool()),
+            _ => Vec::new(),
+        };
+
         let mut responses: Vec<Completion> = (0..vote.pool()).map(Completion::blank).collect();
         if let Some(stored) = response
             && let Some(completion) = responses.get_mut(stored.sample as usize)
@@ -64,6 +60,7 @@ impl GroupEntry {
             completion.text = stored.text;
             completion.tokens = stored.tokens;
         }
+
         let &EvalRow { version, slot: prompt_index, row, .. } = row;
         Ok(Self {
             step: version,
@@ -85,6 +82,27 @@ impl GroupEntry {
     /// Response `i`, if it was stored.
     pub fn response(&self, i: usize) -> Option<&Completion> {
         // A real response has at least one token, so an empty one is a blank.
-        self.responses.as_ref()?.get(i).filter(|c| !c.tokens.is_empty())
+        self.responses.as_ref()?.get(i).filter(|response| !response.tokens.is_empty())
     }
+}
+
+/// The rewards of a group in which the response `rewarded` gets 1, and all others 0.
+pub(super) fn reward_only(rewarded: u32, group_size: u32) -> Vec<f32> {
+    (0..group_size).map(|sample| f32::from(sample == rewarded)).collect()
+}
+
+fn decode_responses(body: &[u8], group_size: u32) -> anyhow::Result<Vec<Completion>> {
+    let message = v1::GroupMsg::decode(body)?;
+    let group = Group::try_from(message).map_err(|error| anyhow!("{error}"))?;
+    let stored = group.completions;
+    if stored.len() == group_size as usize {
+        return Ok(stored);
+    }
+
+    // A self-training group stores only one response, so fill in blanks for the others.
+    let find_or_blank = |sample| match stored.iter().find(|response| response.sample == sample) {
+        Some(response) => response.clone(),
+        None => Completion::blank(sample),
+    };
+    Ok((0..group_size).map(find_or_blank).collect())
 }

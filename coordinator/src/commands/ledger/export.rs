@@ -1,7 +1,7 @@
 //! `quorum ledger … export`: all responses as a table.
 
-use super::books::Books;
 use super::entry::GroupEntry;
+use super::recorded_run::RecordedRun;
 use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};
 use quorum_data::Record;
@@ -9,8 +9,7 @@ use quorum_data::table::{Cells, Table};
 use std::collections::HashSet;
 use std::path::Path;
 
-/// Number of groups written per batch.
-const PORTION: usize = 1024;
+const GROUPS_PER_BATCH: usize = 1024;
 
 /// One response.
 struct ResponseRow<'a> {
@@ -29,53 +28,89 @@ struct ResponseRow<'a> {
     sampled: bool,
 }
 
+/// The table, with counts of what it holds so far.
+struct ResponseWriter<'a> {
+    run: &'a RecordedRun,
+    table: Table,
+    responses: u64,
+    /// The number of responses whose text is not stored.
+    pruned: usize,
+    questions: HashSet<u64>,
+}
+
+impl<'a> ResponseWriter<'a> {
+    fn create(run: &'a RecordedRun, to: &Path) -> anyhow::Result<Self> {
+        let table = Table::create(to, &make_columns(&[]))?;
+        Ok(Self { run, table, responses: 0, pruned: 0, questions: HashSet::new() })
+    }
+
+    fn write(&mut self, entries: &[GroupEntry], in_step: bool) -> anyhow::Result<()> {
+        let rows: Vec<ResponseRow<'_>> = entries.iter().flat_map(|entry| list_rows(self.run, entry, in_step)).collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+        self.responses += rows.len() as u64;
+        self.pruned += rows.iter().filter(|row| row.completion.is_none()).count();
+        self.questions.extend(rows.iter().map(|row| row.entry.row));
+        Ok(self.table.write(&make_columns(&rows))?)
+    }
+
+    /// Closes the table and returns a summary.
+    fn finish(self) -> anyhow::Result<String> {
+        let Self { run, table, responses, pruned, questions } = self;
+        table.close()?;
+
+        let mut summary = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
+        if pruned > 0 {
+            let config = &run.inputs.config;
+            let why = if config.imitates() {
+                "the run keeps only one teacher response per question"
+            } else if config.teacher.votes() {
+                "the run keeps only the teacher's answers, and its own texts up to checkpoint.texts_mb"
+            } else {
+                "the run dropped them (checkpoint.texts_mb keeps more)"
+            };
+            summary += &format!("\ntokens, logprob, finish and text of {pruned} of them are null: {why}");
+        }
+        Ok(summary)
+    }
+}
+
 /// Writes the groups of all steps, then the teacher's answers that appear in no step. Returns a summary.
-pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
-    let imitates = books.inputs.config.imitates();
-    let mut table = Table::create(to, &columns(&[]))?;
-    let mut responses = 0;
-    let mut pruned = 0;
-    let mut questions = HashSet::new();
-    let mut write = |entries: &[GroupEntry], in_step: bool| {
-        let rows: Vec<ResponseRow<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
-        responses += rows.len() as u64;
-        pruned += rows.iter().filter(|r| r.completion.is_none()).count();
-        questions.extend(rows.iter().map(|r| r.entry.row));
-        if rows.is_empty() { Ok(()) } else { table.write(&columns(&rows)) }
-    };
-    let mut waiting = Vec::new();
+pub(super) fn write_responses(run: &RecordedRun, to: &Path) -> anyhow::Result<String> {
+    let mut writer = ResponseWriter::create(run, to)?;
+    let mut batch = Vec::new();
+    // The versions and rows of the teacher's answers that were written as the groups of steps.
     let mut imitated = HashSet::new();
     // With rollout.max_lag, several steps are under way.
-    let end = books.history.open_groups.iter().map(|(step, _)| step + 1).fold(books.steps.end, u64::max);
+    let end = run.history.open_groups.iter().map(|(step, _)| step + 1).fold(run.steps.end, u64::max);
     for step in 0..end {
-        waiting.extend(books.groups(step)?);
-        if waiting.len() >= PORTION || step + 1 == end {
-            imitated.extend(waiting.iter().filter(|_| imitates).map(|entry| (entry.version, entry.row)));
-            write(&std::mem::take(&mut waiting), true)?;
+        batch.extend(run.read_groups(step)?);
+        if batch.len() >= GROUPS_PER_BATCH || step + 1 == end {
+            if run.inputs.config.imitates() {
+                imitated.extend(batch.iter().map(|entry| (entry.version, entry.row)));
+            }
+            writer.write(&batch, true)?;
+            batch.clear();
         }
     }
-    let teacher_answers = books.history.teacher_answers();
-    for portion in Vec::from_iter(teacher_answers.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
-        write(&portion.iter().copied().map(GroupEntry::from_teacher_answer).collect::<Result<Vec<_>, _>>()?, false)?;
+
+    let teacher_answers = run.history.teacher_answers();
+    let unwritten: Vec<_> =
+        teacher_answers.filter(|answer| !imitated.contains(&(answer.version, answer.row))).collect();
+    for answers in unwritten.chunks(GROUPS_PER_BATCH) {
+        let entries = answers.iter().copied().map(GroupEntry::from_teacher_answer);
+        let entries = entries.collect::<anyhow::Result<Vec<_>>>()?;
+        writer.write(&entries, false)?;
     }
-    table.close()?;
-    let mut summary = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
-    if pruned > 0 {
-        let why = match (imitates, books.inputs.config.teacher.votes()) {
-            (true, _) => "the run keeps only one teacher response per question",
-            (_, true) => "the run keeps only the teacher's answers, and its own texts up to checkpoint.texts_mb",
-            _ => "the run dropped them (checkpoint.texts_mb keeps more)",
-        };
-        summary += &format!("\ntokens, logprob, finish and text of {pruned} of them are null: {why}");
-    }
-    Ok(summary)
+    writer.finish()
 }
 
 /// The responses of a group.
-fn rows<'a>(books: &'a Books, entry: &'a GroupEntry, in_step: bool) -> impl Iterator<Item = ResponseRow<'a>> {
-    let record = books.inputs.prompt_record(entry.row);
-    let image = record.and_then(|record| books.images(record));
-    let sampled = in_step && !books.inputs.config.imitates();
+fn list_rows<'a>(run: &'a RecordedRun, entry: &'a GroupEntry, in_step: bool) -> impl Iterator<Item = ResponseRow<'a>> {
+    let record = run.inputs.prompt_record(entry.row);
+    let image = record.and_then(|record| run.image_names(record));
+    let sampled = in_step && !run.inputs.config.imitates();
     entry.vote.answers().into_iter().enumerate().map(move |(sample, answer)| {
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
@@ -85,30 +120,30 @@ fn rows<'a>(books: &'a Books, entry: &'a GroupEntry, in_step: bool) -> impl Iter
 }
 
 /// Converts rows into table columns.
-fn columns(rows: &[ResponseRow<'_>]) -> [(&'static str, Cells); 17] {
-    let whole = |of: fn(&ResponseRow<'_>) -> Option<u64>| {
-        Cells::Whole(rows.iter().map(|r| of(r).and_then(|n| i64::try_from(n).ok())).collect())
+fn make_columns(rows: &[ResponseRow<'_>]) -> [(&'static str, Cells); 17] {
+    let whole = |get: fn(&ResponseRow<'_>) -> Option<u64>| {
+        Cells::Whole(rows.iter().map(|row| get(row).and_then(|n| i64::try_from(n).ok())).collect())
     };
-    let real = |of: fn(&ResponseRow<'_>) -> Option<f64>| Cells::Real(rows.iter().map(of).collect());
-    let text = |of: fn(&ResponseRow<'_>) -> Option<String>| Cells::Text(rows.iter().map(of).collect());
+    let real = |get: fn(&ResponseRow<'_>) -> Option<f64>| Cells::Real(rows.iter().map(get).collect());
+    let text = |get: fn(&ResponseRow<'_>) -> Option<String>| Cells::Text(rows.iter().map(get).collect());
     let finish = |c: &Completion| if c.finish == Finish::Length { "length" } else { "stop" }.to_owned();
     [
-        ("step", whole(|r| r.in_step.then_some(r.entry.step + 1))),
-        ("slot", whole(|r| r.in_step.then_some(r.entry.prompt_index.into()))),
-        ("sample", whole(|r| Some(r.sample as u64))),
-        ("row", whole(|r| Some(r.entry.row))),
-        ("question", text(|r| r.record.map(|record| record.question.clone()))),
-        ("answer", text(|r| r.answer.map(str::to_owned))),
-        ("votes", whole(|r| r.votes)),
-        ("outcome", text(|r| Some(r.entry.vote.outcome.label().to_owned()))),
-        ("reward", real(|r| r.entry.rewards.get(r.sample).map(|reward| f64::from(*reward)))),
-        ("tokens", whole(|r| r.completion.map(|c| c.tokens.len() as u64))),
-        ("logprob", real(|r| r.completion.filter(|_| r.sampled).map(Completion::logprob))),
-        ("finish", Cells::Text(rows.iter().map(|r| r.completion.map(finish)).collect())),
-        ("text", text(|r| r.completion.map(|c| c.text.clone()))),
-        ("id", text(|r| r.record?.id.clone())),
-        ("image", text(|r| r.image.clone())),
-        ("source", text(|r| Some(if r.sampled { "policy" } else { "teacher" }.to_owned()))),
-        ("version", whole(|r| Some(r.entry.version))),
+        ("step", whole(|row| row.in_step.then_some(row.entry.step + 1))),
+        ("slot", whole(|row| row.in_step.then_some(row.entry.prompt_index.into()))),
+        ("sample", whole(|row| Some(row.sample as u64))),
+        ("row", whole(|row| Some(row.entry.row))),
+        ("question", text(|row| row.record.map(|record| record.question.clone()))),
+        ("answer", text(|row| row.answer.map(str::to_owned))),
+        ("votes", whole(|row| row.votes)),
+        ("outcome", text(|row| Some(row.entry.vote.outcome.label().to_owned()))),
+        ("reward", real(|row| row.entry.rewards.get(row.sample).map(|reward| f64::from(*reward)))),
+        ("tokens", whole(|row| row.completion.map(|c| c.tokens.len() as u64))),
+        ("logprob", real(|row| row.completion.filter(|_| row.sampled).map(Completion::logprob))),
+        ("finish", Cells::Text(rows.iter().map(|row| row.completion.map(finish)).collect())),
+        ("text", text(|row| row.completion.map(|c| c.text.clone()))),
+        ("id", text(|row| row.record?.id.clone())),
+        ("image", text(|row| row.image.clone())),
+        ("source", text(|row| Some(if row.sampled { "policy" } else { "teacher" }.to_owned()))),
+        ("version", whole(|row| Some(row.entry.version))),
     ]
 }

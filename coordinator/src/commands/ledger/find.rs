@@ -1,6 +1,6 @@
 //! `quorum ledger … find`: lists matching groups, one per line.
 
-use super::books::Books;
+use super::recorded_run::RecordedRun;
 use anyhow::ensure;
 use clap::Args;
 use quorum_cluster::foreign::printable;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::fmt::Write;
 
 /// Maximum length of an excerpt, in characters.
-const EXCERPT: usize = 80;
+const EXCERPT_LENGTH: usize = 80;
 const MORE: &str = "there are more: raise --limit, or choose a step with --step";
 
 #[derive(Debug, Clone, Args)]
@@ -20,7 +20,7 @@ pub struct FindOptions {
     #[arg(long, value_name = "TEXT")]
     pub question: Option<String>,
     /// Filter by outcome: used, zero_variance, no_majority, below_threshold, above_band or tie.
-    #[arg(long, value_name = "OUTCOME", value_parser = outcome)]
+    #[arg(long, value_name = "OUTCOME", value_parser = parse_outcome)]
     pub outcome: Option<Outcome>,
     /// Filter by step.
     #[arg(long, value_name = "N")]
@@ -33,9 +33,9 @@ pub struct FindOptions {
     pub json: bool,
 }
 
-pub(super) fn outcome(text: &str) -> Result<Outcome, String> {
+pub(super) fn parse_outcome(text: &str) -> Result<Outcome, String> {
     let labels = || Outcome::ALL.map(Outcome::label).join(", ");
-    Outcome::ALL.into_iter().find(|o| o.label() == text).ok_or_else(|| format!("there are {}", labels()))
+    Outcome::ALL.into_iter().find(|outcome| outcome.label() == text).ok_or_else(|| format!("there are {}", labels()))
 }
 
 #[derive(Serialize)]
@@ -52,50 +52,53 @@ struct FoundGroup<'a> {
     question: Option<&'a str>,
 }
 
-pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<String> {
-    let (found, more) = search(books, options)?;
+pub(super) fn list(run: &RecordedRun, options: &FindOptions) -> anyhow::Result<String> {
+    let (found, has_more) = search(run, options)?;
     if options.json {
-        if more {
+        if has_more {
             quorum_cluster::logging::notify(MORE);
         }
         return Ok(serde_json::to_string_pretty(&found)? + "\n");
     }
-    if found.is_empty() && !more {
-        return Ok(format!("no such group in {}\n", count(books.steps.end, "step")));
+    if found.is_empty() && !has_more {
+        return Ok(format!("no such group in {}\n", count(run.steps.end, "step")));
     }
+
     let mut out = format!(
         "{:>6} {:>6} {:>7}  {:<15} {:>9}  answer, image, question\n",
         "step", "prompt", "row", "outcome", "agreement"
     );
-    for FoundGroup { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
+    for FoundGroup { step, slot, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
-        let image = books.inputs.prompt_record(row).and_then(|record| books.images(record));
-        let question = image.map_or_else(String::new, |name| excerpt(&name) + "  ")
-            + &excerpt(question.unwrap_or("(question unavailable)"));
+        let image = run.inputs.prompt_record(row).and_then(|record| run.image_names(record));
+        let image = image.map_or_else(String::new, |name| excerpt(&name) + "  ");
+        let question = excerpt(question.unwrap_or("(question unavailable)"));
         writeln!(
             out,
-            "{step:>6} {prompt_index:>6} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
+            "{step:>6} {slot:>6} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {image}{question}",
             100.0 * agreement
         )?;
     }
-    if more {
+    if has_more {
         writeln!(out, "{MORE}")?;
     }
     Ok(out)
 }
 
 /// The matching groups up to the limit, and whether there are more.
-fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<FoundGroup<'a>>, bool)> {
+fn search<'a>(run: &'a RecordedRun, options: &FindOptions) -> anyhow::Result<(Vec<FoundGroup<'a>>, bool)> {
     ensure!(options.step != Some(0), "--step 0: steps are counted from 1");
     let needle = options.question.as_deref().map(Needle::new);
-    let steps = options.step.map_or(books.steps.clone(), |step| step - 1..step);
+    let steps = options.step.map_or(run.steps.clone(), |step| step - 1..step);
+
     let mut found = Vec::new();
     for step in steps.rev() {
-        for row in books.browser.groups(step, step + 1)? {
+        for row in run.browser.groups(step, step + 1)? {
             let vote: VoteRecord = serde_json::from_str(&row.vote)?;
-            let record = books.inputs.prompt_record(row.prompt);
-            let meant = needle.as_ref().is_none_or(|needle| needle.is_in(row.prompt, &vote, record));
-            if !meant || options.outcome.is_some_and(|outcome| outcome != vote.outcome) {
+            let record = run.inputs.prompt_record(row.prompt);
+            let matches_text = needle.as_ref().is_none_or(|needle| needle.is_in(row.prompt, &vote, record));
+            let matches_outcome = options.outcome.is_none_or(|outcome| outcome == vote.outcome);
+            if !matches_text || !matches_outcome {
                 continue;
             }
             if found.len() == options.limit {
@@ -117,5 +120,5 @@ fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Fo
 
 /// Collapses `text` to one line and truncates it.
 pub(super) fn excerpt(text: &str) -> String {
-    printable(&text.split_whitespace().collect::<Vec<_>>().join(" "), EXCERPT)
+    printable(&text.split_whitespace().collect::<Vec<_>>().join(" "), EXCERPT_LENGTH)
 }

@@ -1,21 +1,21 @@
 //! `quorum ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a
 //! run.
 
-mod books;
 mod entry;
 mod export;
 mod find;
 mod pseudo_labels;
+mod recorded_run;
 mod rescore;
 mod show;
 mod tally;
 
 use crate::options::RunOptions;
 use anyhow::Context;
-use books::Books;
 use clap::{Args, Subcommand};
 use find::FindOptions;
-use quorum_output::{Inputs, Output};
+use quorum_output::{Inputs, Output, print};
+use recorded_run::RecordedRun;
 use rescore::RescoreOptions;
 use std::path::PathBuf;
 
@@ -25,11 +25,11 @@ pub struct LedgerOptions {
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
     #[command(subcommand)]
-    pub ask: Ask,
+    pub command: LedgerCommand,
 }
 
 #[derive(Debug, Clone, Subcommand)]
-pub enum Ask {
+pub enum LedgerCommand {
     /// Show one group's question, vote, responses and rewards.
     Show {
         /// Step, counted from 1.
@@ -53,26 +53,24 @@ pub enum Ask {
 }
 
 pub(super) fn run(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<()> {
-    let open = |labels| Books::open(&options.run_dir, run.data.as_deref(), labels);
-    match &options.ask {
-        Ask::Show { step, slot: prompt_index } => {
-            quorum_output::print::show(&show::group(&open(None)?, *step, *prompt_index)?)
-        }
-        Ask::Find(find_options) => quorum_output::print::show(&find::list(&open(None)?, find_options)?),
-        Ask::Rescore(rescore_options) => {
-            let books = open(rescore_options.labels.as_deref())?;
+    let open = |labels| RecordedRun::open(&options.run_dir, run.data.as_deref(), labels);
+    match &options.command {
+        LedgerCommand::Show { step, slot } => print::show(&show::format_group(&open(None)?, *step, *slot)?),
+        LedgerCommand::Find(find_options) => print::show(&find::list(&open(None)?, find_options)?),
+        LedgerCommand::Rescore(rescore_options) => {
+            let recorded = open(rescore_options.labels.as_deref())?;
             // Prompts and lengths of recorded responses cannot change.
             let short = run.short_answer_settings().filter(|set| set.starts_with("vote."));
             let set: Vec<String> = short.chain(run.set.iter().cloned()).collect();
-            let rule = rescore::rule(&options.run_dir, &set, rescore_options)?;
-            quorum_output::print::show(&rescore::rescore(&books, &rule, rescore_options)?)
+            let rule = rescore::load_rule(&options.run_dir, &set, rescore_options)?;
+            print::show(&rescore::rescore(&recorded, &rule, rescore_options)?)
         }
-        Ask::Export { parquet } => {
+        LedgerCommand::Export { parquet } => {
             let moved = run.data.clone().unwrap_or_default();
             let inputs = Inputs::default().run(&options.run_dir).data(&moved.to_string_lossy());
             let output = Output::new(parquet, &inputs).context("--parquet")?;
-            let books = open(None)?;
-            let written = output.write_with(|draft| export::responses(&books, draft))?;
+            let recorded = open(None)?;
+            let written = output.write_with(|draft| export::write_responses(&recorded, draft))?;
             output.announce(&format!("{}: {written}", parquet.display()))
         }
     }
@@ -80,16 +78,16 @@ pub(super) fn run(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<(
 
 #[cfg(test)]
 mod tests {
-    use super::{find::outcome, rescore::steps};
+    use super::{find::parse_outcome, rescore::parse_steps};
     use quorum_core::vote::Outcome;
 
     #[test]
     fn steps_are_counted_from_1_and_the_last_is_included() {
-        assert_eq!(steps("10..20"), Ok(9..20));
-        assert_eq!(steps("1..=3"), Ok(0..3));
-        assert_eq!(steps("7"), Ok(6..7));
-        assert!(["0..3", "5..4", "a..b", "..", ""].iter().all(|text| steps(text).is_err()));
-        assert_eq!(outcome("tie"), Ok(Outcome::Tie));
-        assert!(outcome("ties").unwrap_err().contains("no_majority"));
+        assert_eq!(parse_steps("10..20"), Ok(9..20));
+        assert_eq!(parse_steps("1..=3"), Ok(0..3));
+        assert_eq!(parse_steps("7"), Ok(6..7));
+        assert!(["0..3", "5..4", "a..b", "..", ""].iter().all(|text| parse_steps(text).is_err()));
+        assert_eq!(parse_outcome("tie"), Ok(Outcome::Tie));
+        assert!(parse_outcome("ties").unwrap_err().contains("no_majority"));
     }
 }

@@ -3,21 +3,23 @@
 use quorum_core::vote::VoteRecord;
 use quorum_labels::reward::Use;
 
-/// An accuracy counter: `right` out of `of` cases with a label.
+/// An accuracy counter: `right` out of `total` cases with a label.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Right {
+pub(super) struct AccuracyCount {
     pub right: u64,
-    pub of: u64,
+    pub total: u64,
 }
 
-impl Right {
+impl AccuracyCount {
     pub fn add(&mut self, right: bool) {
-        self.right += u64::from(right);
-        self.of += 1;
+        if right {
+            self.right += 1;
+        }
+        self.total += 1;
     }
 
     pub fn share(self) -> Option<f64> {
-        (self.of > 0).then(|| self.right as f64 / self.of as f64)
+        (self.total > 0).then(|| self.right as f64 / self.total as f64)
     }
 }
 
@@ -34,24 +36,29 @@ pub(super) struct Tally {
     pub reward_sum: f64,
     /// Accuracy of the rewarded answer over all rewarded groups; `teaching_right` covers only those with non-zero
     /// advantage.
-    pub rewarded_right: Right,
-    pub teaching_right: Right,
+    pub rewarded_right: AccuracyCount,
+    pub teaching_right: AccuracyCount,
     /// `teaching_right` for each third of the steps.
-    pub thirds: [Right; 3],
+    pub thirds: [AccuracyCount; 3],
 }
 
 impl Tally {
-    /// Adds a group. `right` is whether the rewarded answer matches the label, if both are known.
+    /// Adds a group from the given `third` of the steps.
+    /// `right` is whether the rewarded answer matches the label, if both are known.
     pub fn add(&mut self, third: usize, used: Use, rewards: &[f32], responses: u32, right: Option<bool>) {
         self.groups += 1;
         self.responses += u64::from(responses);
-        self.reward_sum += rewards.iter().map(|r| f64::from(*r)).sum::<f64>();
+        self.reward_sum += rewards.iter().map(|reward| f64::from(*reward)).sum::<f64>();
         match used {
             Use::Teaches => self.teaching += 1,
             Use::Dropped => self.dropped += 1,
             Use::Flat => {}
         }
-        let Some(right) = right.filter(|_| used != Use::Dropped) else { return };
+
+        if used == Use::Dropped {
+            return;
+        }
+        let Some(right) = right else { return };
         self.rewarded_right.add(right);
         if used == Use::Teaches {
             self.teaching_right.add(right);
@@ -71,17 +78,19 @@ impl Tally {
 }
 
 /// Key of the answer with the highest mean reward, if that is positive. Ties go to the answer with more votes.
-pub(super) fn rewarded_answer<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
-    let mut best: Option<(f64, &str)> = None;
+pub(super) fn find_rewarded_answer<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
+    let mut best_key = None;
+    let mut best_mean = 0.0;
     for cluster in &vote.clusters {
-        let reward_sum: f64 =
-            cluster.samples.iter().filter_map(|i| rewards.get(*i as usize)).map(|r| f64::from(*r)).sum();
+        let cluster_rewards = cluster.samples.iter().filter_map(|&sample| rewards.get(sample as usize));
+        let reward_sum: f64 = cluster_rewards.copied().map(f64::from).sum();
         let mean = reward_sum / cluster.samples.len().max(1) as f64;
-        if mean > best.map_or(0.0, |(most, _)| most) {
-            best = Some((mean, &cluster.key));
+        if mean > best_mean {
+            best_key = Some(cluster.key.as_str());
+            best_mean = mean;
         }
     }
-    best.map(|(_, key)| key)
+    best_key
 }
 
 #[cfg(test)]
@@ -92,23 +101,26 @@ mod tests {
     #[test]
     fn the_answer_that_pays_is_the_one_paid_most() {
         let vote = vote(&["4", "5", "4", "6"].map(|a| Some(a.to_owned())), &VoteRule::default());
-        assert_eq!(rewarded_answer(&vote, &[1.0, 0.0, 1.0, 0.0]), Some("4"));
-        assert_eq!(rewarded_answer(&vote, &[0.5, 0.25, 0.5, 0.25]), Some("4"));
-        assert_eq!(rewarded_answer(&vote, &[0.0, 0.0, 0.0, 1.0]), Some("6"), "a teacher's");
-        assert_eq!(rewarded_answer(&vote, &[0.0; 4]), None);
-        assert_eq!(rewarded_answer(&vote, &[-1.0, -0.5, -1.0, -1.0]), None);
-        assert_eq!(rewarded_answer(&vote, &[]), None);
+        assert_eq!(find_rewarded_answer(&vote, &[1.0, 0.0, 1.0, 0.0]), Some("4"));
+        assert_eq!(find_rewarded_answer(&vote, &[0.5, 0.25, 0.5, 0.25]), Some("4"));
+        assert_eq!(find_rewarded_answer(&vote, &[0.0, 0.0, 0.0, 1.0]), Some("6"), "a teacher's");
+        assert_eq!(find_rewarded_answer(&vote, &[0.0; 4]), None);
+        assert_eq!(find_rewarded_answer(&vote, &[-1.0, -0.5, -1.0, -1.0]), None);
+        assert_eq!(find_rewarded_answer(&vote, &[]), None);
     }
 
     #[test]
-    fn groups_that_teach_nothing_count_apart() {
-        let mut t = Tally::default();
-        t.add(0, Use::Teaches, &[1.0, 0.0], 2, Some(true));
-        t.add(2, Use::Teaches, &[1.0, 0.0], 2, Some(false));
-        t.add(2, Use::Flat, &[1.0, 1.0], 2, Some(true));
-        t.add(2, Use::Dropped, &[], 2, None);
-        assert_eq!((t.share(t.teaching), t.share(t.dropped), t.mean_reward()), (0.5, 0.25, 0.5));
-        assert_eq!((t.rewarded_right, t.teaching_right), (Right { right: 2, of: 3 }, Right { right: 1, of: 2 }));
-        assert_eq!(t.thirds.map(Right::share), [Some(1.0), None, Some(0.0)]);
+    fn read_groups_that_teach_nothing_count_apart() {
+        let mut tally = Tally::default();
+        tally.add(0, Use::Teaches, &[1.0, 0.0], 2, Some(true));
+        tally.add(2, Use::Teaches, &[1.0, 0.0], 2, Some(false));
+        tally.add(2, Use::Flat, &[1.0, 1.0], 2, Some(true));
+        tally.add(2, Use::Dropped, &[], 2, None);
+        assert_eq!((tally.share(tally.teaching), tally.share(tally.dropped), tally.mean_reward()), (0.5, 0.25, 0.5));
+        assert_eq!(
+            (tally.rewarded_right, tally.teaching_right),
+            (AccuracyCount { right: 2, total: 3 }, AccuracyCount { right: 1, total: 2 })
+        );
+        assert_eq!(tally.thirds.map(AccuracyCount::share), [Some(1.0), None, Some(0.0)]);
     }
 }

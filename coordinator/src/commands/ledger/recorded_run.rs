@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// A run's ledger and inputs, opened for reading.
-pub(super) struct Books {
+pub(super) struct RecordedRun {
     pub browser: Browser,
     pub history: History,
     pub inputs: Arc<RunInputs>,
@@ -21,7 +21,7 @@ pub(super) struct Books {
     pub steps: Range<u64>,
 }
 
-impl Books {
+impl RecordedRun {
     pub fn open(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<Self> {
         if let Some(labels) = labels {
             std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
@@ -32,19 +32,30 @@ impl Books {
             "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
             run_dir.display()
         );
-        let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());
+
+        let mut steps = 0..history.committed();
+        if !history.open_groups.is_empty() {
+            steps.end += 1;
+        }
         Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, inputs, steps })
     }
 
     /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
-    pub fn groups(&self, step: u64) -> anyhow::Result<Vec<GroupEntry>> {
-        let entries = self.browser.whole_groups(step)?.into_iter().map(GroupEntry::read);
-        entries.filter(|e| e.as_ref().map_or(true, |e| e.vote.pool() > 0)).collect()
+    pub fn read_groups(&self, step: u64) -> anyhow::Result<Vec<GroupEntry>> {
+        let mut entries = Vec::new();
+        for row in self.browser.whole_groups(step)? {
+            let entry = GroupEntry::read(row)?;
+            if entry.vote.pool() > 0 {
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
     }
 
     /// The names of a question's images, if they have any.
-    pub fn images(&self, record: &quorum_data::Record) -> Option<String> {
-        images::joined(images::names(record, self.inputs.file_of(TaskKind::Train)).into_iter().flatten())
+    pub fn image_names(&self, record: &quorum_data::Record) -> Option<String> {
+        let names = images::names(record, self.inputs.file_of(TaskKind::Train));
+        images::joined(names.into_iter().flatten())
     }
 
     /// The reference answer of a question, where one is known.
