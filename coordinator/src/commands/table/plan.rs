@@ -1,13 +1,13 @@
 //! The command lines that a cell consists of, and where their results go. Nothing is run here.
 
-use super::spec::{Data, Method, TableSpec};
+use super::spec::{Data, Method, Stage, TableSpec};
 use crate::commands::synthesize::SynthesizeOptions;
 use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
 use std::path::{Path, PathBuf};
 
 /// Data settings for the output of `synthesize`, whatever the layout of its source.
-const MADE: [&str; 10] = [
+const SYNTHESIZED_LAYOUT: [&str; 10] = [
     "data.preset=",
     "data.question_column=problem",
     "data.image_column=images",
@@ -22,7 +22,7 @@ const MADE: [&str; 10] = [
 
 /// Settings for every run. Test sets are evaluated afterwards, uniformly; final models are compared, so no run may stop
 /// early.
-const ALWAYS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_trip=note"];
+const FIXED_SETTINGS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_trip=note"];
 
 /// A method on training data with one seed.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +44,13 @@ pub(super) struct PlannedStage {
     pub synthesize: Vec<String>,
 }
 
+impl PlannedStage {
+    /// Whether the stage trains a model rather than synthesizing data.
+    pub fn is_training(&self) -> bool {
+        self.synthesize.is_empty()
+    }
+}
+
 impl Cell<'_> {
     pub fn name(&self) -> String {
         let which = if self.seed == 0 { format!("trial{}", self.candidate + 1) } else { self.seed.to_string() };
@@ -52,44 +59,65 @@ impl Cell<'_> {
 
     /// Builds the stages, each using the latest model and data from earlier ones.
     /// Precedence: shared settings < data layout < method < tuning.
-    pub fn parts(&self, spec: &TableSpec) -> Vec<PlannedStage> {
+    pub fn plan_stages(&self, spec: &TableSpec) -> Vec<PlannedStage> {
         let dir = spec.out.join(self.name());
-        let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
-        let mut model = None::<PathBuf>;
-        let mut made = None::<PathBuf>;
-        let mut parts = Vec::new();
+        let mut latest_model: Option<PathBuf> = None;
+        let mut latest_data: Option<PathBuf> = None;
+        let mut planned = Vec::new();
         for (stage, number) in self.method.stages().iter().zip(1..) {
-            let own = stage.settings();
-            // The bundled settings that fit the method.
-            let mut arguments = shared(spec, config::examine(None, &own).recipe.unwrap_or("digits-grpo"));
-            arguments.extend(sets(&self.train.set).chain(sets(made.iter().flat_map(|_| MADE))));
-            arguments.extend(sets(own).chain(sets(tuned.clone())));
-            arguments.push(set("data.train", made.as_ref().unwrap_or(&self.train.data)));
-            arguments.extend(model.iter().map(|path| set("model.path", path)));
-            let last = number > self.method.before.len();
-            let mut result = if last { dir.clone() } else { suffixed(&dir, &format!("-stage{number}")) };
+            let mut arguments = self.stage_arguments(spec, stage, latest_data.as_deref());
+            if let Some(model) = &latest_model {
+                arguments.push(format_path_setting("model.path", model));
+            }
+
+            let is_last = number > self.method.before.len();
+            let mut result = if is_last { dir.clone() } else { append_suffix(&dir, &format!("-stage{number}")) };
             let mut synthesize = Vec::new();
             if let Some(options) = &stage.synthesize {
-                result = suffixed(&result, ".parquet");
-                synthesize = [&["synthesize".into(), format!("--to={}", result.display())], &options[..]].concat();
-                made = Some(result.clone());
+                result = append_suffix(&result, ".parquet");
+                synthesize = vec!["synthesize".into(), format!("--to={}", result.display())];
+                synthesize.extend_from_slice(options);
+                latest_data = Some(result.clone());
             } else {
-                arguments.push(set("run.dir", &result));
-                model = Some(model_of(&result));
+                arguments.push(format_path_setting("run.dir", &result));
+                latest_model = Some(model_path(&result));
             }
-            arguments.extend(sets(ALWAYS).chain([format!("--set=run.seed={}", self.seed)]));
-            parts.push(PlannedStage { result, arguments, synthesize });
+
+            arguments.extend(format_settings(FIXED_SETTINGS));
+            arguments.push(format!("--set=run.seed={}", self.seed));
+            planned.push(PlannedStage { result, arguments, synthesize });
         }
-        parts
+        planned
+    }
+
+    /// A stage's settings and training data. `synthesized` is the data that an earlier stage made, if any.
+    fn stage_arguments(&self, spec: &TableSpec, stage: &Stage, synthesized: Option<&Path>) -> Vec<String> {
+        let stage_settings = stage.settings();
+        // The bundled settings that fit the method.
+        let preset = config::examine(None, &stage_settings).recipe.unwrap_or("digits-grpo");
+
+        let mut arguments = shared_arguments(spec, preset);
+        arguments.extend(format_settings(&self.train.set));
+        if synthesized.is_some() {
+            arguments.extend(format_settings(SYNTHESIZED_LAYOUT));
+        }
+        arguments.extend(format_settings(stage_settings));
+        if let Some(tuning) = &spec.tuning
+            && let Some(candidate) = tuning.candidates.get(self.candidate)
+        {
+            arguments.extend(format_settings(candidate));
+        }
+        arguments.push(format_path_setting("data.train", synthesized.unwrap_or(&self.train.data)));
+        arguments
     }
 
     /// Validates settings and options before any run starts.
     pub fn check(&self, spec: &TableSpec) -> anyhow::Result<()> {
-        for part in self.parts(spec) {
-            settings(spec, &part.arguments)?;
-            if !part.synthesize.is_empty() {
+        for stage in self.plan_stages(spec) {
+            resolve_config(spec, &stage.arguments)?;
+            if !stage.is_training() {
                 SynthesizeOptions::augment_args(clap::Command::new("synthesize"))
-                    .try_get_matches_from(part.synthesize)?;
+                    .try_get_matches_from(stage.synthesize)?;
             }
         }
         Ok(())
@@ -97,67 +125,75 @@ impl Cell<'_> {
 }
 
 /// Resolves `arguments` into a configuration.
-pub(super) fn settings(spec: &TableSpec, arguments: &[String]) -> Result<RunConfig, ConfigError> {
-    let sets = arguments.iter().filter_map(|a| Some(a.strip_prefix("--set=")?.to_owned()));
-    config::load(spec.config.as_deref(), &sets.collect::<Vec<_>>())
+pub(super) fn resolve_config(spec: &TableSpec, arguments: &[String]) -> Result<RunConfig, ConfigError> {
+    let settings: Vec<String> =
+        arguments.iter().filter_map(|argument| argument.strip_prefix("--set=")).map(str::to_owned).collect();
+    config::load(spec.config.as_deref(), &settings)
 }
 
 /// Arguments for evaluating on `test`. They are the same for every model: a run contributes only its weights.
-pub(super) fn evaluation(spec: &TableSpec, test: &Data) -> Vec<String> {
-    reading(spec, test, "data.test")
+pub(super) fn evaluation_arguments(spec: &TableSpec, test: &Data) -> Vec<String> {
+    data_arguments(spec, test, "data.test")
 }
 
 /// Arguments for reading training data, without any method's settings.
-pub(super) fn training(spec: &TableSpec, train: &Data) -> Vec<String> {
-    reading(spec, train, "data.train")
+pub(super) fn training_arguments(spec: &TableSpec, train: &Data) -> Vec<String> {
+    data_arguments(spec, train, "data.train")
 }
 
-fn reading(spec: &TableSpec, data: &Data, key: &str) -> Vec<String> {
-    shared(spec, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
+fn data_arguments(spec: &TableSpec, data: &Data, key: &str) -> Vec<String> {
+    let mut arguments = shared_arguments(spec, "digits-grpo");
+    arguments.extend(format_settings(&data.set));
+    arguments.push(format_path_setting(key, &data.data));
+    arguments
 }
 
-/// What [`Wanted::first_rules`] adds to the arguments.
+/// What [`TableSpec::first_rules`] adds to the arguments.
 pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
 
 /// The argument that keeps a table's older `pool.rules`.
-pub(super) fn keep_pool_rules(spec: &TableSpec) -> Option<String> {
+pub(super) fn pool_rules_argument(spec: &TableSpec) -> Option<String> {
     spec.pool_rules.map(|version| format!("--set=pool.rules={version}"))
 }
 
 /// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
-fn shared(spec: &TableSpec, preset: &str) -> Vec<String> {
+fn shared_arguments(spec: &TableSpec, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
-    match (&spec.model, &spec.config) {
-        (None, None) => arguments.push(format!("--set=preset={preset}")),
-        (model, file) => {
-            arguments.extend(file.iter().map(|path| format!("--config={}", path.display())));
-            arguments.extend(model.iter().map(|path| set("model.path", path)));
-        }
+    if spec.model.is_none() && spec.config.is_none() {
+        arguments.push(format!("--set=preset={preset}"));
     }
-    arguments.extend(FIRST_RULES.into_iter().filter(|_| spec.first_rules).map(str::to_owned));
-    arguments.extend(keep_pool_rules(spec));
-    arguments.extend(sets(&spec.set));
+    if let Some(file) = &spec.config {
+        arguments.push(format!("--config={}", file.display()));
+    }
+    if let Some(model) = &spec.model {
+        arguments.push(format_path_setting("model.path", model));
+    }
+    if spec.first_rules {
+        arguments.extend(FIRST_RULES.map(str::to_owned));
+    }
+    arguments.extend(pool_rules_argument(spec));
+    arguments.extend(format_settings(&spec.set));
     // Another run may be using the default ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));
     arguments
 }
 
 /// A `--set` argument for a path, quoted as TOML so that any name works.
-pub(super) fn set(key: &str, path: &Path) -> String {
+pub(super) fn format_path_setting(key: &str, path: &Path) -> String {
     format!("--set={key}={}", toml::Value::from(path.display().to_string()))
 }
 
-fn sets(settings: impl IntoIterator<Item = impl std::fmt::Display>) -> impl Iterator<Item = String> {
+fn format_settings(settings: impl IntoIterator<Item = impl std::fmt::Display>) -> impl Iterator<Item = String> {
     settings.into_iter().map(|set| format!("--set={set}"))
 }
 
 /// Where a run is exported to.
-pub(super) fn model_of(run: &Path) -> PathBuf {
-    suffixed(run, ".model")
+pub(super) fn model_path(run: &Path) -> PathBuf {
+    append_suffix(run, ".model")
 }
 
 /// Appends `suffix`. Names may contain a dot, so `with_extension` would truncate them.
-pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+pub(super) fn append_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut longer = path.as_os_str().to_owned();
     longer.push(suffix);
     longer.into()
@@ -190,19 +226,20 @@ mod tests {
     fn a_stage_has_the_model_and_the_data_of_those_before_it() {
         let spec = TableSpec::parse(STAGED).unwrap();
         cell(&spec).check(&spec).unwrap();
-        let given = |part: &PlannedStage| {
-            let c = settings(&spec, &part.arguments).unwrap();
+        let given = |stage: &PlannedStage| {
+            let c = resolve_config(&spec, &stage.arguments).unwrap();
             assert_eq!((c.run.seed, c.optim.learning_rate), (2, 0.25));
-            [c.model.path, c.data.train, c.data.question_column, part.result.display().to_string()]
+            [c.model.path, c.data.train, c.data.question_column, stage.result.display().to_string()]
         };
         let expected = [
             ["start", "a b.csv", "q", "o/v1.5-a-2-stage1"],
             ["o/v1.5-a-2-stage1.model", "a b.csv", "q", "o/v1.5-a-2-stage2.parquet"],
             ["o/v1.5-a-2-stage1.model", "o/v1.5-a-2-stage2.parquet", "problem", "o/v1.5-a-2"],
         ];
-        assert_eq!(cell(&spec).parts(&spec).iter().map(given).collect::<Vec<_>>(), expected);
-        let template = |part: &PlannedStage| settings(&spec, &part.arguments).unwrap().data.template[..11].to_owned();
-        let templates: Vec<_> = cell(&spec).parts(&spec)[..2].iter().map(template).collect();
+        assert_eq!(cell(&spec).plan_stages(&spec).iter().map(given).collect::<Vec<_>>(), expected);
+        let template =
+            |stage: &PlannedStage| resolve_config(&spec, &stage.arguments).unwrap().data.template[..11].to_owned();
+        let templates: Vec<_> = cell(&spec).plan_stages(&spec)[..2].iter().map(template).collect();
         assert_eq!(templates, ["Describe th", "{question}!"], "the words of a recipe beat those of the data");
     }
 

@@ -20,13 +20,13 @@ pub(super) struct TableSpec {
     pub set: Vec<String>,
     #[serde(default = "one")]
     pub seeds: u64,
-    #[serde(default = "two")]
+    #[serde(default = "default_workers")]
     pub workers: u32,
     /// Cells that run at once, each with its own workers.
     #[serde(default = "one")]
     pub jobs: u64,
     /// Where runs and results go.
-    #[serde(default = "out")]
+    #[serde(default = "default_out")]
     pub out: PathBuf,
     pub method: Vec<Method>,
     pub train: Vec<Data>,
@@ -44,30 +44,30 @@ fn one() -> u64 {
     1
 }
 
-fn two() -> u32 {
+fn default_workers() -> u32 {
     2
 }
 
-fn out() -> PathBuf {
+fn default_out() -> PathBuf {
     "runs/table".into()
 }
 
-/// A row.
+/// A way to train, which is one row of the table.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Method {
     pub name: String,
-    /// As `--recipe`; without it that of the same name, if there is one.
+    /// Works like `--recipe`. The default is the recipe with the method's name, if there is one.
     #[serde(default)]
     pub recipe: Option<String>,
     #[serde(default)]
     pub set: Vec<String>,
-    /// What comes before its run, in order.
+    /// The stages before the method's own run, in order.
     #[serde(default)]
     pub before: Vec<Stage>,
 }
 
-/// A run whose model all that follows starts from; or, with `synthesize`, the making of the data that it learns from.
+/// A run that makes the start model of the later stages. With `synthesize`, it makes their training data instead.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Stage {
@@ -83,14 +83,14 @@ pub(super) struct Stage {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Tuning {
-    /// Settings, stronger than the method's.
+    /// The lists of settings to try. They override the method's.
     pub candidates: Vec<Vec<String>>,
     /// Name of the `[[train]]` that they are tried on.
     pub train: String,
     pub validation: Data,
 }
 
-/// Questions by name, with the settings that their layout needs.
+/// A named data set, with the settings that their layout needs.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Data {
@@ -107,8 +107,9 @@ impl Method {
         let stages = self.stages();
         let known: Vec<&str> = methods().map(|(name, _)| name).collect();
         let recipe = stages.last().and_then(|stage| stage.recipe.as_deref());
+        let needs_recipe = self.set.is_empty() || known.contains(&name.to_lowercase().as_str());
         ensure!(
-            recipe.is_some() || !(self.set.is_empty() || known.contains(&&*name.to_lowercase())),
+            recipe.is_some() || !needs_recipe,
             "[[method]] {name} is not a recipe: name it after one, or give it recipe = \"…\"; there are {}",
             known.join(", ")
         );
@@ -142,28 +143,19 @@ impl TableSpec {
     }
 
     /// The test sets, and after them the validation data.
-    pub fn evaluated(&self) -> impl Iterator<Item = &Data> {
+    pub fn evaluation_sets(&self) -> impl Iterator<Item = &Data> {
         self.test.iter().chain(self.tuning.as_ref().map(|tuning| &tuning.validation))
     }
 
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let spec: Self = toml::from_str(text)?;
-        let names = |of: &str, names: Vec<&String>| {
-            ensure!(!names.is_empty(), "there is no [[{of}]]");
-            let plain =
-                |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
-            if let Some(odd) = names.iter().find(|name| !plain(name)) {
-                anyhow::bail!("[[{of}]] name {odd:?}: it is used in file names; use letters, digits, `_` and `.`");
-            }
-            let different: BTreeSet<&String> = names.iter().copied().collect();
-            ensure!(different.len() == names.len(), "two [[{of}]] have the same name");
-            Ok(())
-        };
-        names("method", spec.method.iter().map(|m| &m.name).collect())?;
-        names("train", spec.train.iter().map(|d| &d.name).collect())?;
-        names("test", spec.evaluated().map(|d| &d.name).collect())?;
+        check_names("method", spec.method.iter().map(|m| &m.name).collect())?;
+        check_names("train", spec.train.iter().map(|d| &d.name).collect())?;
+        check_names("test", spec.evaluation_sets().map(|d| &d.name).collect())?;
         ensure!(spec.seeds > 0 && spec.workers > 0 && spec.jobs > 0, "seeds, workers and jobs must be at least 1");
-        spec.method.iter().try_for_each(Method::check)?;
+        for method in &spec.method {
+            method.check()?;
+        }
         if let Some(Tuning { candidates, train, validation }) = &spec.tuning {
             ensure!(!candidates.is_empty(), "tuning.candidates is empty");
             ensure!(spec.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
@@ -175,6 +167,18 @@ impl TableSpec {
         }
         Ok(spec)
     }
+}
+
+/// Checks that `[[section]]` has entries, and that their names are distinct and fit into file names.
+fn check_names(section: &str, names: Vec<&String>) -> anyhow::Result<()> {
+    ensure!(!names.is_empty(), "there is no [[{section}]]");
+    for name in &names {
+        let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+        ensure!(is_plain, "[[{section}]] name {name:?}: it is used in file names; use letters, digits, `_` and `.`");
+    }
+    let distinct = BTreeSet::from_iter(&names);
+    ensure!(distinct.len() == names.len(), "two [[{section}]] have the same name");
+    Ok(())
 }
 
 #[cfg(test)]
