@@ -1,7 +1,7 @@
 //! Prompts for question generation, and parsing of the generated questions.
 //! The prompts are our own, because the papers' are not known.
 
-use super::sampled::Sampled;
+use super::sampled::SampledGroup;
 use clap::ValueEnum;
 use quorum_data::record::ImageBytes;
 use quorum_data::{IMAGE_PLACEHOLDER, Record, without_images};
@@ -33,7 +33,7 @@ impl Mode {
     }
 
     /// The flags, besides `--data`, needed to train on the result.
-    pub fn learned(self) -> &'static str {
+    pub fn training_flags(self) -> &'static str {
         match self {
             Self::InContext | Self::Direct | Self::Describe => "",
             Self::Pairs => " --recipe genixer",
@@ -41,36 +41,36 @@ impl Mode {
     }
 }
 
-const SHORT: &str = "It must have one short answer, such as a number, a word or a letter. Write the question alone, \
-                     in one line that ends with a question mark.";
+const FORMAT_REQUEST: &str = "It must have one short answer, such as a number, a word or a letter. Write the \
+                              question alone, in one line that ends with a question mark.";
 
 /// Allowed length of a question, in characters.
-const LENGTH: std::ops::RangeInclusive<usize> = 8..=800;
+const QUESTION_LENGTH: std::ops::RangeInclusive<usize> = 8..=800;
 
-/// The record that asks for a new question about `from`.
-pub(super) fn prompt(from: &Record, mode: Mode, own: Option<&str>) -> Record {
-    let original = without_images(&from.question);
-    let answer = from.answer.clone().unwrap_or_default();
-    let text = match (own, mode) {
-        (Some(own), _) => own.replace("{question}", &original).replace("{answer}", &answer),
+/// Builds the record that asks for a new question about `source`. `template` is the user's own prompt, if any.
+pub(super) fn build_prompt(source: &Record, mode: Mode, template: Option<&str>) -> Record {
+    let original = without_images(&source.question);
+    let answer = source.answer.clone().unwrap_or_default();
+    let text = match (template, mode) {
+        (Some(template), _) => template.replace("{question}", &original).replace("{answer}", &answer),
         (None, Mode::Direct | Mode::Pairs | Mode::Describe) => {
-            format!("Write a question about the image that can be answered by looking at it. {SHORT}")
+            format!("Write a question about the image that can be answered by looking at it. {FORMAT_REQUEST}")
         }
         (None, Mode::InContext) => {
             let known = if answer.is_empty() { String::new() } else { format!("\nIts answer is: {answer}") };
-            let about = if from.images.is_empty() {
+            let about = if source.images.is_empty() {
                 "of the same kind with other content"
             } else {
                 "about the same image, which asks for something else"
             };
-            format!("Here is a question:\n{original}{known}\n\nWrite a new question {about}. {SHORT}")
+            format!("Here is a question:\n{original}{known}\n\nWrite a new question {about}. {FORMAT_REQUEST}")
         }
     };
-    about(from, &text)
+    replace_question(source, &text)
 }
 
 /// Returns a record with the images of `record` and `text` as its question.
-pub(super) fn about(record: &Record, text: &str) -> Record {
+pub(super) fn replace_question(record: &Record, text: &str) -> Record {
     Record {
         id: None,
         answer: None,
@@ -84,8 +84,8 @@ pub(super) fn about(record: &Record, text: &str) -> Record {
 }
 
 /// The key for deduplicating questions: image hashes and normalised text.
-pub(super) fn identity(record: &Record, question: &str) -> (String, String) {
-    (record.images.iter().map(ImageBytes::hash).collect(), normalised(question))
+pub(super) fn deduplication_key(record: &Record, question: &str) -> (String, String) {
+    (record.images.iter().map(ImageBytes::hash).collect(), normalise(question))
 }
 
 /// A question that the model wrote.
@@ -115,17 +115,17 @@ impl GeneratedQuestion {
     }
 }
 
-/// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the
+/// Extracts the questions generated from `sources`, dropping repeats of an original or earlier question about the
 /// same images.
-pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<GeneratedQuestion> {
-    let mut known: HashSet<(String, String)> = from.iter().map(|r| identity(r, &r.question)).collect();
-    let mut of_row: HashMap<u64, usize> = HashMap::new();
+pub(super) fn extract_new_questions(sources: &[&Record], groups: &[SampledGroup]) -> Vec<GeneratedQuestion> {
+    let mut known: HashSet<(String, String)> = sources.iter().map(|r| deduplication_key(r, &r.question)).collect();
+    let mut count_by_row: HashMap<u64, usize> = HashMap::new();
     let mut new = Vec::new();
-    for sampled in responses {
-        let Some(record) = usize::try_from(sampled.row).ok().and_then(|row| from.get(row)) else { continue };
-        for question in sampled.responses.iter().filter_map(|responses| read(&responses.text)) {
-            if known.insert(identity(record, &question)) {
-                let number = of_row.entry(record.row).or_default();
+    for group in groups {
+        let Some(record) = usize::try_from(group.row).ok().and_then(|row| sources.get(row)) else { continue };
+        for question in group.responses.iter().filter_map(|response| parse_question(&response.text)) {
+            if known.insert(deduplication_key(record, &question)) {
+                let number = count_by_row.entry(record.row).or_default();
                 new.push(GeneratedQuestion {
                     row: record.row,
                     number: *number,
@@ -140,26 +140,40 @@ pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Gene
 }
 
 /// Normalises text to lower-case alphanumeric words separated by single spaces.
-fn normalised(text: &str) -> String {
+fn normalise(text: &str) -> String {
     let plain = text.replace(IMAGE_PLACEHOLDER, " ").to_lowercase();
     plain.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Extracts the first line that ends in a question mark, without markup or a prefix such as "Question:".
-pub(super) fn read(text: &str) -> Option<String> {
+pub(super) fn parse_question(text: &str) -> Option<String> {
     let reply = text.rsplit("</think>").next().unwrap_or_default();
-    let bare = |line: &str| {
-        let line = line.trim().trim_start_matches(['#', '*', '-', '>', ' ']);
-        let numbered = line.trim_start_matches(|c: char| c.is_ascii_digit());
-        let line = if numbered.len() < line.len() { numbered.strip_prefix(['.', ')']).unwrap_or(line) } else { line };
-        let lower = line.to_lowercase();
-        let announced = ["new question:", "question:"].iter().find_map(|word| Some(lower.find(word)? + word.len()));
-        let line = announced.and_then(|at| line.get(at..)).unwrap_or(line);
-        let line = line.strip_prefix("Q:").unwrap_or(line);
-        line.trim_matches(|c: char| c.is_whitespace() || "*\"“”`".contains(c)).to_owned()
-    };
-    let asks = |line: &String| line.ends_with(['?', '？']) && LENGTH.contains(&line.chars().count());
-    reply.lines().map(bare).find(asks).filter(|line| !line.contains(IMAGE_PLACEHOLDER))
+    let is_question = |line: &&str| line.ends_with(['?', '？']) && QUESTION_LENGTH.contains(&line.chars().count());
+    let question = reply.lines().map(strip_decoration).find(is_question)?;
+    if question.contains(IMAGE_PLACEHOLDER) {
+        return None;
+    }
+    Some(question.to_owned())
+}
+
+/// Strips a line's markup, its list number and everything up to a label such as "Question:".
+fn strip_decoration(line: &str) -> &str {
+    let mut line = line.trim().trim_start_matches(['#', '*', '-', '>', ' ']);
+    let after_digits = line.trim_start_matches(|c: char| c.is_ascii_digit());
+    if after_digits.len() < line.len() {
+        line = after_digits.strip_prefix(['.', ')']).unwrap_or(line);
+    }
+
+    let lowercase = line.to_lowercase();
+    let label_end = ["new question:", "question:"].iter().find_map(|label| Some(lowercase.find(label)? + label.len()));
+    if let Some(end) = label_end {
+        line = line.get(end..).unwrap_or(line);
+    }
+    line.strip_prefix("Q:").unwrap_or(line).trim_matches(is_space_or_markup)
+}
+
+pub(super) fn is_space_or_markup(c: char) -> bool {
+    c.is_whitespace() || "*\"“”`".contains(c)
 }
 
 #[cfg(test)]
@@ -179,7 +193,7 @@ mod tests {
             ("Q: How many are left?", Some("How many are left?")),
             ("Why?", None),
         ] {
-            assert_eq!(read(text).as_deref(), question, "{text}");
+            assert_eq!(parse_question(text).as_deref(), question, "{text}");
         }
     }
 
@@ -190,19 +204,22 @@ mod tests {
 
     #[test]
     fn what_was_asked_before_is_not_new() {
-        let from =
+        let sources =
             [record(3, "<image>How many cats are there?", Some(1)), record(8, "<image>Which is larger?", Some(2))];
-        let sampled = |row, texts: &[&str]| Sampled {
+        let group = |row, texts: &[&str]| SampledGroup {
             row,
-            responses: texts.iter().map(|t| Response { text: (*t).to_owned(), sure: 1.0, cut: false }).collect(),
+            responses: texts
+                .iter()
+                .map(|t| Response { text: (*t).to_owned(), first_word_probability: 1.0, is_truncated: false })
+                .collect(),
             vote: vote(&[], &VoteRule::default()),
         };
         let all = [
-            sampled(0, &["How many cats are there ?", "How many dogs are there?", "how many dogs, are there?", "no"]),
-            sampled(1, &["How many dogs are there?"]),
-            sampled(9, &["Who asked for this one?"]),
+            group(0, &["How many cats are there ?", "How many dogs are there?", "how many dogs, are there?", "no"]),
+            group(1, &["How many dogs are there?"]),
+            group(9, &["Who asked for this one?"]),
         ];
-        let new = new_questions(&from.iter().collect::<Vec<_>>(), &all);
+        let new = extract_new_questions(&sources.iter().collect::<Vec<_>>(), &all);
         let ids: Vec<String> = new.iter().map(GeneratedQuestion::id).collect();
         assert_eq!(ids, ["3-0", "8-0"], "{new:?}");
         assert_eq!(new[1].record().question, "<image>How many dogs are there?");
@@ -210,13 +227,14 @@ mod tests {
 
     #[test]
     fn each_mode_shows_what_it_says() {
-        let from = record(3, "<image>How many cats?", Some(1));
-        let shown = |mode, own| prompt(&from, mode, own).question;
+        let source = record(3, "<image>How many cats?", Some(1));
+        let shown = |mode, template| build_prompt(&source, mode, template).question;
         let context = shown(Mode::InContext, None);
         assert!(
             context.starts_with("<image>Here is") && context.contains("How many cats?") && context.contains("is: 7")
         );
-        assert!(!shown(Mode::Direct, None).contains("cats"));
+        let direct = shown(Mode::Direct, None);
+        assert!(direct.starts_with("<image>Write a question") && !direct.contains("cats"), "{direct}");
         assert_eq!(shown(Mode::Direct, Some("{question} {answer}")), "<image>How many cats? 7");
     }
 }

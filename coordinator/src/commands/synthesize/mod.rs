@@ -22,11 +22,11 @@ use quorum_data::writer::write_parquet;
 use quorum_output::{Inputs, Output};
 use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{RunRequest, configuration, training_data};
-use sampled::Asker;
+use sampled::PromptSampler;
 use std::cell::Cell;
 use std::fs::File;
 use std::path::Path;
-use synthesis::{Made, SynthesisInputs};
+use synthesis::{SynthesisInputs, SynthesizedRecord};
 
 pub fn run(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
     let config = configuration(&RunRequest { resume: None, ..run.request() })?;
@@ -36,61 +36,92 @@ pub fn run(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> 
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");
     let config = run.fetch_inputs(config, false)?;
     let inputs = Inputs::from_config(&config).files(&run.config);
-    let files = [
-        Output::fresh(&options.to, &inputs).context("--to")?,
-        Output::new(&options.to.with_extension("sources.jsonl"), &inputs)?,
-        Output::new(&Summary::beside(&options.to), &inputs)?,
-    ];
+    let outputs = SynthesisOutputs::new(&options.to, &inputs)?;
+
     let data = training_data(&config)?;
-    describe_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::notify(note));
-    let take = options.limit.map_or(data.len(), |n| (n as usize).min(data.len()));
-    let from: Vec<&Record> = (0..take).filter_map(|i| data.get(i * data.len() / take.max(1))).collect();
+    for note in describe_data(Some(&data), None) {
+        quorum_cluster::logging::notify(&note);
+    }
+    let source_count = options.limit.map_or(data.len(), |limit| (limit as usize).min(data.len()));
+    let evenly_spaced = (0..source_count).map(|index| index * data.len() / source_count);
+    let sources: Vec<&Record> = evenly_spaced.filter_map(|row| data.get(row)).collect();
     ensure!(
-        options.mode == Mode::InContext || from.iter().all(|r| !r.images.is_empty()),
+        options.mode == Mode::InContext || sources.iter().all(|r| !r.images.is_empty()),
         "--mode {} asks about images, and some records have none",
         options.mode.name()
     );
+
     let work = options.to.with_added_extension("work");
-    let lock = claim(&work)?;
-    let asker = Asker { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
-    let synthesis = SynthesisInputs { asker, from, options };
-    let (made, summary) = match options.mode {
-        Mode::InContext | Mode::Direct => questions::make(&synthesis)?,
-        Mode::Pairs => pairs::make(&synthesis)?,
-        Mode::Describe => describe::make(&synthesis)?,
+    let lock = claim_work_dir(&work)?;
+    let sampler = PromptSampler { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
+    let synthesis = SynthesisInputs { sampler, sources, options };
+    let (synthesized, summary) = match options.mode {
+        Mode::InContext | Mode::Direct => questions::generate(&synthesis)?,
+        Mode::Pairs => pairs::generate(&synthesis)?,
+        Mode::Describe => describe::generate(&synthesis)?,
     };
-    let selected = count(made.len() as u64, "question");
+
+    let selected = count(synthesized.len() as u64, "question");
     let to = options.to.display();
-    let summary = Summary { kept: made.len(), seconds: synthesis.asker.seconds.get(), ..summary };
+    let summary = Summary { kept: synthesized.len(), seconds: synthesis.sampler.seconds.get(), ..summary };
     let Summary { written, valid, new, answerable, .. } = summary;
     print(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
-    publish(&files, made, &summary)?;
+    outputs.write(synthesized, &summary)?;
+
     drop(lock);
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
-    print(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.learned()));
+    print(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.training_flags()));
     Ok(())
 }
 
 /// Claims the work directory. One from an earlier release has no lock file, and is recognised by holding nothing but
 /// rounds of prompts. A round writes `NAME.parquet`, then `NAME.toml`, then the run `NAME`.
-fn claim(work: &Path) -> anyhow::Result<File> {
-    work_dir::claim(work, "synthesize", |entry| {
-        let has = |extension| entry.with_extension(extension).is_file();
-        let named =
-            ["ask", "answer", "check", "describe"].iter().any(|round| entry.with_extension("").ends_with(round));
-        named && has("parquet") && entry.extension().map_or(has("toml"), |e| e == "parquet" || e == "toml")
-    })
+fn claim_work_dir(work: &Path) -> anyhow::Result<File> {
+    work_dir::claim(work, "synthesize", is_part_of_round)
 }
 
-/// Writes the data set, its summary and the sources file, which has one line per question.
-fn publish([data, sources, totals]: &[Output; 3], made: Vec<Made>, summary: &Summary) -> anyhow::Result<()> {
-    let (records, lines): (Vec<Record>, Vec<String>) =
-        made.into_iter().map(|made| (made.record, format!("{}\n", made.source))).unzip();
-    sources.write(lines.concat())?;
-    totals.write(serde_json::to_string_pretty(summary)? + "\n")?;
-    // Write the data set last, because its presence marks completion.
-    data.write_with(|draft| Ok(write_parquet(draft, &records)?))
+fn is_part_of_round(entry: &Path) -> bool {
+    let stem = entry.with_extension("");
+    let has_round_name = ["ask", "answer", "check", "describe"].iter().any(|round| stem.ends_with(round));
+    if !has_round_name || !entry.with_extension("parquet").is_file() {
+        return false;
+    }
+    match entry.extension() {
+        Some(extension) => extension == "parquet" || extension == "toml",
+        None => entry.with_extension("toml").is_file(),
+    }
+}
+
+/// The files that the command writes.
+struct SynthesisOutputs {
+    data: Output,
+    /// Has one line per question, which says where it came from.
+    sources: Output,
+    summary: Output,
+}
+
+impl SynthesisOutputs {
+    fn new(to: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        Ok(Self {
+            data: Output::fresh(to, inputs).context("--to")?,
+            sources: Output::new(&to.with_extension("sources.jsonl"), inputs)?,
+            summary: Output::new(&Summary::beside(to), inputs)?,
+        })
+    }
+
+    fn write(&self, synthesized: Vec<SynthesizedRecord>, summary: &Summary) -> anyhow::Result<()> {
+        let mut records = Vec::new();
+        let mut source_lines = String::new();
+        for SynthesizedRecord { record, source } in synthesized {
+            records.push(record);
+            source_lines += &format!("{source}\n");
+        }
+        self.sources.write(source_lines)?;
+        self.summary.write(serde_json::to_string_pretty(summary)? + "\n")?;
+        // Write the data set last, because its presence marks completion.
+        self.data.write_with(|draft| Ok(write_parquet(draft, &records)?))
+    }
 }
 
 #[cfg(test)]
@@ -117,8 +148,8 @@ mod tests {
                 std::fs::create_dir_all(file.parent().unwrap()).unwrap();
                 File::create(file).unwrap();
             }
-            let first = claim(work.path());
-            let second = claim(work.path()).unwrap_err().to_string();
+            let first = claim_work_dir(work.path());
+            let second = claim_work_dir(work.path()).unwrap_err().to_string();
             assert_eq!((first.is_ok(), work.path().join("synthesize.lock").exists()), (own, own), "{files}");
             assert!(second.contains(if own { "is using" } else { "holds other files" }), "{files}: {second}");
         }

@@ -1,9 +1,9 @@
 //! Generates question-answer pairs from images alone (after Genixer, 2312.06731). The model writes each pair and is
 //! asked whether the answer is right. Pairs that it is confident of are kept. The prompts are our own.
 
-use super::ask::{self, about, identity};
-use super::sampled::{Response, Sampled, SamplingSettings, counted};
-use super::synthesis::{Made, SynthesisInputs};
+use super::ask::{self, deduplication_key, is_space_or_markup, replace_question};
+use super::sampled::{Response, SampledGroup, SamplingSettings, count_responses};
+use super::synthesis::{SynthesisInputs, SynthesizedRecord};
 use crate::answers::synthesis::Summary;
 use crate::show::print;
 use anyhow::ensure;
@@ -12,92 +12,111 @@ use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
-const ASK: &str = "Write a question about the image that can be answered by looking at it, and its answer: a number, a word or a few words. Write two lines and nothing else:
-Question: …
-Answer: …";
+const DEFAULT_PROMPT: &str = "Write a question about the image that can be answered by looking at it, and its \
+                              answer: a number, a word or a few words. Write two lines and nothing else:\n\
+                              Question: …\nAnswer: …";
 
-const CHECK: &str =
+const DEFAULT_CHECK: &str =
     "{question}\nA student answers: {answer}\nIs that right? Look at the image, and say yes or no and nothing else.";
 
 /// Maximum answer length, in characters.
-const LONGEST: usize = 200;
+const MAX_ANSWER_CHARS: usize = 200;
 
-/// A question-answer pair. `from` is an index into the source records.
+/// A question-answer pair. `source` is an index into the source records.
 #[derive(Debug, Clone, PartialEq)]
 struct QuestionAnswer {
-    from: usize,
+    source: usize,
     question: String,
     answer: String,
 }
 
-pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let SynthesisInputs { asker, from, options } = inputs;
-    let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
+pub(super) fn generate(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<SynthesizedRecord>, Summary)> {
+    let SynthesisInputs { sampler, sources, options } = inputs;
+    let request = options.ask.as_deref().unwrap_or(DEFAULT_PROMPT);
+    let prompts: Vec<Record> = sources.iter().map(|source| replace_question(source, request)).collect();
     let each = options.each.unwrap_or(16);
     let pairs = count(each.into(), "question");
-    let images = count(from.len() as u64, "record");
+    let images = count(sources.len() as u64, "record");
     print(&format!("asking for {pairs} with their answers about each of {images} …"));
-    let asking = SamplingSettings::writing(each, options.temperature.unwrap_or(1.0));
-    let written = asker.ask("ask", &prompts, &asking)?;
-    let pairs = read_all(from, &written);
+    let settings = SamplingSettings::for_free_text(each, options.temperature.unwrap_or(1.0));
+    let written = sampler.sample("ask", &prompts, &settings)?;
+
+    let pairs = extract_pairs(sources, &written);
     ensure!(
         !pairs.is_empty(),
         "the model wrote no question with an answer: look at {}/ask (quorum view), and try --ask",
-        asker.work.display()
+        sampler.work.display()
     );
     print(&format!("{} can be read", count(pairs.len() as u64, "pair")));
-    let summary = Summary { new: pairs.len(), ..counted(&written, |response| whole(response).is_some()) };
-    let sure = if options.votes == 0 { None } else { Some(sureness(inputs, &pairs)?) };
-    let keep = |(pair, row): (QuestionAnswer, u64)| {
-        let sure = sure.as_ref().map(|sure| sure.get(&row).copied().unwrap_or(0.0));
-        if sure.is_some_and(|p| p <= f64::from(options.sure)) {
-            return None;
-        }
-        let record = from.get(pair.from)?;
-        let id = format!("{}-{row}", record.row);
-        let source = json!({"id": id, "source_row": record.row, "mode": options.mode.name(), "sure": sure});
-        let answer = Some(pair.answer.clone());
-        let question = pair.question;
-        Some(Made {
-            record: Record { id: Some(id), answer, response: Some(pair.answer), ..about(record, &question) },
-            source,
-        })
-    };
-    let selected: Vec<Made> = pairs.into_iter().zip(0..).filter_map(keep).collect();
+    let summary =
+        Summary { new: pairs.len(), ..count_responses(&written, |response| parse_complete_pair(response).is_some()) };
+
+    let selected = select_confident(inputs, pairs)?;
     ensure!(
         !selected.is_empty(),
         "the model is confident of none of its answers: look at {}/check (quorum view), or lower --sure",
-        asker.work.display()
+        sampler.work.display()
     );
     let answerable = selected.len();
     Ok((selected, Summary { answerable, ..summary }))
 }
 
-/// How sure the model is that the answer of each pair is right.
-fn sureness(inputs: &SynthesisInputs<'_>, pairs: &[QuestionAnswer]) -> anyhow::Result<HashMap<u64, f64>> {
-    let SynthesisInputs { asker, from, options } = inputs;
-    let doubt = |p: &QuestionAnswer| {
-        let template = options.check.as_deref().unwrap_or(CHECK);
-        let text = template.replace("{question}", &p.question).replace("{answer}", &p.answer);
-        from.get(p.from).map(|r| about(r, &text))
-    };
-    let doubts: Vec<Record> = pairs.iter().filter_map(doubt).collect();
+/// Makes records of the pairs that the model calls right, or of all pairs with `--votes 0`.
+fn select_confident(
+    inputs: &SynthesisInputs<'_>,
+    pairs: Vec<QuestionAnswer>,
+) -> anyhow::Result<Vec<SynthesizedRecord>> {
+    let SynthesisInputs { sources, options, .. } = inputs;
+    let confidences = if options.votes == 0 { None } else { Some(measure_confidence(inputs, &pairs)?) };
+    let mut selected = Vec::new();
+    for (pair, row) in pairs.into_iter().zip(0u64..) {
+        let confidence = confidences.as_ref().map(|by_row| by_row.get(&row).copied().unwrap_or(0.0));
+        if confidence.is_some_and(|confidence| confidence <= f64::from(options.sure)) {
+            continue;
+        }
+        let Some(original) = sources.get(pair.source) else { continue };
+
+        let id = format!("{}-{row}", original.row);
+        let source = json!({"id": id, "source_row": original.row, "mode": options.mode.name(), "sure": confidence});
+        let record = Record {
+            id: Some(id),
+            answer: Some(pair.answer.clone()),
+            response: Some(pair.answer),
+            ..replace_question(original, &pair.question)
+        };
+        selected.push(SynthesizedRecord { record, source });
+    }
+    Ok(selected)
+}
+
+/// Asks the model whether each pair's answer is right. Returns the probability of "yes" by the pair's index.
+fn measure_confidence(inputs: &SynthesisInputs<'_>, pairs: &[QuestionAnswer]) -> anyhow::Result<HashMap<u64, f64>> {
+    let SynthesisInputs { sampler, sources, options } = inputs;
+    let template = options.check.as_deref().unwrap_or(DEFAULT_CHECK);
+    let mut prompts = Vec::new();
+    for pair in pairs {
+        let Some(source) = sources.get(pair.source) else { continue };
+        let text = template.replace("{question}", &pair.question).replace("{answer}", &pair.answer);
+        prompts.push(replace_question(source, &text));
+    }
+
     // At temperature 1 the log-probs are the model's own. Only the first word is read.
-    let asking = SamplingSettings { longest: Some(8), ..SamplingSettings::writing(options.votes.max(2), 1.0) };
-    Ok(asker.ask("check", &doubts, &asking)?.iter().map(|s| (s.row, yes(s))).collect())
+    let settings =
+        SamplingSettings { max_tokens: Some(8), ..SamplingSettings::for_free_text(options.votes.max(2), 1.0) };
+    let groups = sampler.sample("check", &prompts, &settings)?;
+    Ok(groups.iter().map(|group| (group.row, probability_of_yes(group))).collect())
 }
 
 /// Extracts all pairs from the responses, dropping repeated questions about the same images.
-fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<QuestionAnswer> {
+fn extract_pairs(records: &[&Record], groups: &[SampledGroup]) -> Vec<QuestionAnswer> {
     let mut known = HashSet::new();
     let mut pairs = Vec::new();
     for sampled in groups {
-        let Some((from, record)) = usize::try_from(sampled.row).ok().and_then(|at| Some((at, records.get(at)?))) else {
-            continue;
-        };
-        for (question, answer) in sampled.responses.iter().filter_map(whole) {
-            if known.insert(identity(record, &question)) {
-                pairs.push(QuestionAnswer { from, question, answer });
+        let Ok(source) = usize::try_from(sampled.row) else { continue };
+        let Some(record) = records.get(source) else { continue };
+        for (question, answer) in sampled.responses.iter().filter_map(parse_complete_pair) {
+            if known.insert(deduplication_key(record, &question)) {
+                pairs.push(QuestionAnswer { source, question, answer });
             }
         }
     }
@@ -105,29 +124,38 @@ fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<QuestionAnswer> {
 }
 
 /// Extracts the pair unless the response was truncated, since a partial answer must not be trained on.
-fn whole(response: &Response) -> Option<(String, String)> {
-    read(&response.text).filter(|_| !response.cut)
+fn parse_complete_pair(response: &Response) -> Option<(String, String)> {
+    if response.is_truncated {
+        return None;
+    }
+    parse_pair(&response.text)
 }
 
 /// Parses a question and the text after the following "Answer:".
-fn read(text: &str) -> Option<(String, String)> {
-    let question = ask::read(text)?;
+fn parse_pair(text: &str) -> Option<(String, String)> {
+    let question = ask::parse_question(text)?;
     let rest = text.get(text.find(&question)? + question.len()..)?;
-    let plain = |c: char| c.is_whitespace() || "*\"“”`".contains(c);
-    let answer = rest.lines().find_map(|line| {
-        let line = line.trim_start_matches(plain);
-        let head = line.get(..7).filter(|head| head.eq_ignore_ascii_case("answer:"))?;
-        Some(line[head.len()..].trim_matches(plain).to_owned())
-    })?;
-    let fits = (1..=LONGEST).contains(&answer.chars().count()) && !answer.contains(IMAGE_PLACEHOLDER);
+    let answer = rest.lines().find_map(parse_answer_line)?.to_owned();
+    let fits = (1..=MAX_ANSWER_CHARS).contains(&answer.chars().count()) && !answer.contains(IMAGE_PLACEHOLDER);
     fits.then_some((question, answer))
 }
 
+/// Returns the rest of a line that starts with "Answer:", in any case.
+fn parse_answer_line(line: &str) -> Option<&str> {
+    const LABEL: &str = "answer:";
+    let (start, rest) = line.trim_start_matches(is_space_or_markup).split_at_checked(LABEL.len())?;
+    start.eq_ignore_ascii_case(LABEL).then(|| rest.trim_matches(is_space_or_markup))
+}
+
 /// The highest probability of "yes" among the responses that start with it; 0 if none does.
-fn yes(sampled: &Sampled) -> f64 {
-    let first = |text: &str| text.split(|c: char| !c.is_alphabetic()).find(|w| !w.is_empty()).map(str::to_lowercase);
-    let affirmative = sampled.responses.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));
-    affirmative.map(|s| s.sure).fold(0.0, f64::max)
+fn probability_of_yes(sampled: &SampledGroup) -> f64 {
+    let affirmative = sampled.responses.iter().filter(|response| starts_with_yes(&response.text));
+    affirmative.map(|response| response.first_word_probability).fold(0.0, f64::max)
+}
+
+fn starts_with_yes(text: &str) -> bool {
+    let first_word = text.split(|c: char| !c.is_alphabetic()).find(|word| !word.is_empty());
+    first_word.is_some_and(|word| word.to_lowercase() == "yes")
 }
 
 #[cfg(test)]
@@ -138,7 +166,7 @@ mod tests {
 
     #[test]
     fn pairs_are_read_and_doubted() {
-        let pair = |text| read(text).map(|(q, a)| format!("{q} {a}"));
+        let pair = |text| parse_pair(text).map(|(q, a)| format!("{q} {a}"));
         assert_eq!(pair("Question: How many cats?\nAnswer: 3").as_deref(), Some("How many cats? 3"));
         assert_eq!(
             pair("**Question:** Which is red?\n\n**Answer:** the left one.").as_deref(),
@@ -148,17 +176,28 @@ mod tests {
         {
             assert_eq!(pair(wrong), None, "{wrong}");
         }
-        assert_eq!(whole(&Response { text: "How many cats?\nAnswer: 1".into(), sure: 1.0, cut: true }), None);
-        let responses = |row, responses: &[(&str, f64)]| Sampled {
+        assert_eq!(
+            parse_complete_pair(&Response {
+                text: "How many cats?\nAnswer: 1".into(),
+                first_word_probability: 1.0,
+                is_truncated: true
+            }),
+            None
+        );
+        let responses = |row, responses: &[(&str, f64)]| SampledGroup {
             row,
             responses: responses
                 .iter()
-                .map(|(text, sure)| Response { text: (*text).into(), sure: *sure, cut: false })
+                .map(|(text, sure)| Response {
+                    text: (*text).into(),
+                    first_word_probability: *sure,
+                    is_truncated: false,
+                })
                 .collect(),
             vote: vote(&[], &VoteRule::default()),
         };
-        assert_eq!(yes(&responses(0, &[("No.", 0.9), (" Yes, it is", 0.2), ("yes", 0.8)])), 0.8);
-        assert_eq!(yes(&responses(0, &[("Yesterday", 0.9), ("No", 0.9)])), 0.0);
+        assert_eq!(probability_of_yes(&responses(0, &[("No.", 0.9), (" Yes, it is", 0.2), ("yes", 0.8)])), 0.8);
+        assert_eq!(probability_of_yes(&responses(0, &[("Yesterday", 0.9), ("No", 0.9)])), 0.0);
         let texts = [("How many cats?\nAnswer: 3", 1.0), ("how many cats ?\nAnswer: 4", 1.0), ("", 1.0)];
         let record = |byte| Record {
             row: 0,
@@ -168,7 +207,7 @@ mod tests {
         };
         let records = [record(7), record(8), record(8)];
         let records: Vec<&Record> = records.iter().collect();
-        let pairs = read_all(&records, &[responses(1, &texts), responses(2, &texts), responses(5, &texts)]);
-        assert_eq!(pairs, [QuestionAnswer { from: 1, question: "How many cats?".into(), answer: "3".into() }]);
+        let pairs = extract_pairs(&records, &[responses(1, &texts), responses(2, &texts), responses(5, &texts)]);
+        assert_eq!(pairs, [QuestionAnswer { source: 1, question: "How many cats?".into(), answer: "3".into() }]);
     }
 }

@@ -1,7 +1,7 @@
 //! What every mode of synthesis is given, and what it makes.
 
 use super::ask::Mode;
-use super::sampled::Asker;
+use super::sampled::PromptSampler;
 use clap::Args;
 use quorum_data::Record;
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub struct SynthesizeOptions {
     #[arg(long, default_value_t = 8, value_name = "N")]
     pub votes: u32,
     /// Keep questions whose agreement is in this range.
-    #[arg(long, default_value = "0.5,0.95", value_name = "LOW,HIGH", value_parser = band)]
+    #[arg(long, default_value = "0.5,0.95", value_name = "LOW,HIGH", value_parser = parse_band)]
     pub band: Band,
     /// Keep pairs that the model calls correct with more than this probability.
     #[arg(long, default_value_t = 0.7, value_name = "P")]
@@ -43,27 +43,34 @@ pub struct SynthesizeOptions {
 
 /// Minimum and maximum agreement.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Band(pub f32, pub f32);
+pub struct Band {
+    pub low: f32,
+    pub high: f32,
+}
 
-fn band(text: &str) -> Result<Band, String> {
-    let parts =
-        text.split_once(',').and_then(|(low, high)| Some((low.trim().parse().ok()?, high.trim().parse().ok()?)));
-    parts
-        .filter(|(low, high)| 0.0 <= *low && low <= high && *high <= 1.0)
-        .map(|(low, high)| Band(low, high))
-        .ok_or_else(|| "give two shares between 0 and 1, the low one first, e.g. 0.5,0.95".into())
+fn parse_band(text: &str) -> Result<Band, String> {
+    if let Some((low, high)) = text.split_once(',')
+        && let Ok(low) = low.trim().parse()
+        && let Ok(high) = high.trim().parse()
+        && 0.0 <= low
+        && low <= high
+        && high <= 1.0
+    {
+        return Ok(Band { low, high });
+    }
+    Err("give two shares between 0 and 1, the low one first, e.g. 0.5,0.95".into())
 }
 
 /// The inputs that all modes share.
 pub(super) struct SynthesisInputs<'a> {
-    pub asker: Asker<'a>,
+    pub sampler: PromptSampler<'a>,
     /// The source records.
-    pub from: Vec<&'a Record>,
+    pub sources: Vec<&'a Record>,
     pub options: &'a SynthesizeOptions,
 }
 
 /// A record of the new data set, and its line in the sources file.
-pub(super) struct Made {
+pub(super) struct SynthesizedRecord {
     pub record: Record,
     pub source: Value,
 }
@@ -74,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_band_has_two_ends() {
-        assert_eq!(band("0.5, 0.95"), Ok(Band(0.5, 0.95)));
-        assert!(["", "0.5", "0.9,0.5", "0,2"].iter().all(|text| band(text).is_err()));
+        assert_eq!(parse_band("0.5, 0.95"), Ok(Band { low: 0.5, high: 0.95 }));
+        assert!(["", "0.5", "0.9,0.5", "0,2"].iter().all(|text| parse_band(text).is_err()));
     }
 }
