@@ -18,15 +18,18 @@ pub(super) struct Check {
 
 impl Check {
     pub fn new(name: &str, finding: Finding) -> Self {
-        let status = if finding.is_ok() { "ok" } else { "failed" };
-        Self { name: name.to_owned(), status, detail: finding.unwrap_or_else(|wrong| wrong).trim().to_owned() }
+        let (status, detail) = match finding {
+            Ok(detail) => ("ok", detail),
+            Err(problem) => ("failed", problem),
+        };
+        Self { name: name.to_owned(), status, detail: detail.trim().to_owned() }
     }
 
     pub fn skipped(name: &str, why: &str) -> Self {
         Self { name: name.to_owned(), status: "skipped", detail: why.to_owned() }
     }
 
-    pub fn failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.status == "failed"
     }
 }
@@ -36,31 +39,27 @@ impl Check {
 pub(super) struct Deadline(pub Instant);
 
 impl Deadline {
-    pub fn ask(self, command: &mut Command) -> Finding {
-        let late = |output| {
-            if Instant::now() < self.0 {
-                output
-            } else {
-                "it did not finish in time; allow more with --seconds".to_owned()
-            }
-        };
-        ask(command, self.0.saturating_duration_since(Instant::now())).map_err(late)
+    /// Runs `command`, and returns its output or why it failed.
+    pub fn run(self, command: &mut Command) -> Finding {
+        let Self(deadline) = self;
+        let finding = ask(command, deadline.saturating_duration_since(Instant::now()));
+        if finding.is_err() && Instant::now() >= deadline {
+            return Err("it did not finish in time; allow more with --seconds".to_owned());
+        }
+        finding
     }
 
-    /// Whether the learner can compute on `device`.
-    pub fn computes(self, backend: &str, device: &str) -> Finding {
-        self.ask(Command::new(executable("learner").map_err(|e| e.to_string())?).args(CHECK).args([
-            device,
-            "--backend",
-            backend,
-        ]))
+    /// Checks that the learner can compute on `device`.
+    pub fn check_learner(self, backend: &str, device: &str) -> Finding {
+        let learner = executable("learner").map_err(|e| e.to_string())?;
+        self.run(Command::new(learner).args(CHECK).args([device, "--backend", backend]))
     }
 }
 
-/// Applies `one` to all items in parallel, one thread each.
-pub(super) fn together<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync) -> Vec<R> {
+/// Applies `task` to all items in parallel, one thread each.
+pub(super) fn map_in_parallel<T: Sync, R: Send>(items: &[T], task: impl Fn(&T) -> R + Sync) -> Vec<R> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| one(item))).collect();
+        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| task(item))).collect();
         threads
             .into_iter()
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

@@ -1,7 +1,7 @@
 //! Real training steps of the bundled model, on one device and on all together, against the same step on our CPU
 //! kernels.
 
-use super::check::{Check, Deadline, Finding, together};
+use super::check::{Check, Deadline, Finding, map_in_parallel};
 use quorum_cluster::member::TRY_OFFLOAD;
 use serde_json::Value;
 use std::path::Path;
@@ -36,7 +36,7 @@ const BF16: Arithmetic = Arithmetic {
 };
 /// The worker samples on the CPU, so every learner gets the same batch.
 /// The second gradient batch's loss checks the first update's direction.
-const STEP: [&str; 10] = [
+const STEP_SETTINGS: [&str; 10] = [
     "run.steps=1",
     "rollout.prompts_per_step=16",
     "view.count=1",
@@ -49,7 +49,31 @@ const STEP: [&str; 10] = [
     "cluster.http=127.0.0.1:0",
 ];
 
-pub(super) struct Trial<'a> {
+/// Where a step runs.
+#[derive(Clone, Copy)]
+struct StepPlacement<'a> {
+    /// Ends the name of the step's run directory.
+    name: &'a str,
+    backend: &'a str,
+    /// A comma-separated list.
+    devices: &'a str,
+    ranks: usize,
+}
+
+/// The step that the others are compared with.
+const REFERENCE: StepPlacement<'static> = StepPlacement { name: "cpu", backend: "native", devices: "cpu", ranks: 1 };
+
+#[derive(Clone, Copy)]
+struct StepMeasures {
+    loss: f64,
+    gradient_norm: f64,
+}
+
+/// A step's measures, or why it failed.
+type StepFinding = Result<StepMeasures, String>;
+
+/// The training steps that test one backend.
+pub(super) struct GradientTrial<'a> {
     pub backend: &'static str,
     pub devices: &'a [String],
     /// The number of ranks that the user requested.
@@ -58,84 +82,113 @@ pub(super) struct Trial<'a> {
     pub deadline: Deadline,
 }
 
-impl Trial<'_> {
-    pub fn checks(&self) -> Vec<Check> {
-        let backend = self.backend;
-        let [gradient, all_reduce, bf16] = ["gradient", "all-reduce", "bf16"].map(|name| format!("{backend} {name}"));
-        let on_gpu = self.devices[0].starts_with("cuda");
-        let ranks = match on_gpu {
-            _ if self.ranks > 1 => self.ranks as usize,
-            true => self.devices.len(),
-            // On the CPU, multiple native ranks need MPI, which few builds have.
-            false => 1 + usize::from(backend == "torch"),
-        };
+impl GradientTrial<'_> {
+    pub fn run_checks(&self) -> Vec<Check> {
         let devices = self.devices.join(",");
-        let runs = [("cpu", "native", "cpu", 1), ("one", backend, &devices, 1), ("all", backend, &devices, ranks)];
-        let steps = together(&runs[..2 + usize::from(ranks > 1)], |run| self.step(&F32, *run));
-        let against_cpu = |step: &Result<[f64; 2], String>| compare(&F32, steps[0].clone()?, step.clone()?);
-        let alone = Check::new(&gradient, against_cpu(&steps[1]));
-        let hint = "on GPUs, repeat with NCCL_P2P_DISABLE=1, and give a container at least 1 GB of /dev/shm";
-        let all = match steps.get(2).map(against_cpu) {
-            None => Check::skipped(&all_reduce, "there is one rank"),
-            Some(_) if alone.failed() => Check::skipped(&all_reduce, "one rank fails already"),
-            Some(found) => Check::new(
-                &all_reduce,
-                found.map(|s| format!("{ranks} ranks: {s}")).map_err(|e| format!("{e}; {hint}")),
-            ),
-        };
-        let mut checks = vec![alone, all];
-        if checks.iter().any(Check::failed) {
-            checks.push(Check::skipped(&bf16, "f32 fails already"));
-        } else if on_gpu || backend == "torch" {
+        let one_rank = StepPlacement { name: "one", backend: self.backend, devices: &devices, ranks: 1 };
+        let all_ranks = StepPlacement { name: "all", ranks: self.choose_ranks(), ..one_rank };
+        let mut checks = self.check_f32(one_rank, all_ranks);
+
+        let name = format!("{} bf16", self.backend);
+        if checks.iter().any(Check::has_failed) {
+            checks.push(Check::skipped(&name, "f32 fails already"));
+        } else if self.is_on_gpu() {
+            checks.push(Check::new(&name, self.check_bf16(all_ranks)));
+        } else if self.backend == "torch" {
             // On the CPU, more ranks would only take longer.
-            let steps = together(&[runs[0], runs[1 + usize::from(on_gpu)]], |run| self.step(&BF16, *run));
-            let found = steps[0].clone().and_then(|cpu| compare(&BF16, cpu, steps[1].clone()?));
-            let how = if backend == "torch" { "checkpointing and an offload" } else { "checkpointing" };
-            checks.push(Check::new(&bf16, found.map(|s| format!("with {how}: {s}"))));
+            checks.push(Check::new(&name, self.check_bf16(one_rank)));
         }
         checks
     }
 
-    /// Trains one step and returns its loss and gradient norm.
-    fn step(
-        &self,
-        how: &Arithmetic,
-        (name, backend, devices, ranks): (&str, &str, &str, usize),
-    ) -> Result<[f64; 2], String> {
-        let dir = self.dir.join(format!("{}-{}-{name}", self.backend, how.name));
-        let own = [
-            format!("run.dir={}", dir.display()),
-            format!("learner.backend={backend}"),
-            format!("learner.lanes={ranks}"),
-        ];
-        let mut command = Command::new(std::env::current_exe().map_err(|e| e.to_string())?);
-        command.args([
-            "--preset=digits-grpo",
-            "--workers=1",
-            "--progress=plain",
-            "--learner-device",
-            devices,
-            "--ranks",
-            &ranks.to_string(),
-        ]);
-        let settings = STEP.iter().chain(how.settings).copied().chain(own.iter().map(String::as_str));
-        command.args(settings.flat_map(|setting| ["--set", setting])).envs(how.offload.then_some((TRY_OFFLOAD, "1")));
-        self.deadline.ask(command.env_remove("QUORUM_SET")).map_err(|output| {
+    fn is_on_gpu(&self) -> bool {
+        self.devices[0].starts_with("cuda")
+    }
+
+    fn choose_ranks(&self) -> usize {
+        if self.ranks > 1 {
+            self.ranks as usize
+        } else if self.is_on_gpu() {
+            self.devices.len()
+        } else if self.backend == "torch" {
+            2
+        } else {
+            // On the CPU, multiple native ranks need MPI, which few builds have.
+            1
+        }
+    }
+
+    /// Checks the gradient of one rank, and the all-reduce between all ranks.
+    fn check_f32(&self, one_rank: StepPlacement<'_>, all_ranks: StepPlacement<'_>) -> Vec<Check> {
+        let ranks = all_ranks.ranks;
+        let mut placements = vec![REFERENCE, one_rank];
+        if ranks > 1 {
+            placements.push(all_ranks);
+        }
+        let steps = map_in_parallel(&placements, |placement| self.train_step(&F32, *placement));
+        let compare_with_cpu = |step: &StepFinding| compare(&F32, steps[0].clone()?, step.clone()?);
+        let gradient = Check::new(&format!("{} gradient", self.backend), compare_with_cpu(&steps[1]));
+
+        let name = format!("{} all-reduce", self.backend);
+        let hint = "on GPUs, repeat with NCCL_P2P_DISABLE=1, and give a container at least 1 GB of /dev/shm";
+        let all_reduce = match steps.get(2).map(compare_with_cpu) {
+            None => Check::skipped(&name, "there is one rank"),
+            Some(_) if gradient.has_failed() => Check::skipped(&name, "one rank fails already"),
+            Some(Ok(detail)) => Check::new(&name, Ok(format!("{ranks} ranks: {detail}"))),
+            Some(Err(problem)) => Check::new(&name, Err(format!("{problem}; {hint}"))),
+        };
+        vec![gradient, all_reduce]
+    }
+
+    fn check_bf16(&self, placement: StepPlacement<'_>) -> Finding {
+        let steps = map_in_parallel(&[REFERENCE, placement], |placement| self.train_step(&BF16, *placement));
+        let detail = compare(&BF16, steps[0].clone()?, steps[1].clone()?)?;
+        let features = if self.backend == "torch" { "checkpointing and an offload" } else { "checkpointing" };
+        Ok(format!("with {features}: {detail}"))
+    }
+
+    fn train_step(&self, arithmetic: &Arithmetic, placement: StepPlacement<'_>) -> StepFinding {
+        let dir = self.dir.join(format!("{}-{}-{}", self.backend, arithmetic.name, placement.name));
+        let mut command = make_step_command(arithmetic, placement, &dir).map_err(|e| e.to_string())?;
+        self.deadline.run(&mut command).map_err(|output| {
             // Prefer the learner's own error, since its log is deleted with the scratch directory.
             let log = std::fs::read_to_string(dir.join("logs/learner-0.log")).unwrap_or_default();
             log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(output, str::to_owned)
         })?;
         let step: Value = crate::runs::json::read_json(&dir.join("metrics.jsonl")).map_err(|e| format!("{e:#}"))?;
-        Ok(["loss", "grad_norm"].map(|name| step[name].as_f64().unwrap_or(f64::NAN)))
+        let measure = |name: &str| step[name].as_f64().unwrap_or(f64::NAN);
+        Ok(StepMeasures { loss: measure("loss"), gradient_norm: measure("grad_norm") })
     }
 }
 
-fn compare(how: &Arithmetic, [loss, norm]: [f64; 2], found: [f64; 2]) -> Finding {
-    let apart = [(found[0] - loss).abs(), (found[1] / norm - 1.0).abs()];
-    let message = format!("loss and gradient norm differ from the CPU's by {:.0e} and {:.0e}", apart[0], apart[1]);
-    match apart.iter().all(|x| *x <= how.tolerance) {
-        true => Ok(message),
-        false => Err(format!("{message}, more than {}; {}", how.tolerance, how.fix)),
+fn make_step_command(arithmetic: &Arithmetic, placement: StepPlacement<'_>, dir: &Path) -> std::io::Result<Command> {
+    let StepPlacement { backend, devices, ranks, .. } = placement;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["--preset=digits-grpo", "--workers=1", "--progress=plain"]);
+    command.args(["--learner-device", devices, "--ranks", &ranks.to_string()]);
+    for setting in STEP_SETTINGS.iter().chain(arithmetic.settings) {
+        command.args(["--set", setting]);
+    }
+    command.args(["--set", &format!("run.dir={}", dir.display())]);
+    command.args(["--set", &format!("learner.backend={backend}")]);
+    command.args(["--set", &format!("learner.lanes={ranks}")]);
+
+    if arithmetic.offload {
+        command.env(TRY_OFFLOAD, "1");
+    }
+    command.env_remove("QUORUM_SET");
+    Ok(command)
+}
+
+fn compare(arithmetic: &Arithmetic, reference: StepMeasures, found: StepMeasures) -> Finding {
+    let Arithmetic { tolerance, fix, .. } = *arithmetic;
+    let loss_error = (found.loss - reference.loss).abs();
+    let norm_error = (found.gradient_norm / reference.gradient_norm - 1.0).abs();
+    let message = format!("loss and gradient norm differ from the CPU's by {loss_error:.0e} and {norm_error:.0e}");
+    if loss_error <= tolerance && norm_error <= tolerance {
+        Ok(message)
+    } else {
+        Err(format!("{message}, more than {tolerance}; {fix}"))
     }
 }
 
@@ -145,9 +198,11 @@ mod tests {
 
     #[test]
     fn a_wrong_or_missing_gradient_fails() {
-        assert!(compare(&F32, [0.1, 2.0], [0.1005, 2.001]).is_ok());
-        assert!(
-            [[0.102, 2.0], [0.1, 1.0], [0.1, f64::NAN]].iter().all(|found| compare(&F32, [0.1, 2.0], *found).is_err())
-        );
+        let reference = StepMeasures { loss: 0.1, gradient_norm: 2.0 };
+        let passes = |loss, gradient_norm| compare(&F32, reference, StepMeasures { loss, gradient_norm }).is_ok();
+        assert!(passes(0.1005, 2.001));
+        assert!(!passes(0.102, 2.0));
+        assert!(!passes(0.1, 1.0));
+        assert!(!passes(0.1, f64::NAN));
     }
 }

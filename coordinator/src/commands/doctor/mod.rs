@@ -7,9 +7,9 @@ mod gradient;
 use crate::options::RunOptions;
 use crate::runs::scratch::ScratchDir;
 use crate::show::print;
-use check::{Check, Deadline, Finding, together};
+use check::{Check, Deadline, Finding, map_in_parallel};
 use clap::Args;
-use gradient::Trial;
+use gradient::GradientTrial;
 use quorum_core::text::count;
 use quorum_server::launcher::executable;
 use std::process::{Command, ExitCode};
@@ -27,47 +27,62 @@ pub struct DoctorOptions {
 
 pub(super) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
-    let deadline = |on_gpu| Deadline(began + allowed(options.seconds, on_gpu));
+    let deadline = |on_gpu| Deadline(began + choose_time_limit(options.seconds, on_gpu));
     let config = quorum_preflight::prepare::configuration(&run.request())?;
     RunOptions { workers: 1, ..run.clone() }.check_engines(&config)?;
-    let mut checks = Vec::new();
-    let mut report = |found: Vec<Check>| {
-        for Check { name, status, detail } in found.iter().filter(|_| !options.json) {
-            print(&format!("{status:<8} {name:<22} {detail}"));
-        }
-        checks.extend(found);
-    };
+    let mut report = DoctorReport { checks: Vec::new(), is_json: options.json };
+
     let (driver, devices) = driver::check(run.devices().learner, deadline(false));
     let deadline = deadline(devices[0].starts_with("cuda"));
-    report(vec![driver]);
-    let (libraries, backends) = libraries(config.learner.uses_torch(), &devices[0], deadline);
-    report(libraries);
+    report.add([driver]);
+    let (libraries, backends) = check_libraries(config.learner.uses_torch(), &devices[0], deadline);
+    report.add(libraries);
+
     let scratch = ScratchDir::new("doctor");
     for backend in backends {
-        let kernels = together(&devices, |device| {
-            let found = deadline.computes(backend, device);
-            Check::new(&format!("{backend} on {device}"), found.map(|_| "a kernel ran".into()))
-        });
-        let sound = !kernels.iter().any(Check::failed);
-        report(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
-        if sound {
-            report(
-                Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks(),
-            );
+        let mut kernels = map_in_parallel(&devices, |device| check_kernel(backend, device, deadline));
+        let kernels_work = !kernels.iter().any(Check::has_failed);
+        if devices[0] == "cpu" {
+            // On the CPU, only a failure is worth a line.
+            kernels.retain(Check::has_failed);
+        }
+        report.add(kernels);
+        if kernels_work {
+            let trial =
+                GradientTrial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline };
+            report.add(trial.run_checks());
         }
     }
     // Run this last and on its own, because a starting server measures the free GPU memory.
-    report(engines(run, deadline));
+    report.add(check_engines(run, deadline));
+
     if options.json {
-        print(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
+        print(&serde_json::to_string_pretty(&serde_json::json!({"checks": report.checks}))?);
     }
-    let failed = checks.iter().filter(|check| check.failed()).count();
+    let failed = report.checks.iter().filter(|check| check.has_failed()).count();
     anyhow::ensure!(failed == 0, "{} failed", count(failed as u64, "check"));
     Ok(ExitCode::SUCCESS)
 }
 
-/// On a GPU, the first start of vLLM compiles kernels for minutes.
-fn allowed(seconds: u32, on_gpu: bool) -> Duration {
+/// The checks so far. Each is printed as it is added, unless the output is JSON.
+struct DoctorReport {
+    checks: Vec<Check>,
+    is_json: bool,
+}
+
+impl DoctorReport {
+    fn add(&mut self, checks: impl IntoIterator<Item = Check>) {
+        for check in checks {
+            if !self.is_json {
+                print(&format!("{:<8} {:<22} {}", check.status, check.name, check.detail));
+            }
+            self.checks.push(check);
+        }
+    }
+}
+
+/// The time for all checks. On a GPU, the first start of vLLM compiles kernels for minutes.
+fn choose_time_limit(seconds: u32, on_gpu: bool) -> Duration {
     Duration::from_secs(match seconds {
         0 if on_gpu => 600,
         0 => 115,
@@ -75,46 +90,64 @@ fn allowed(seconds: u32, on_gpu: bool) -> Duration {
     })
 }
 
-/// Also returns the usable backends. A missing backend is a failure only if it was requested or there is no other.
-fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
-    let native = deadline.computes("native", device);
-    let torch = deadline.computes("torch", "cpu");
-    let absent = |found: &Finding| {
-        found.as_ref().is_err_and(|e| {
-            ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| e.contains(phrase))
-        })
-    };
-    let optional = [wants_torch || absent(&native) && torch.is_ok(), !wants_torch && absent(&torch) && native.is_ok()];
-    let mut there = Vec::new();
-    let check = |((backend, found), optional): ((&'static str, Finding), bool)| {
-        there.extend((found.is_ok() && !optional).then_some(backend));
-        match (format!("{backend} libraries"), found) {
-            (name, Err(why)) if optional => Check::skipped(&name, &why),
-            (name, found) => Check::new(&name, found),
+/// Checks each backend's libraries, and returns the backends to test further.
+/// A missing backend is a failure only if it was requested or there is no other.
+fn check_libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
+    let native = deadline.check_learner("native", device);
+    let torch = deadline.check_learner("torch", "cpu");
+    let is_native_optional = wants_torch || (is_not_installed(&native) && torch.is_ok());
+    let is_torch_optional = !wants_torch && is_not_installed(&torch) && native.is_ok();
+
+    let mut checks = Vec::new();
+    let mut backends = Vec::new();
+    let mut add = |backend: &'static str, finding: Finding, is_optional: bool| {
+        if finding.is_ok() && !is_optional {
+            backends.push(backend);
         }
+        let name = format!("{backend} libraries");
+        checks.push(match finding {
+            Err(why) if is_optional => Check::skipped(&name, &why),
+            finding => Check::new(&name, finding),
+        });
     };
-    ([("native", native), ("torch", torch)].into_iter().zip(optional).map(check).collect(), there)
+    add("native", native, is_native_optional);
+    add("torch", torch, is_torch_optional);
+    (checks, backends)
 }
 
-fn engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
+fn is_not_installed(finding: &Finding) -> bool {
+    let Err(problem) = finding else { return false };
+    ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| problem.contains(phrase))
+}
+
+fn check_kernel(backend: &str, device: &str, deadline: Deadline) -> Check {
+    let finding = deadline.check_learner(backend, device).map(|_| "a kernel ran".into());
+    Check::new(&format!("{backend} on {device}"), finding)
+}
+
+fn check_engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
     if run.engine_url.is_empty() {
         return vec![Check::skipped(
             "engine",
             "give --engine-url, and --engine-launch to start it, to try reload, sleep and wake",
         )];
     }
-    together(&Vec::from_iter(run.engine_url.iter().enumerate()), |(n, url)| {
-        let found = executable("rollout-worker").map_err(|e| e.to_string()).and_then(|worker| {
-            let launch = run
-                .engine_launch
-                .iter()
-                .map(|launch| format!("--engine-launch={}", launch.replace("{n}", &n.to_string())));
-            // The coordinator is never dialled.
-            let flags = ["--check-engine", "--coordinator", "http://127.0.0.1:1", "--engine-url", url];
-            deadline.ask(Command::new(worker).args(flags).args(launch).args(run.engine_flags()))
-        });
-        Check::new(&format!("engine {n}"), found)
+    let urls = Vec::from_iter(run.engine_url.iter().enumerate());
+    map_in_parallel(&urls, |&(index, url)| {
+        Check::new(&format!("engine {index}"), check_engine(run, index, url, deadline))
     })
+}
+
+fn check_engine(run: &RunOptions, index: usize, url: &str, deadline: Deadline) -> Finding {
+    let worker = executable("rollout-worker").map_err(|e| e.to_string())?;
+    let mut command = Command::new(worker);
+    // The coordinator is never dialled.
+    command.args(["--check-engine", "--coordinator", "http://127.0.0.1:1", "--engine-url", url]);
+    if let Some(launch) = &run.engine_launch {
+        command.arg(format!("--engine-launch={}", launch.replace("{n}", &index.to_string())));
+    }
+    command.args(run.engine_flags());
+    deadline.run(&mut command)
 }
 
 #[cfg(test)]
@@ -122,6 +155,6 @@ mod tests {
     #[test]
     fn a_gpu_gets_more_time() {
         let cases = [(0, false), (0, true), (7, true)];
-        assert_eq!(cases.map(|(seconds, on_gpu)| super::allowed(seconds, on_gpu).as_secs()), [115, 600, 7]);
+        assert_eq!(cases.map(|(seconds, on_gpu)| super::choose_time_limit(seconds, on_gpu).as_secs()), [115, 600, 7]);
     }
 }

@@ -2,8 +2,8 @@
 //! sample-only run in a temporary directory samples groups for some questions, then for the same questions with blank
 //! images.
 
-mod rehearsal;
-mod seen;
+mod result;
+mod setup;
 mod text;
 
 use crate::options::RunOptions;
@@ -13,15 +13,16 @@ use crate::show::terminal_width;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
-use quorum_core::probe::Outlook;
+use quorum_core::RunConfig;
+use quorum_core::probe::{Forecast, Outlook};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::{RunRequest, configuration};
-use rehearsal::Rehearsal;
+use setup::ProbeSetup;
 use std::process::ExitCode;
 
 /// Exit status if training is hopeless. Status 1 is an error and 2 a usage error.
-const HOPELESS: u8 = 3;
+const EXIT_HOPELESS: u8 = 3;
 
 #[derive(Debug, Clone, Args)]
 pub struct ProbeOptions {
@@ -40,7 +41,27 @@ pub(super) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
     // Ignore `--resume`: only the existing run's directory would be used.
     let request = RunRequest { resume: None, ..run.request() };
     let config = configuration(&request)?;
-    if let Some(line) = lacking(&config) {
+    check_settings(&config)?;
+    let config = run.fetch_inputs(config, false)?;
+
+    let scratch = ScratchDir::new("probe");
+    let setup = ProbeSetup::prepare(&config, options.prompts, &scratch.0)?;
+    run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?)?;
+    let result = result::read(&scratch.0.join(setup::RUN_DIR), &setup)?;
+
+    let output = if options.json {
+        serde_json::to_string_pretty(&result)? + "\n"
+    } else {
+        text::format_result(&result, terminal_width(&console::Term::stdout()))
+    };
+    quorum_output::print::show(&output)?;
+    suggest_short_answers(&result.forecast, &config);
+    Ok(if result.forecast.verdict == Outlook::Hopeless { ExitCode::from(EXIT_HOPELESS) } else { ExitCode::SUCCESS })
+}
+
+/// Refuses settings that are incomplete or use no votes.
+fn check_settings(config: &RunConfig) -> anyhow::Result<()> {
+    if let Some(line) = lacking(config) {
         bail!(line);
     }
     ensure!(
@@ -54,22 +75,16 @@ pub(super) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
         "rollout.reward = \"{}\" uses no vote, and probe only examines votes: try --set rollout.reward=majority",
         reward.name
     );
-    let config = run.fetch_inputs(config, false)?;
-    let scratch = ScratchDir::new("probe");
-    let rehearsal = Rehearsal::prepare(&config, options.prompts, &scratch.0)?;
-    run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;
-    let seen = seen::read(&scratch.0.join(rehearsal::RUN), &rehearsal)?;
-    quorum_output::print::show(&if options.json {
-        serde_json::to_string_pretty(&seen)? + "\n"
-    } else {
-        text::text(&seen, terminal_width(&console::Term::stdout()))
-    })?;
-    // The forecast's reasons may mention only the length limit, so add this hint if it is missing.
-    let named = seen.forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));
-    if seen.forecast.missing > 0.5 && !named && !config.vote.extract.whole && !config.vote.by_program() {
+    Ok(())
+}
+
+/// Suggests `--short-answers` if most responses have no answer. The forecast may mention only the length limit.
+fn suggest_short_answers(forecast: &Forecast, config: &RunConfig) {
+    let is_suggested = forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));
+    let could_help = !config.vote.extract.whole && !config.vote.by_program();
+    if forecast.missing > 0.5 && !is_suggested && could_help {
         logging::notify(
             "most responses have no boxed answer; if the model answers in a few words, pass --short-answers",
         );
     }
-    Ok(if seen.forecast.verdict == Outlook::Hopeless { ExitCode::from(HOPELESS) } else { ExitCode::SUCCESS })
 }

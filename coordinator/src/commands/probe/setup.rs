@@ -13,8 +13,8 @@ use quorum_preflight::prepare::training_data;
 use std::path::Path;
 
 /// Name of the run directory inside the probe's scratch directory.
-pub(super) const RUN: &str = "run";
-const DATA: &str = "questions.parquet";
+pub(super) const RUN_DIR: &str = "run";
+const DATA_FILE: &str = "questions.parquet";
 
 /// One row of the probe's data set.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,11 +26,13 @@ pub(super) struct ProbePrompt {
     pub label: Option<String>,
 }
 
-pub(super) struct Rehearsal {
+/// A sample-only run that is ready to start.
+pub(super) struct ProbeSetup {
+    /// The configuration of the sample-only run.
     pub config: RunConfig,
     /// The configuration of a real run on all of the data.
     pub real: RunConfig,
-    /// By row.
+    /// What each row of the probe's data set asks.
     pub prompts: Vec<ProbePrompt>,
     /// Number of questions that have images but no text.
     pub wordless: usize,
@@ -38,7 +40,7 @@ pub(super) struct Rehearsal {
     pub questions: u64,
 }
 
-impl Rehearsal {
+impl ProbeSetup {
     /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has
     /// images.
     pub fn prepare(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
@@ -49,87 +51,95 @@ impl Rehearsal {
         for note in quorum_preflight::prepare::unusual::describe_data(Some(&train), None) {
             quorum_cluster::logging::notify(&format!("note: {note}"));
         }
-        let n = (prompts as usize).min(train.len());
+
+        let prompt_count = (prompts as usize).min(train.len());
         let (real, _) = fit(config.clone(), train.len() as u64);
-        let first = prompts_of_step(config.run.seed, 0, n, train.len(), false);
-        let records: Vec<&Record> = first.iter().filter_map(|i| train.get(*i)).collect();
+        let first_rows = prompts_of_step(config.run.seed, 0, prompt_count, train.len(), false);
+        let records: Vec<&Record> = first_rows.iter().filter_map(|i| train.get(*i)).collect();
         let wordless = records.iter().filter(|r| r.asks_nothing()).count();
-        let (probe_prompts, written) = arranged(&records, config)?;
+        let (probe_prompts, written) = arrange_rows(&records, config)?;
+
         std::fs::create_dir_all(dir)
             .with_context(|| format!("cannot make {}; TMPDIR names another place", dir.display()))?;
-        let data = dir.join(DATA);
+        let data = dir.join(DATA_FILE);
         quorum_data::writer::write_parquet(&data, &written)?;
         let images = written.iter().any(|r| !r.images.is_empty());
-        let config = rehearsed(config, &data, &dir.join(RUN), n, images);
+        let config = make_probe_config(config, &data, &dir.join(RUN_DIR), prompt_count, images);
         Ok(Self { config, real, prompts: probe_prompts, wordless, questions: train.len() as u64 })
     }
 }
 
 /// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image
 /// copies second.
-fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<ProbePrompt>, Vec<Record>)> {
+fn arrange_rows(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<ProbePrompt>, Vec<Record>)> {
     let limits = Limits::from(&config.data);
     let mut entries = Vec::new();
     for (question, record) in records.iter().enumerate() {
-        let record = Record { id: None, answer: None, response: None, ..(*record).clone() };
-        let label = records.get(question).and_then(|r| r.answer.clone());
-        entries.push((ProbePrompt { question, blind: false, label }, record));
+        let prompt = ProbePrompt { question, blind: false, label: record.answer.clone() };
+        let unlabelled = Record { id: None, answer: None, response: None, ..(*record).clone() };
+        entries.push((prompt, unlabelled));
     }
     for question in 0..records.len() {
-        let Some((_, seen)) = entries.get(question).filter(|(_, r)| !r.images.is_empty()) else { continue };
-        let images = seen.images.iter().map(|image| blank(image, &limits)).collect::<Result<_, _>>()?;
-        let record = Record { images, ..seen.clone() };
-        entries.push((ProbePrompt { question, blind: true, label: None }, record));
+        let (_, original) = &entries[question];
+        if original.images.is_empty() {
+            continue;
+        }
+        let images = original.images.iter().map(|image| blank(image, &limits)).collect::<Result<_, _>>()?;
+        let blanked = Record { images, ..original.clone() };
+        entries.push((ProbePrompt { question, blind: true, label: None }, blanked));
     }
+
     let row_order = order(config.run.seed, 0, entries.len());
     let mut by_row: Vec<_> = row_order.into_iter().zip(entries).collect();
     by_row.sort_by_key(|(row, _)| *row);
-    Ok(by_row.into_iter().map(|(_, one)| one).unzip())
+    Ok(by_row.into_iter().map(|(_, entry)| entry).unzip())
 }
 
 /// The probe's configuration. All settings that affect sampling come from the real run.
-fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images: bool) -> RunConfig {
-    let mut c = config.clone();
+fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, has_images: bool) -> RunConfig {
+    let mut config = real.clone();
     // The second step samples the blank-image questions.
-    c.run = make_run_section(config, dir, 1 + u64::from(images));
-    c.checkpoint = CheckpointSection::default();
-    c.rollout.max_lag = 0;
-    c.rollout.partial = false;
-    c.data = make_rendered_data_section(&config.data, data, images);
-    c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
-    c.rollout.repeats = false;
-    c.rollout.refill = 0;
-    c.rollout.blind_share = 0.0;
-    c.objective.blind_weight = 1.0;
-    c.rollout.anchor_share = 0.0;
+    config.run = make_run_section(real, dir, 1 + u64::from(has_images));
+    config.checkpoint = CheckpointSection::default();
+    config.rollout.max_lag = 0;
+    config.rollout.partial = false;
+    config.data = make_rendered_data_section(&real.data, data, has_images);
+
+    config.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
+    config.rollout.repeats = false;
+    config.rollout.refill = 0;
+    config.rollout.blind_share = 0.0;
+    config.objective.blind_weight = 1.0;
+    config.rollout.anchor_share = 0.0;
     // Skip the augmentation ramp, since most of the real run uses full strength.
-    c.view.ramp_steps = 0;
-    if c.rollout.reward.rule().needs_labels {
-        c.rollout.reward = RewardSource::Majority;
+    config.view.ramp_steps = 0;
+    if config.rollout.reward.rule().needs_labels {
+        config.rollout.reward = RewardSource::Majority;
     }
-    if config.imitates() && config.teacher.samples > 0 {
-        as_the_teacher(&mut c);
+    if real.imitates() && real.teacher.samples > 0 {
+        apply_teacher_sampling(&mut config);
     }
+
     // No teacher: each group is rewarded by its own vote, and every step samples from the same weights.
-    c.teacher = TeacherSection::default();
-    c.pool = Default::default();
+    config.teacher = TeacherSection::default();
+    config.pool = Default::default();
     // Use GRPO whatever the real objective is, so that groups vote on their own responses.
-    c.objective.kind = ObjectiveKind::Grpo;
-    c.eval.enabled = false;
-    c.cluster = make_loopback_cluster(&config.cluster);
-    c
+    config.objective.kind = ObjectiveKind::Grpo;
+    config.eval.enabled = false;
+    config.cluster = make_loopback_cluster(&real.cluster);
+    config
 }
 
 /// Applies the teacher's sampling settings, because in self-training only the teacher samples.
-fn as_the_teacher(c: &mut RunConfig) {
-    let teacher = &c.teacher;
-    let augmentation = TaskKind::Teach.augmentation(c, 0);
-    c.rollout.group_size = teacher.samples;
-    c.rollout.temperature = teacher.temperature;
-    c.rollout.top_p = 1.0;
-    c.rollout.top_k = 0;
-    c.rollout.train_size = 0;
-    c.view = AugmentationSection { count: teacher.views, ..augmentation };
+fn apply_teacher_sampling(probe: &mut RunConfig) {
+    let teacher = &probe.teacher;
+    let augmentation = TaskKind::Teach.augmentation(probe, 0);
+    probe.rollout.group_size = teacher.samples;
+    probe.rollout.temperature = teacher.temperature;
+    probe.rollout.top_p = 1.0;
+    probe.rollout.top_k = 0;
+    probe.rollout.train_size = 0;
+    probe.view = AugmentationSection { count: teacher.views, ..augmentation };
 }
 
 #[cfg(test)]
@@ -162,7 +172,7 @@ mod tests {
         let image = ImageBytes::new(png.into_inner(), None);
         let records: Vec<Record> = (0..5).map(|i| record(&format!("<image>{i}"), vec![image.clone()])).collect();
         let config = config(&[]);
-        let (probe_prompts, written) = arranged(&records.iter().collect::<Vec<_>>(), &config).unwrap();
+        let (probe_prompts, written) = arrange_rows(&records.iter().collect::<Vec<_>>(), &config).unwrap();
         assert_eq!((probe_prompts.len(), written.len()), (10, 10));
         for step in 0..2 {
             let rows = prompts_of_step(config.run.seed, step, 5, 10, false);
@@ -176,7 +186,7 @@ mod tests {
             }
         }
         let texts: Vec<Record> = (0..3).map(|i| record(&i.to_string(), Vec::new())).collect();
-        assert_eq!(arranged(&texts.iter().collect::<Vec<_>>(), &config).unwrap().0.len(), 3);
+        assert_eq!(arrange_rows(&texts.iter().collect::<Vec<_>>(), &config).unwrap().0.len(), 3);
     }
 
     #[test]
@@ -190,21 +200,27 @@ mod tests {
             "vote.band_low=0.5",
         ];
         let own = config(&[&set[..], &["data.suffix=ask", "cluster.listen=127.0.0.1:9"]].concat());
-        let c = rehearsed(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
-        assert_eq!((c.vote.clone(), c.view.clone(), c.template.clone()), (own.vote, own.view, own.template));
-        assert_eq!((c.rollout.group_size, c.rollout.prompts_per_step, c.data.suffix.as_str()), (6, 3, "ask"));
-        assert_eq!((c.run.dir.as_str(), c.run.mirror.as_str(), c.run.steps), ("/t/run", "", 2));
-        assert!(!c.teacher.votes() && !c.eval.enabled && c.cluster.listen.ends_with(":0"));
+        let probe = make_probe_config(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
+        assert_eq!(
+            (probe.vote.clone(), probe.view.clone(), probe.template.clone()),
+            (own.vote, own.view, own.template)
+        );
+        assert_eq!(
+            (probe.rollout.group_size, probe.rollout.prompts_per_step, probe.data.suffix.as_str()),
+            (6, 3, "ask")
+        );
+        assert_eq!((probe.run.dir.as_str(), probe.run.mirror.as_str(), probe.run.steps), ("/t/run", "", 2));
+        assert!(!probe.teacher.votes() && !probe.eval.enabled && probe.cluster.listen.ends_with(":0"));
         // Self-training is probed with the teacher's sampling settings.
         let own = config(&["preset=digits"]);
-        let c = rehearsed(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
-        assert_eq!((c.rollout.group_size, c.view.count, c.rollout.temperature), (16, 16, 0.7));
-        assert!((c.view.rotate - 6.0).abs() < 1e-6, "half of the policy's: {}", c.view.rotate);
+        let probe = make_probe_config(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
+        assert_eq!((probe.rollout.group_size, probe.view.count, probe.rollout.temperature), (16, 16, 0.7));
+        assert!((probe.view.rotate - 6.0).abs() < 1e-6, "half of the policy's: {}", probe.view.rotate);
         // Workers and the learner parse and validate the configuration from TOML.
         let weighed = config(&["rollout.blind_share=1", "objective.blind_weight=0.5"]);
-        for c in [c, rehearsed(&weighed, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true)] {
-            let text = quorum_core::config::to_toml(&c).unwrap();
-            assert_eq!(quorum_core::config::from_toml(&text, "rehearsal").unwrap(), c);
+        for probe in [probe, make_probe_config(&weighed, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true)] {
+            let text = quorum_core::config::to_toml(&probe).unwrap();
+            assert_eq!(quorum_core::config::from_toml(&text, "rehearsal").unwrap(), probe);
         }
     }
 }
