@@ -20,21 +20,25 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
         to.display(),
         run_beside(to).display()
     );
-    let mut opened = stored::reopen_labels(dir, data)?;
-    let destination = Destination::new(to, &Inputs::from_config(&opened.inputs.config).run(dir), links)?;
-    destination.check(opened.inputs.train())?;
-    let mut notes = opened.changes();
-    let mut labels = read_current_labels(&opened)?.labels;
-    if let Some(file) = LabelsFile::open(&opened.run)? {
-        let edits = file.edits(&opened.inputs, &opened.rows, &labels)?;
+    let mut stored_run = stored::reopen_labels(dir, data)?;
+    let destination = Destination::new(to, &Inputs::from_config(&stored_run.inputs.config).run(dir), links)?;
+    destination.check(stored_run.inputs.train())?;
+
+    let mut notes = stored_run.changes();
+    let mut labels = read_current_labels(&stored_run)?.labels;
+    if let Some(file) = LabelsFile::open(&stored_run.run)? {
+        let edits = file.edits(&stored_run.inputs, &stored_run.rows, &labels)?;
         notes.extend(edits.notes);
         labels.extend(edits.labels);
     }
-    notes.iter().for_each(|note| notify(note));
-    let labelled = opened.relabel(&labels)?;
-    warn_of_older_rules(&opened.run.config, &labelled);
-    let lines = LabelTable::new(&opened.inputs, &labelled)?;
-    destination.write(&opened.inputs, &lines)?;
-    print(&destination.describe(&opened.inputs, &lines, to));
+    for note in &notes {
+        notify(note);
+    }
+
+    let labelled = stored_run.relabel(&labels)?;
+    warn_of_older_rules(&stored_run.run.config, &labelled);
+    let table = LabelTable::new(&stored_run.inputs, &labelled)?;
+    destination.write(&stored_run.inputs, &table)?;
+    print(&destination.describe(&stored_run.inputs, &table, to));
     Ok(())
 }

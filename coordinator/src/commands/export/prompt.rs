@@ -16,80 +16,79 @@ const USER: &str = "\u{e001}";
 const ASSISTANT: &str = "\u{e002}";
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Pieces {
-    /// Before the first question: with the run's system message, if any, and around another one.
+pub(super) struct PromptPieces {
+    /// Before the first question. It includes the run's system message, if any.
     head: String,
-    around_system: [String; 2],
+    /// These two replace `head` around a system message that the client sends.
+    before_system: String,
+    after_system: String,
     /// Before a question that does not begin with an image.
     before_text: String,
-    /// The server itself puts the model's special tokens around an image.
+    /// The white space after an image. The server itself puts the model's special tokens around an image.
     after_image: String,
-    /// After a question, and after a response.
+    /// After a question.
     tail: String,
+    /// After a response.
     between_turns: String,
 }
 
-impl Pieces {
+impl PromptPieces {
     /// `suffix` follows every question.
     pub fn from_processor(processor: &Processor, suffix: &str) -> anyhow::Result<Self> {
-        let split = |text: &str, at: &str| {
-            let (before, after) = text.split_once(at).context("the model's chat template leaves out a message")?;
-            anyhow::Ok([before.to_owned(), after.to_owned()])
+        let (text_head, tail) = split_around(&processor.render_prompt(None, USER, 0)?, USER)?;
+        let image_head = if processor.image_processor().is_some() {
+            let prompt = processor.render_prompt(None, &format!("{IMAGE_PLACEHOLDER}{USER}"), 1)?;
+            text_before_user(&prompt)?
+        } else {
+            text_head.clone()
         };
-        let [plain, tail] = split(&processor.render_prompt(None, USER, 0)?, USER)?;
-        let seeing = match processor.image_processor() {
-            Some(_) => {
-                split(&processor.render_prompt(None, &format!("{IMAGE_PLACEHOLDER}{USER}"), 1)?, USER)?[0].clone()
-            }
-            None => plain.clone(),
-        };
-        let shared: usize =
-            plain.chars().zip(seeing.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum();
-        let before_text = &plain[shared..];
-        let image = &seeing[shared..];
-        let opening = |text: &str| text.strip_suffix(before_text).unwrap_or(text).to_owned();
-        let [before_system, rest] = split(&processor.render_prompt(Some(SYSTEM), USER, 0)?, SYSTEM)?;
-        let turns = |content: fn(&str) -> Value| {
-            let turns = [("user", "?"), ("assistant", ASSISTANT), ("user", USER)];
-            let text = processor
-                .render(&Value::from_iter(turns.map(|(role, text)| json!({"role": role, "content": content(text)}))))?;
-            split(&split(&text, ASSISTANT)?[1], USER)
-        };
-        let [between_turns, _] =
-            turns(|text| json!(text)).or_else(|_| turns(|text| json!([{"type": "text", "text": text}])))?;
+
+        // The two prompts differ in what stands right before the question's text.
+        let shared = common_prefix_length(&text_head, &image_head);
+        let before_text = &text_head[shared..];
+        let image = &image_head[shared..];
+        let strip_before_text = |text: &str| text.strip_suffix(before_text).unwrap_or(text).to_owned();
+
+        let (before_system, rest) = split_around(&processor.render_prompt(Some(SYSTEM), USER, 0)?, SYSTEM)?;
+        // Some templates take a message's content as a string, and others as a list of parts.
+        let between_turns = render_between_turns(processor, |text| json!(text))
+            .or_else(|_| render_between_turns(processor, |text| json!([{"type": "text", "text": text}])))?;
         Ok(Self {
-            head: opening(&plain),
-            around_system: [before_system, opening(&split(&rest, USER)?[0])],
+            head: strip_before_text(&text_head),
+            before_system,
+            after_system: strip_before_text(&text_before_user(&rest)?),
             before_text: before_text.to_owned(),
             after_image: image[image.trim_end().len()..].to_owned(),
             tail: format!("{suffix}{tail}"),
-            between_turns: opening(&between_turns),
+            between_turns: strip_before_text(&between_turns),
         })
     }
 
     /// Replaces each `@NAME` with that piece as a string literal.
-    fn filled(&self, template: &str) -> String {
+    fn fill_template(&self, template: &str) -> String {
         let pieces = [
             ("HEAD", &self.head),
-            ("BEFORE_SYSTEM", &self.around_system[0]),
-            ("AFTER_SYSTEM", &self.around_system[1]),
+            ("BEFORE_SYSTEM", &self.before_system),
+            ("AFTER_SYSTEM", &self.after_system),
             ("BEFORE_TEXT", &self.before_text),
             ("AFTER_IMAGE", &self.after_image),
             ("TAIL", &self.tail),
             ("BETWEEN_TURNS", &self.between_turns),
         ];
         let fill = |part: &str| {
-            pieces
-                .iter()
-                .find_map(|(name, text)| Some(quote(text) + part.strip_prefix(name)?))
-                .unwrap_or(part.to_owned())
+            for (name, text) in pieces {
+                if let Some(rest) = part.strip_prefix(name) {
+                    return quote(text) + rest;
+                }
+            }
+            part.to_owned()
         };
         template.split('@').map(fill).collect()
     }
 
     /// For llama.cpp, which marks an image as `<__media…__>`.
-    pub fn jinja(&self) -> String {
-        self.filled(
+    pub fn to_jinja_template(&self) -> String {
+        self.fill_template(
             "{% if messages[0].role == 'system' %}{{ @BEFORE_SYSTEM + messages[0].content + @AFTER_SYSTEM \
              }}{% else %}{{ @HEAD }}{% endif %}{% for m in messages %}{% if m.role == 'user' %}{% if not \
              m.content.startswith('<__media') %}{{ @BEFORE_TEXT }}{% endif %}{{ m.content | replace('__>', '__>' + \
@@ -99,8 +98,8 @@ impl Pieces {
     }
 
     /// For Ollama, which marks an image as `[img-N]`. Its OpenAI API adds an empty line, which is taken out again.
-    pub fn go(&self) -> String {
-        self.filled(
+    pub fn to_go_template(&self) -> String {
+        self.fill_template(
             "{{ if .System }}{{ @BEFORE_SYSTEM }}{{ .System }}{{ @AFTER_SYSTEM }}{{ else }}{{ @HEAD }}{{ end }}\
              {{ range .Messages }}{{ if eq .Role \"user\" }}{{ $text := .Content }}\
              {{ if and (ge (len $text) 7) (eq (slice $text 0 5) \"[img-\") (eq (slice $text 6 7) \"]\") }}\
@@ -110,6 +109,32 @@ impl Pieces {
              {{ else if eq .Role \"assistant\" }}{{ .Content }}{{ @BETWEEN_TURNS }}{{ end }}{{ end }}",
         )
     }
+}
+
+/// Splits a rendered prompt into the texts before and after a message's marker.
+fn split_around(prompt: &str, marker: &str) -> anyhow::Result<(String, String)> {
+    let (before, after) = prompt.split_once(marker).context("the model's chat template leaves out a message")?;
+    Ok((before.to_owned(), after.to_owned()))
+}
+
+fn text_before_user(prompt: &str) -> anyhow::Result<String> {
+    let (before, _) = split_around(prompt, USER)?;
+    Ok(before)
+}
+
+/// The length in bytes of what both texts begin with.
+fn common_prefix_length(first: &str, second: &str) -> usize {
+    let common = first.chars().zip(second.chars()).take_while(|(a, b)| a == b);
+    common.map(|(character, _)| character.len_utf8()).sum()
+}
+
+/// Renders a conversation, and returns the text between a response and the next question.
+fn render_between_turns(processor: &Processor, to_content: fn(&str) -> Value) -> anyhow::Result<String> {
+    let turns = [("user", "?"), ("assistant", ASSISTANT), ("user", USER)];
+    let messages = turns.map(|(role, text)| json!({"role": role, "content": to_content(text)}));
+    let conversation = processor.render(&Value::from_iter(messages))?;
+    let (_, after_response) = split_around(&conversation, ASSISTANT)?;
+    text_before_user(&after_response)
 }
 
 #[cfg(test)]
@@ -132,7 +157,7 @@ mod tests {
             config.template.system = "Say \"é\" @TAIL {{ x }}.".into();
             let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family);
             let model = Checkpoint::open(&dir).unwrap().configured(&config).unwrap();
-            let template = Pieces::from_processor(&model.processor, "\nBriefly.").unwrap().jinja();
+            let template = PromptPieces::from_processor(&model.processor, "\nBriefly.").unwrap().to_jinja_template();
             let mut environment = minijinja::Environment::new();
             environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
             for (system, images) in [(None, 1), (Some("Other."), 1), (None, 0)] {

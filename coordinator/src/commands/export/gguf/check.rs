@@ -1,6 +1,6 @@
 //! Reads a converted file back. The converter reports success even if it has dropped tensors.
 
-use super::needs::{self, Block, Need};
+use super::needs::{self, Block, RequiredTensor};
 use super::part::GgufPart;
 use anyhow::{anyhow, bail};
 use quorum_core::text::count;
@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 const CURE: &str = "update llama.cpp or name another with --converter, or export with --format hf";
-/// No model has more. It bounds the work that a damaged file can cause.
-const MOST_BLOCKS: usize = 4096;
+/// No model has more blocks. The limit bounds the work that a damaged file can cause.
+const MAX_BLOCKS: usize = 4096;
 
 /// Fails unless `file` is whole and has every tensor that it declares or that llama.cpp needs.
 pub(super) fn check_file(file: &Path, part: GgufPart, model: &Checkpoint) -> anyhow::Result<()> {
@@ -31,7 +31,7 @@ pub(super) fn check_file(file: &Path, part: GgufPart, model: &Checkpoint) -> any
     bail!("the converter's {name} {emptiness}{problem}, so nothing was exported; {CURE}")
 }
 
-/// The reader's own advice is for downloaded files.
+/// Rewords the reader's error, whose own advice is meant for downloaded files.
 fn explain_unreadable(name: &str, error: ModelError) -> anyhow::Error {
     let problem = match error {
         ModelError::Gguf { problem: GgufError::Truncated(what), .. } => format!("is cut short ({what})"),
@@ -87,7 +87,7 @@ fn find_missing_in_vision(contents: &Contents) -> Missing {
 
 fn read_block_count(contents: &Contents, key: &str) -> Result<usize, String> {
     let block_count = contents.numbers.get(key).copied();
-    block_count.filter(|blocks| (1..=MOST_BLOCKS).contains(blocks)).ok_or_else(|| key.to_owned())
+    block_count.filter(|blocks| (1..=MAX_BLOCKS).contains(blocks)).ok_or_else(|| key.to_owned())
 }
 
 /// A block must have what llama.cpp needs, and whatever another block of its kind has.
@@ -110,7 +110,11 @@ fn find_missing_in_blocks(contents: &Contents, blocks: &[Block]) -> Vec<String> 
     missing
 }
 
-fn find_unmet<'a>(contents: &Contents, prefix: &str, needs: impl IntoIterator<Item = &'a Need>) -> Vec<String> {
+fn find_unmet<'a>(
+    contents: &Contents,
+    prefix: &str,
+    needs: impl IntoIterator<Item = &'a RequiredTensor>,
+) -> Vec<String> {
     let has = |name: &str| contents.tensors.contains(&format!("{prefix}{name}"));
     let unmet = needs.into_iter().filter(|need| !has(need.name) && !need.substitutes.iter().any(|other| has(other)));
     unmet.map(|need| format!("{prefix}{}", need.name)).collect()

@@ -34,13 +34,7 @@ impl Converter {
             );
             return Ok(Self { script });
         }
-        let path = Vec::from_iter(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
-        // A checkout has its server in build/bin.
-        let servers = Vec::from_iter(path.iter().filter_map(|dir| dir.join("llama-server").canonicalize().ok()));
-        let beside = servers.iter().flat_map(|server| server.ancestors().skip(1).take(3)).map(Path::to_owned);
-        let checkouts =
-            [Some(PathBuf::new()), std::env::home_dir()].into_iter().flatten().map(|dir| dir.join("llama.cpp"));
-        let mut scripts = path.iter().cloned().chain(beside).chain(checkouts).map(|dir| dir.join(SCRIPT));
+        let mut scripts = list_search_dirs().into_iter().map(|dir| dir.join(SCRIPT));
         let script = scripts.find(|script| script.is_file()).with_context(|| {
             format!(
                 "--format gguf needs llama.cpp's {SCRIPT}: run `git clone --depth 1 \
@@ -83,6 +77,23 @@ impl Converter {
         let written = File::open(file).and_then(|written| written.sync_all());
         written.with_context(|| format!("{script} wrote no {}; use a newer llama.cpp", part.file_name()))
     }
+}
+
+/// The folders that may hold the script, in the order in which they are tried.
+fn list_search_dirs() -> Vec<PathBuf> {
+    let path = Vec::from_iter(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+    let mut dirs = path.clone();
+    for dir in &path {
+        if let Ok(server) = dir.join("llama-server").canonicalize() {
+            // A checkout has its server in build/bin, so the script may be up to three levels above it.
+            dirs.extend(server.ancestors().skip(1).take(3).map(Path::to_owned));
+        }
+    }
+    dirs.push(PathBuf::from("llama.cpp"));
+    if let Some(home) = std::env::home_dir() {
+        dirs.push(home.join("llama.cpp"));
+    }
+    dirs
 }
 
 fn suggest_cure(failure: &str) -> &'static str {

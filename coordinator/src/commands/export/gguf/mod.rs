@@ -7,7 +7,7 @@ mod part;
 mod serving;
 mod source;
 
-use super::prompt::Pieces;
+use super::prompt::PromptPieces;
 use crate::models::export::{Audience, ExportedModel, export_checkpoint};
 use crate::models::export_options::{Dtype, ExportOptions};
 use crate::runs::runtime::run_interruptibly;
@@ -30,10 +30,12 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     ensure!(!options.adapter, "--format gguf writes the merged model; remove --adapter");
     let converter = Converter::find(options.converter.as_deref())?;
     let to = quorum_output::directory(&options.to).context("--to")?;
-    // Beside the output, because the f32 model may not fit in the temporary directory.
+
+    // Work beside the output, because the f32 model may not fit in the temporary directory.
     let parent = durable::parent(&to);
     let work = fs::create_dir_all(parent).and_then(|()| tempfile::Builder::new().prefix(".export-").tempdir_in(parent));
     let work = work.with_context(|| format!("cannot write to {}", parent.display()))?;
+
     let own_options = options.clone();
     let work_dir = work.path().to_owned();
     let facts = run_interruptibly(move || convert(&own_options, &converter, &work_dir))?;
@@ -53,16 +55,18 @@ fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyho
     for warning in &serving.warnings {
         notify(&format!("warning: {warning}"));
     }
-    let pieces = Pieces::from_processor(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
-    source::prepare(&source, &model, &pieces.jinja())?;
+
+    let pieces = PromptPieces::from_processor(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
+    source::prepare(&source, &model, &pieces.to_jinja_template())?;
     fs::create_dir(&out)?;
     let dtype = options.dtype.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
-    for &part in GgufPart::all_of(&model) {
+    for &part in GgufPart::list_for(&model) {
         let file = out.join(part.file_name());
         converter.convert(&source, &model, part, &dtype, &file)?;
         check::check_file(&file, part, &model)?;
     }
-    let modelfile = serving.modelfile(&pieces, &model, &config)?;
+
+    let modelfile = serving.format_modelfile(&pieces, &model, &config)?;
     let facts = Facts {
         dtype,
         served: Some(serving.commands()),

@@ -10,7 +10,7 @@ pub(super) enum GgufPart {
 }
 
 impl GgufPart {
-    pub fn all_of(model: &Checkpoint) -> &'static [Self] {
+    pub fn list_for(model: &Checkpoint) -> &'static [Self] {
         if model.config.sees() { &[Self::Decoder, Self::Vision] } else { &[Self::Decoder] }
     }
 

@@ -1,12 +1,12 @@
 //! The commands that serve a GGUF export as it was trained, and where they fall short.
 
 use super::part::GgufPart;
-use crate::commands::export::prompt::Pieces;
+use crate::commands::export::prompt::PromptPieces;
 use quorum_core::RunConfig;
 use quorum_model::{Checkpoint, ImageProcessor};
 
 /// The families that `tests/gguf-families.sh` converts and serves. SmolVLM goes by the first two names.
-const TRIED: [&str; 7] = ["idefics3", "smolvlm", "internvl", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5"];
+const TRIED_FAMILIES: [&str; 7] = ["idefics3", "smolvlm", "internvl", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5"];
 const OLLAMA: &str = "ollama create mine && ollama run mine";
 const OTHER_TILES: &str = "llama.cpp chooses InternVL's tiles by its own rule, so some images get other tiles than in \
                            the run; to avoid that, train with data.tiles=false";
@@ -29,16 +29,20 @@ impl Serving {
             llama_server += &format!(" --mmproj {}{}", GgufPart::Vision.file_name(), image_flags(model));
         }
         llama_server += " --temp 0";
+
         let mut warnings = Vec::from_iter(warn_if_untried(family));
         if family == "internvl" && model.processor.image_processor().and_then(ImageProcessor::splits) == Some(true) {
             warnings.push(OTHER_TILES.to_owned());
         }
-        warnings.extend(resizer(model).and_then(|images| TokenBounds::new(images).warn_if_rounded()));
-        let ollama_objection = object_to_ollama(family, resizer(model).is_some());
+        if let Some(images) = resizer(model) {
+            warnings.extend(TokenBounds::new(images).warn_if_rounded());
+        }
+
+        let ollama_objection = find_ollama_objection(family, resizer(model).is_some());
         Self { llama_server, ollama_objection, limits_tiles_by_flag: one_tile_tokens(model).is_some(), warnings }
     }
 
-    /// For llama.cpp and for Ollama. The second is empty where Ollama would not answer as the run did.
+    /// The commands for llama.cpp and for Ollama. The second is empty where Ollama would not answer as the run did.
     pub fn commands(&self) -> [String; 2] {
         let ollama = if self.ollama_objection.is_none() { OLLAMA } else { "" };
         [self.llama_server.clone(), ollama.to_owned()]
@@ -60,10 +64,17 @@ impl Serving {
         }
     }
 
-    pub fn modelfile(&self, pieces: &Pieces, model: &Checkpoint, config: &RunConfig) -> anyhow::Result<String> {
-        let mut text =
-            String::from_iter(GgufPart::all_of(model).iter().map(|part| format!("FROM ./{}\n", part.file_name())));
-        text += &format!("TEMPLATE \"\"\"{}\"\"\"\n", pieces.go());
+    pub fn format_modelfile(
+        &self,
+        pieces: &PromptPieces,
+        model: &Checkpoint,
+        config: &RunConfig,
+    ) -> anyhow::Result<String> {
+        let mut text = String::new();
+        for part in GgufPart::list_for(model) {
+            text += &format!("FROM ./{}\n", part.file_name());
+        }
+        text += &format!("TEMPLATE \"\"\"{}\"\"\"\n", pieces.to_go_template());
         text += &format!(
             "PARAMETER temperature 0\nPARAMETER repeat_penalty 1\nPARAMETER num_predict {}\n",
             config.eval_tokens()
@@ -83,10 +94,10 @@ fn warn_if_untried(family: &str) -> Option<String> {
         "the GGUF export of {family} models is untried; compare some of the server's answers with those of \
          `quorum answer`"
     );
-    (!TRIED.contains(&family)).then_some(warning)
+    (!TRIED_FAMILIES.contains(&family)).then_some(warning)
 }
 
-fn object_to_ollama(family: &str, has_pixel_bounds: bool) -> Option<&'static str> {
+fn find_ollama_objection(family: &str, has_pixel_bounds: bool) -> Option<&'static str> {
     match family {
         "gemma4" => Some("it replaces Gemma 4's chat template, which holds the run's system prompt and suffix"),
         "qwen3_5" | "qwen3_5_moe" => Some(
@@ -109,7 +120,7 @@ fn resizer(model: &Checkpoint) -> Option<&ImageProcessor> {
 fn image_flags(model: &Checkpoint) -> String {
     if let Some(images) = resizer(model) {
         let bounds = TokenBounds::new(images);
-        return format!(" --image-min-tokens {} --image-max-tokens {}", bounds.least, bounds.most);
+        return format!(" --image-min-tokens {} --image-max-tokens {}", bounds.min, bounds.max);
     }
     // Newer builds always cut tiles, and the flag holds them to one.
     one_tile_tokens(model).map(|tokens| format!(" --image-max-tokens {tokens}")).unwrap_or_default()
@@ -125,8 +136,8 @@ fn one_tile_tokens(model: &Checkpoint) -> Option<usize> {
 
 /// Pixel bounds in the whole tokens that llama-server takes.
 struct TokenBounds {
-    least: usize,
-    most: usize,
+    min: usize,
+    max: usize,
     pixels_per_token: usize,
     is_rounded: bool,
 }
@@ -135,10 +146,10 @@ impl TokenBounds {
     /// Rounds inwards. The server then resizes the same images as the run, and square ones to the same size.
     fn new(images: &ImageProcessor) -> Self {
         let pixels_per_token = (images.patch_size * images.merge_size).pow(2);
-        let most = (images.max_pixels / pixels_per_token).max(1);
-        let least = images.min_pixels.div_ceil(pixels_per_token).clamp(1, most);
-        let is_rounded = least * pixels_per_token != images.min_pixels || most * pixels_per_token != images.max_pixels;
-        Self { least, most, pixels_per_token, is_rounded }
+        let max = (images.max_pixels / pixels_per_token).max(1);
+        let min = images.min_pixels.div_ceil(pixels_per_token).clamp(1, max);
+        let is_rounded = min * pixels_per_token != images.min_pixels || max * pixels_per_token != images.max_pixels;
+        Self { min, max, pixels_per_token, is_rounded }
     }
 
     fn warn_if_rounded(&self) -> Option<String> {
@@ -147,8 +158,8 @@ impl TokenBounds {
                 "llama-server bounds an image by whole tokens of {} pixels, so some images get another size than in \
                  the run; to avoid that, train with data.min_pixels={} and data.max_pixels={}",
                 self.pixels_per_token,
-                self.least * self.pixels_per_token,
-                self.most * self.pixels_per_token
+                self.min * self.pixels_per_token,
+                self.max * self.pixels_per_token
             )
         })
     }
@@ -168,7 +179,7 @@ mod tests {
 
     #[test]
     fn ollama_keeps_the_template_of_gemma_3_but_not_of_gemma_4() {
-        assert_eq!(object_to_ollama("gemma3", false), None);
-        assert!(object_to_ollama("gemma4", false).unwrap().contains("system prompt and suffix"));
+        assert_eq!(find_ollama_objection("gemma3", false), None);
+        assert!(find_ollama_objection("gemma4", false).unwrap().contains("system prompt and suffix"));
     }
 }
