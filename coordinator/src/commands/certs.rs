@@ -8,6 +8,7 @@ use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
 use quorum_cluster::foreign::is_id;
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_core::shell::word;
+use quorum_output::print::show;
 use quorum_output::{Inputs, Output};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -21,9 +22,9 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 /// Certificates are backdated by this much to allow for clock skew.
 const SKEW: Duration = Duration::from_secs(3600);
-const DAY: u64 = 24 * 3600;
+const SECONDS_PER_DAY: u64 = 24 * 3600;
 /// Names that always reach a coordinator on its own machine.
-const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const COORDINATOR: &str = "coordinator";
 const REVOKED: &str = "revoked.pem";
 
@@ -55,13 +56,25 @@ struct CertAndKey {
 }
 
 /// A recipient of a certificate.
-struct Side {
+struct CertRecipient {
     folder: String,
     /// The subject alternative name that restricts the certificate to a role.
     role: Option<&'static str>,
 }
 
-fn sides(workers: &[String]) -> anyhow::Result<Vec<Side>> {
+impl CertRecipient {
+    /// The paths of the recipient's files under `dir`.
+    fn files(&self, dir: &Path) -> [PathBuf; 4] {
+        ["ca.pem", "cert.pem", "key.pem", "token"].map(|name| dir.join(&self.folder).join(name))
+    }
+
+    /// Whether `--keep` needs its files. Directories from older versions have no per-role folders.
+    fn is_required(&self) -> bool {
+        self.role.is_none() || self.folder.starts_with("worker-")
+    }
+}
+
+fn list_recipients(workers: &[String]) -> anyhow::Result<Vec<CertRecipient>> {
     let always = [
         (COORDINATOR, None),
         ("member", None),
@@ -69,113 +82,130 @@ fn sides(workers: &[String]) -> anyhow::Result<Vec<Side>> {
         ("worker", Some(WORKER_NAME)),
         ("viewer", Some(VIEWER_NAME)),
     ];
-    let mut sides = Vec::from(always.map(|(folder, role)| Side { folder: folder.into(), role }));
+    let mut recipients = Vec::from(always.map(|(folder, role)| CertRecipient { folder: folder.into(), role }));
     for name in workers {
         ensure!(is_id(name), "--worker {name:?}: a name has letters, digits and any of . _ - : @");
         let folder = format!("worker-{name}");
-        ensure!(sides.iter().all(|side| side.folder != folder), "--worker {name} is named twice");
-        sides.push(Side { folder, role: Some(WORKER_NAME) });
+        ensure!(recipients.iter().all(|recipient| recipient.folder != folder), "--worker {name} is named twice");
+        recipients.push(CertRecipient { folder, role: Some(WORKER_NAME) });
     }
-    Ok(sides)
+    Ok(recipients)
 }
 
 pub(super) fn run(options: &CertsOptions) -> anyhow::Result<()> {
-    let mut sides = sides(&options.workers)?;
-    sides.retain(|side| side.role.is_none() || !options.no_roles);
-    let files =
-        |side: &Side| ["ca.pem", "cert.pem", "key.pem", "token"].map(|f| options.dir.join(&side.folder).join(f));
-    // Accept directories from older versions, which have no per-role folders.
-    let needed = sides.iter().filter(|side| side.role.is_none() || side.folder.starts_with("worker-"));
-    if options.keep && needed.flat_map(files).all(|f| f.is_file()) {
-        return quorum_output::print::show(&format!(
-            "{} holds certificates and token already\n",
-            options.dir.display()
-        ));
+    let mut recipients = list_recipients(&options.workers)?;
+    if options.no_roles {
+        recipients.retain(|recipient| recipient.role.is_none());
     }
-    if let Some(there) = sides.iter().flat_map(files).find(|f| f.exists()) {
-        anyhow::bail!("{} exists; choose a new directory, or remove the old files to renew them", there.display());
+
+    let files = |recipient: &CertRecipient| recipient.files(&options.dir);
+    let required = recipients.iter().filter(|recipient| recipient.is_required());
+    if options.keep && required.flat_map(files).all(|file| file.is_file()) {
+        return show(&format!("{} holds certificates and token already\n", options.dir.display()));
     }
-    let hosts = options.hosts.iter().map(|h| host(h)).collect::<anyhow::Result<Vec<_>>>()?;
-    let names: Vec<String> = LOCAL.iter().map(|n| (*n).to_owned()).chain(hosts.iter().cloned()).collect();
-    let (ca, pairs) = make(&sides, &names, options.days)?;
+    if let Some(existing) = recipients.iter().flat_map(files).find(|f| f.exists()) {
+        anyhow::bail!("{} exists; choose a new directory, or remove the old files to renew them", existing.display());
+    }
+
+    let hosts = options.hosts.iter().map(|text| parse_host(text)).collect::<anyhow::Result<Vec<_>>>()?;
+    let mut coordinator_names = Vec::from(LOCAL_NAMES.map(str::to_owned));
+    coordinator_names.extend_from_slice(&hosts);
+    let (ca, pairs) = issue_certificates(&recipients, &coordinator_names, options.days)?;
+    write_folders(&options.dir, &recipients, &ca, &pairs)?;
+
+    let host = hosts.first().map_or("localhost", String::as_str);
+    show(&format_example_commands(&options.dir, host, !options.no_roles))
+}
+
+/// Writes each recipient's folder, with a new token that all share, and the coordinator's revocation list.
+fn write_folders(dir: &Path, recipients: &[CertRecipient], ca: &str, pairs: &[CertAndKey]) -> anyhow::Result<()> {
     let token = generate_token()?;
-    for dir in sides.iter().map(|side| options.dir.join(&side.folder)) {
-        fs::create_dir_all(&dir).with_context(|| dir.display().to_string())?;
+    for recipient in recipients {
+        let folder = dir.join(&recipient.folder);
+        fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
     }
-    for (side, pair) in sides.iter().zip(pairs) {
-        let dir = &options.dir.join(&side.folder);
-        write(&dir.join("ca.pem"), &ca, 0o644)?;
-        write(&dir.join("cert.pem"), &pair.cert, 0o644)?;
-        write(&dir.join("key.pem"), &pair.key, 0o600)?;
-        write(&dir.join("token"), &format!("{token}\n"), 0o600)?;
+    for (recipient, pair) in recipients.iter().zip(pairs) {
+        let folder = dir.join(&recipient.folder);
+        write(&folder.join("ca.pem"), ca, 0o644)?;
+        write(&folder.join("cert.pem"), &pair.cert, 0o644)?;
+        write(&folder.join("key.pem"), &pair.key, 0o600)?;
+        write(&folder.join("token"), &format!("{token}\n"), 0o600)?;
     }
-    let revoked = options.dir.join(COORDINATOR).join(REVOKED);
+
+    let revoked = dir.join(COORDINATOR).join(REVOKED);
     if !revoked.exists() {
         write(&revoked, "# Certificates that are refused; add one with `cat cert.pem >> revoked.pem`.\n", 0o644)?;
     }
-    quorum_output::print::show(&commands(
-        &options.dir,
-        hosts.first().map_or("localhost", String::as_str),
-        !options.no_roles,
-    ))
+    Ok(())
 }
 
 /// Validates a host name or address as TLS clients do. An IPv6 address may be in brackets.
-fn host(text: &str) -> anyhow::Result<String> {
-    let bare = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')).filter(|t| t.parse::<Ipv6Addr>().is_ok());
-    let host = bare.unwrap_or(text);
-    let name = ServerName::try_from(host).ok().filter(|_| !host.ends_with('.'));
-    name.with_context(|| format!("--host {text:?}: not a host name or address; no port, no URL, no dot at the end"))?;
+fn parse_host(text: &str) -> anyhow::Result<String> {
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let host = match in_brackets {
+        Some(address) if address.parse::<Ipv6Addr>().is_ok() => address,
+        _ => text,
+    };
+    let is_valid = ServerName::try_from(host).is_ok() && !host.ends_with('.');
+    ensure!(is_valid, "--host {text:?}: not a host name or address; no port, no URL, no dot at the end");
     Ok(host.to_owned())
 }
 
-/// Returns the CA certificate and a certificate and key per side. `names` are the coordinator's host names.
-fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, Vec<CertAndKey>)> {
+/// Returns the CA certificate and a certificate and key per recipient. `names` are the coordinator's host names.
+fn issue_certificates(
+    recipients: &[CertRecipient],
+    names: &[String],
+    days: u64,
+) -> anyhow::Result<(String, Vec<CertAndKey>)> {
     let mut params = CertificateParams::default();
-    params.distinguished_name = name("Quorum run authority");
+    params.distinguished_name = make_distinguished_name("Quorum run authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    period(&mut params, days)?;
+    set_validity(&mut params, days)?;
     let key = KeyPair::generate()?;
     let ca = params.self_signed(&key)?.pem();
     let issuer = Issuer::new(params, key);
-    let signed = |who: &str, names: &[String], uses: &[ExtendedKeyUsagePurpose]| -> anyhow::Result<CertAndKey> {
-        let mut params = CertificateParams::new(names.to_vec())?;
-        params.distinguished_name = name(who);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = uses.to_vec();
-        period(&mut params, days)?;
+
+    let mut pairs = Vec::new();
+    for recipient in recipients {
+        let params = make_certificate_params(recipient, names, days)?;
         let key = KeyPair::generate()?;
-        Ok(CertAndKey { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
-    };
-    let client = ExtendedKeyUsagePurpose::ClientAuth;
-    let server = ExtendedKeyUsagePurpose::ServerAuth;
-    let pair = |side: &Side| {
-        let who = format!("quorum {}", side.folder);
-        match side.role {
-            None if side.folder == COORDINATOR => signed(&who, names, std::slice::from_ref(&server)),
-            Some(VIEWER_NAME) => signed(&who, &[VIEWER_NAME.into()], std::slice::from_ref(&client)),
-            // A member uses it as a client of the coordinator, and as the server of its own HTTP page and relay.
-            role => {
-                let names = [MEMBER_NAME, role.unwrap_or("localhost")].map(str::to_owned);
-                signed(&who, &names, &[client.clone(), server.clone()])
-            }
-        }
-    };
-    Ok((ca, sides.iter().map(pair).collect::<anyhow::Result<_>>()?))
+        pairs.push(CertAndKey { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() });
+    }
+    Ok((ca, pairs))
 }
 
-fn name(common: &str) -> DistinguishedName {
+fn make_certificate_params(
+    recipient: &CertRecipient,
+    coordinator_names: &[String],
+    days: u64,
+) -> anyhow::Result<CertificateParams> {
+    use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    let (names, usages) = match recipient.role {
+        None if recipient.folder == COORDINATOR => (coordinator_names.to_vec(), vec![ServerAuth]),
+        Some(VIEWER_NAME) => (vec![VIEWER_NAME.into()], vec![ClientAuth]),
+        // A member uses it as a client of the coordinator, and as the server of its own HTTP page and relay.
+        role => (vec![MEMBER_NAME.into(), role.unwrap_or("localhost").into()], vec![ClientAuth, ServerAuth]),
+    };
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name = make_distinguished_name(&format!("quorum {}", recipient.folder));
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = usages;
+    set_validity(&mut params, days)?;
+    Ok(params)
+}
+
+fn make_distinguished_name(common: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
     name
 }
 
-fn period(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
+fn set_validity(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(SKEW);
-    params.not_after = epoch + now + Duration::from_secs(days * DAY);
+    params.not_after = epoch + now + Duration::from_secs(days * SECONDS_PER_DAY);
     Ok(())
 }
 
@@ -184,45 +214,63 @@ fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
     Output::fresh(path, &Inputs::default())?.with_mode(mode).write(content)
 }
 
+/// The `cluster` settings with which a coordinator listens, each with its file.
+const SERVER_SETTINGS: [(&str, &str); 5] = [
+    ("tls_cert", "cert.pem"),
+    ("tls_key", "key.pem"),
+    ("tls_client_ca", "ca.pem"),
+    ("tls_revoked", REVOKED),
+    ("token_file", "token"),
+];
+/// The `cluster` settings for a coordinator's own learner and workers, each with its file.
+const MEMBER_SETTINGS: [(&str, &str); 3] =
+    [("tls_ca", "ca.pem"), ("tls_member_cert", "cert.pem"), ("tls_member_key", "key.pem")];
+
+/// Formats `--set` arguments that name files in `folder`, each after a space.
+fn format_file_settings(folder: &Path, settings: &[(&str, &str)]) -> String {
+    let mut text = String::new();
+    for (key, file) in settings {
+        let setting = format!("cluster.{key}={}", folder.join(file).display());
+        text += &format!(" --set {}", word(&setting));
+    }
+    text
+}
+
+/// Formats the flags with which a client uses the files in `folder`, each after a space.
+fn format_client_flags(folder: &Path) -> String {
+    let flags = [("tls-ca", "ca.pem"), ("tls-cert", "cert.pem"), ("tls-key", "key.pem"), ("token-file", "token")];
+    let mut text = String::new();
+    for (flag, file) in flags {
+        let path = folder.join(file).display().to_string();
+        text += &format!(" --{flag} {}", word(&path));
+    }
+    text
+}
+
 /// Example shell commands that use the generated files.
-fn commands(dir: &Path, host: &str, roles: bool) -> String {
-    let own = dir.join("coordinator");
+fn format_example_commands(dir: &Path, host: &str, has_roles: bool) -> String {
+    let coordinator = dir.join("coordinator");
     let member = dir.join("member");
-    let set =
-        |key: &str, side: &Path, file: &str| word(&format!("cluster.{key}={}", side.join(file).display())).into_owned();
-    let sets = |pairs: &[(&str, &Path, &str)]| {
-        pairs.iter().map(|(key, side, file)| format!(" --set {}", set(key, side, file))).collect::<String>()
-    };
-    let listening = sets(&[
-        ("tls_cert", &own, "cert.pem"),
-        ("tls_key", &own, "key.pem"),
-        ("tls_client_ca", &own, "ca.pem"),
-        ("tls_revoked", &own, REVOKED),
-        ("token_file", &own, "token"),
-    ]);
-    let dialling = sets(&[
-        ("tls_ca", &member, "ca.pem"),
-        ("tls_member_cert", &member, "cert.pem"),
-        ("tls_member_key", &member, "key.pem"),
-    ]);
+    let listening = format_file_settings(&coordinator, &SERVER_SETTINGS);
+    let dialling = format_file_settings(&member, &MEMBER_SETTINGS);
+
     let url = if host.parse::<Ipv6Addr>().is_ok() {
         format!("https://[{host}]:7070")
     } else {
         format!("https://{host}:7070")
     };
-    let dial = |who: &str, program: &str, side: &str| {
-        let side = dir.join(if roles { side } else { "member" });
-        let flags = [("tls-ca", "ca.pem"), ("tls-cert", "cert.pem"), ("tls-key", "key.pem"), ("token-file", "token")]
-            .map(|(flag, file)| format!(" --{flag} {}", word(&side.join(file).display().to_string())));
-        format!("# {who} (copy {} there)\n{program} --coordinator {url}{}\n", side.display(), flags.concat())
+    let format_client = |machines: &str, program: &str, role: &str| {
+        let folder = dir.join(if has_roles { role } else { "member" });
+        let flags = format_client_flags(&folder);
+        format!("# {machines} (copy {} there)\n{program} --coordinator {url}{flags}\n", folder.display())
     };
-    let others = dial("the learner's machines", "learner", "learner")
-        + &dial("the workers' machines", "rollout-worker", "worker")
-        + &dial("machines that only look", "quorum status", "viewer");
-    let own = own.display();
+    let others = format_client("the learner's machines", "learner", "learner")
+        + &format_client("the workers' machines", "rollout-worker", "worker")
+        + &format_client("machines that only look", "quorum status", "viewer");
+    let coordinator = coordinator.display();
     let member = member.display();
     format!(
-        "# the coordinator's machine (keep {own} there)
+        "# the coordinator's machine (keep {coordinator} there)
 quorum --set cluster.listen=0.0.0.0:7070{listening}
 # the same, with a learner and workers of its own (keep {member} there, too)
 quorum --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
@@ -269,7 +317,8 @@ mod tests {
         run(&CertsOptions { keep: true, ..options(&dir) }).unwrap();
         assert_eq!(read("member/token"), before);
         fs::remove_file(dir.join("member/token")).unwrap();
-        assert!(run(&CertsOptions { keep: true, ..options(&dir) }).is_err(), "half a set is not kept");
+        let error = run(&CertsOptions { keep: true, ..options(&dir) }).unwrap_err().to_string();
+        assert!(error.contains("exists; choose a new directory"), "half a set is not kept: {error}");
     }
 
     #[test]
@@ -281,7 +330,7 @@ mod tests {
             ("[fd00::7]", "fd00::7"),
             ("::1", "::1"),
         ] {
-            assert_eq!(host(given).unwrap(), taken);
+            assert_eq!(parse_host(given).unwrap(), taken);
         }
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("certs");
@@ -305,13 +354,13 @@ mod tests {
                 run(&CertsOptions { hosts: vec!["good".into(), odd.into()], ..options(&dir) }).unwrap_err().to_string();
             assert!(e.contains("--host") && e.contains(odd) && !dir.exists(), "{odd:?}: {e}");
         }
-        let text = commands(Path::new("/x/it's a place"), "fd00::7", true);
+        let text = format_example_commands(Path::new("/x/it's a place"), "fd00::7", true);
         assert!(
             text.contains("https://[fd00::7]:7070") && text.contains(r"'/x/it'\''s a place/worker/ca.pem'"),
             "{text}"
         );
         assert!(
-            commands(Path::new("certs"), "h", false).contains("--tls-ca certs/member/ca.pem "),
+            format_example_commands(Path::new("certs"), "h", false).contains("--tls-ca certs/member/ca.pem "),
             "no quotes without need"
         );
     }

@@ -35,35 +35,39 @@ pub fn run(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     );
     ensure!(run.engine_url.is_empty(), "a server holds one model, but peers trains two: remove --engine-url");
     let config = configuration(&run.request())?;
-    check(&config)?;
+    check_settings(&config)?;
+
     let mut second = config.clone();
     second.model.path.clone_from(&options.with);
     let config = run.fetch_inputs(config, true)?;
     let second = run.fetch_inputs(second, true)?;
     let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
-    let questions = common_questions(&config, &second)?;
+    let questions = count_common_questions(&config, &second)?;
     let (config, _) = fit(config, questions);
     let generations = config.teacher_rounds();
     ensure!(!generations.is_empty(), "there is no step to learn in: set run.steps or run.epochs");
+
     let subruns = Subruns::new(run, None);
     let to = std::path::absolute(&options.to)?;
-    for (before, steps) in (0..).zip(&generations) {
-        let dir = to.join(format!("generation-{}", before + 1));
+    for (index, steps) in (0..).zip(&generations) {
+        let dir = to.join(format!("generation-{}", index + 1));
         let mut config = config.clone();
         // A new seed gives each generation a different data order, augmentations and samples.
-        config.run.seed = config.run.seed.wrapping_add(before);
+        config.run.seed = config.run.seed.wrapping_add(index);
         config.run.steps = steps.end - steps.start;
         config.teacher.every = 0;
-        let title = format!("generation {} of {}", before + 1, generations.len());
-        models = Generation { subruns: &subruns, config, dir, title, models }.learn()?;
+        let title = format!("generation {} of {}", index + 1, generations.len());
+        let generation = PeerGeneration { subruns: &subruns, config, dir, title, models };
+        models = generation.learn()?;
     }
+
     let [first, second] = models.each_ref().map(|model| model.display());
     print(&format!("\nafter {} the models are {first} and {second}", count(generations.len() as u64, "generation")));
     Ok(())
 }
 
 /// Refuses settings that peers cannot have.
-fn check(config: &RunConfig) -> anyhow::Result<()> {
+fn check_settings(config: &RunConfig) -> anyhow::Result<()> {
     if let Some(line) = lacking(config) {
         bail!(line);
     }
@@ -79,7 +83,7 @@ fn check(config: &RunConfig) -> anyhow::Result<()> {
 }
 
 /// Checks that both models can use the same questions, and returns their number.
-fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64> {
+fn count_common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64> {
     let first = usable_training_data(first)?;
     let second = usable_training_data(second).context("the model of --with")?;
     ensure!(
@@ -93,7 +97,7 @@ fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64
 }
 
 /// A range of steps in which each model trains on one fixed set of the other's answers.
-struct Generation<'a> {
+struct PeerGeneration<'a> {
     subruns: &'a Subruns,
     config: RunConfig,
     dir: PathBuf,
@@ -102,13 +106,14 @@ struct Generation<'a> {
     models: [PathBuf; 2],
 }
 
-impl Generation<'_> {
+impl PeerGeneration<'_> {
     /// Runs the unfinished stages and returns the paths of the two trained models.
     fn learn(&self) -> anyhow::Result<[PathBuf; 2]> {
-        let of = |kind: &str| NAMES.map(|name| self.dir.join(format!("{name}{kind}")));
-        let answers = of("-answers");
-        let runs = of("");
-        let models = of("-model");
+        let paths_ending_in = |suffix: &str| NAMES.map(|name| self.dir.join(format!("{name}{suffix}")));
+        let answers = paths_ending_in("-answers");
+        let runs = paths_ending_in("");
+        let models = paths_ending_in("-model");
+
         for (own, other) in [(0, 1), (1, 0)] {
             // A run copies its teacher's answers when it begins.
             if !runs[other].join(LEDGER).exists() {
@@ -116,6 +121,7 @@ impl Generation<'_> {
                 self.run(own, &answers[own], None)?;
             }
         }
+
         for (own, other) in [(0, 1), (1, 0)] {
             print(&format!("\n{}: the {} model learns from the {}", self.title, NAMES[own], NAMES[other]));
             self.run(own, &runs[own], Some(&answers[other]))?;
@@ -130,11 +136,16 @@ impl Generation<'_> {
         config.model.path = self.models[model].display().to_string();
         config.run.dir = dir.display().to_string();
         config.teacher.run = teacher.map(|run| run.display().to_string()).unwrap_or_default();
-        match run_visibly(self.subruns.train(&config)?.args(teacher.is_none().then_some("--answers-only"))) {
-            Err(error) if !matches!(error.downcast_ref(), Some(ReportedFailure(EXIT_HALTED))) => {
-                bail!("{} did not finish ({error}); the same command resumes it", dir.display())
-            }
-            ended => ended,
+        let mut command = self.subruns.train(&config)?;
+        if teacher.is_none() {
+            command.arg("--answers-only");
         }
+
+        let Err(error) = run_visibly(&mut command) else { return Ok(()) };
+        let has_halted = matches!(error.downcast_ref(), Some(ReportedFailure(EXIT_HALTED)));
+        if has_halted {
+            return Err(error);
+        }
+        bail!("{} did not finish ({error}); the same command resumes it", dir.display())
     }
 }
