@@ -17,12 +17,12 @@ fn main() -> ExitCode {
         console::set_colors_enabled(false);
         console::set_colors_enabled_stderr(false);
     }
+
     let mut cli: Cli = parse_or_exit();
-    let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
-    [cli.run.set, cli.run.voter, cli.run.voter_weight, cli.run.known_labels] =
-        ["--set", "--voter", "--voter-weight", "--known-labels"].map(all);
+    collect_repeated_flags(&mut cli);
     init_logging(&cli.run.log);
     listen::raise_file_limit();
+
     let code = dispatch(cli).unwrap_or_else(|error| {
         quorum_coordinator::show::flush();
         logging::fail(&one_line(error.as_ref()));
@@ -31,4 +31,13 @@ fn main() -> ExitCode {
     quorum_coordinator::show::flush();
     logging::flush();
     code
+}
+
+/// Reads the repeatable flags again. If one is given before and after a sub-command, clap keeps only the later values.
+fn collect_repeated_flags(cli: &mut Cli) {
+    let words = || std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    cli.run.set = values_of("--set", words());
+    cli.run.voter = values_of("--voter", words());
+    cli.run.voter_weight = values_of("--voter-weight", words());
+    cli.run.known_labels = values_of("--known-labels", words());
 }

@@ -6,11 +6,11 @@ use quorum_data::schema::Schema;
 use serde_json::Value;
 use std::path::Path;
 
-/// A schema as its file has it.
+/// The parsed `--schema` file.
 #[derive(Debug, Clone)]
 pub struct SchemaFile {
     schema: Schema,
-    /// Without its layout, so that reformatting the file changes no run.
+    /// The JSON without its layout, so that reformatting the file changes no run.
     pub(crate) compact: String,
 }
 
@@ -29,6 +29,7 @@ impl SchemaFile {
         let field_tokens = self.schema.max_field_tokens();
         let response_tokens = if writes_objects { self.schema.max_object_tokens() } else { field_tokens };
         settings.push(format!("rollout.max_new_tokens={response_tokens}"));
+
         if has_voters {
             settings.push("teacher.scores=true".to_owned());
         }
@@ -39,7 +40,9 @@ impl SchemaFile {
             // Small print needs tiles.
             settings.push("data.tiles=true".to_owned());
             // A few samples show how sure a model is of a reading, and more would cost as much as the image itself.
-            settings.extend(has_voters.then(|| "teacher.samples=4".to_owned()));
+            if has_voters {
+                settings.push("teacher.samples=4".to_owned());
+            }
         }
         settings
     }

@@ -8,8 +8,9 @@ use std::process::Command;
 
 /// Carries the words to a child run, which gets its inputs from a configuration file.
 const VARIABLE: &str = "QUORUM_TYPED_WORDS";
-const MODEL: &str = "model.path";
+const MODEL_KEY: &str = "model.path";
 
+/// Records which flags gave the inputs, so that messages name those flags instead of configuration keys.
 /// `bare_data` is data that was given without a flag.
 pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
     let inherited = std::env::var(VARIABLE).unwrap_or_default();
@@ -20,7 +21,8 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
             words.insert(key.to_owned(), word.to_owned());
         }
     };
-    add(MODEL, "--model", options.model.is_some());
+
+    add(MODEL_KEY, "--model", options.model.is_some());
     add("data.train", "--data", options.data.is_some());
     add("data.test", "--test", options.test.is_some());
     add("data.choices", "--choices", options.choices.is_some());
@@ -35,6 +37,6 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
 pub(crate) fn pass_to_child(child: &mut Command) {
     let mut words = typed::words().cloned().unwrap_or_default();
     // The child's model may be a voter or a checkpoint.
-    words.remove(MODEL);
+    words.remove(MODEL_KEY);
     child.env(VARIABLE, serde_json::json!(words).to_string());
 }

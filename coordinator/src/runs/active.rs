@@ -12,7 +12,7 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::reader::Reader;
 use quorum_labels::reward_program::RewardProgram;
 use quorum_preflight::prepare::Prepared;
-use quorum_server::launcher::{self, ChildEvent, Hung, LaunchSpec, Launcher, Roster};
+use quorum_server::launcher::{self, ChildEvent, Hung, Launch, LaunchSpec, Launcher, Roster};
 use quorum_server::run::{Handle, Parts, RunEnd, start};
 use quorum_server::service::{Server, Shared, Sockets, serve};
 use quorum_server::trace::{self, Trace};
@@ -29,7 +29,7 @@ use std::time::Duration;
 /// Grace period for children to exit after the run, and the timeout for the final mirror copy of an incomplete run.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Assumed write speed of a slow disk, in bytes per second.
-const SLOW_DISK: u64 = 50_000_000;
+const SLOW_DISK_SPEED: u64 = 50_000_000;
 
 /// The services that run alongside the run's owner task.
 pub(crate) struct ActiveRun {
@@ -39,7 +39,7 @@ pub(crate) struct ActiveRun {
     trace: Option<Arc<Trace>>,
     hook: Option<Arc<Hook>>,
     /// Whether another run follows, in which case local workers do not exit by themselves.
-    followed: bool,
+    has_next_run: bool,
 }
 
 /// Starts the run, its servers, its observers and its child processes.
@@ -51,31 +51,24 @@ pub(crate) fn start_run(
     progress: Arc<Progress>,
     mirror: Option<Mirror>,
 ) -> anyhow::Result<(Ledger, ActiveRun)> {
-    let page = install_metrics()?;
+    let metrics_page = install_metrics()?;
     let grpc = sockets.grpc.local_addr()?;
     let http = sockets.http.local_addr()?;
     show_start(&progress, &prepared, grpc, http);
-    let shown = Arc::downgrade(&progress);
-    tokio::spawn(async move {
-        while shown.upgrade().map(|progress| progress.tick()).is_some() {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    });
+    spawn_progress_ticker(&progress);
+
     let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     // Locate the child executables first, so that a missing one fails before the run starts.
-    let launches = match options.workers {
-        0 => Vec::new(),
-        n if inputs.sample_only.is_some() => launcher::plan_workers(&launch_spec(options, &inputs, grpc, n))?,
-        n => launcher::plan(&launch_spec(options, &inputs, grpc, if has_leases(&inputs) { n } else { 0 }))?,
-    };
+    let launches = plan_launches(options, &inputs, grpc)?;
+
     let (hung, inbox) = launcher::hung();
     logging::about_run(&run_id, "coordinator", false);
     let trace = Trace::start(traces, dir.path(), &run_id, epoch, inputs.config.run.steps)?.map(Arc::new);
-    let hook = options.exec_on_step.as_deref().map(|command| Hook::start(command, dir.path(), &run_id)).transpose();
-    let hook = hook.context("cannot start the thread of --exec-on-step")?.map(Arc::new);
-    let watch = Watch { progress, hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
-    let observer: Arc<dyn Observer> = Arc::new(watch);
+    let hook = start_hook(options, &dir, &run_id)?;
+    let observers = RunObservers { progress, hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
+    let observer: Arc<dyn Observer> = Arc::new(observers);
+
     let children = Roster::default();
     let parts = Parts {
         material: inputs.clone(),
@@ -90,24 +83,64 @@ pub(crate) fn start_run(
     };
     let handle = start(parts);
     if let Some(mirror) = mirror {
-        let handle = handle.clone();
-        tokio::spawn(async move {
-            handle.stop(RunEnd::Failed(mirror.fenced().await)).await;
-        });
+        stop_when_fenced(handle.clone(), mirror);
     }
+
     let config = &inputs.config;
     let logs = dir.logs();
     let reader = Reader::from_config(config, &logs);
     let reward_program = RewardProgram::from_config(config, &logs);
     let shared =
         Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
-    let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
-    let launcher = match launches.is_empty() {
-        true => None,
-        false => Some(Launcher::start(launches, dir.logs(), children, inbox, reporter(handle.clone(), observer))?),
+    let server = serve(sockets, &inputs.config.cluster, &shared, metrics_page)?;
+    let launcher = if launches.is_empty() {
+        None
+    } else {
+        let on_event = forward_child_events(handle.clone(), observer);
+        Some(Launcher::start(launches, dir.logs(), children, inbox, on_event)?)
     };
-    announce(&dir, &inputs, grpc, http)?;
-    Ok((ledger, ActiveRun { handle, server, launcher, trace, hook, followed: inputs.within.is_some() }))
+    write_endpoints(&dir, &inputs, grpc, http)?;
+    Ok((ledger, ActiveRun { handle, server, launcher, trace, hook, has_next_run: inputs.within.is_some() }))
+}
+
+/// Updates the progress display once a second, for as long as it exists.
+fn spawn_progress_ticker(progress: &Arc<Progress>) {
+    let progress = Arc::downgrade(progress);
+    tokio::spawn(async move {
+        loop {
+            match progress.upgrade() {
+                Some(progress) => progress.tick(),
+                None => return,
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
+}
+
+/// Lists the child processes to start on this machine.
+fn plan_launches(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr) -> anyhow::Result<Vec<Launch>> {
+    if options.workers == 0 {
+        return Ok(Vec::new());
+    }
+    if inputs.sample_only.is_some() {
+        return Ok(launcher::plan_workers(&make_launch_spec(options, inputs, grpc, options.workers))?);
+    }
+    let workers = if has_leases(inputs) { options.workers } else { 0 };
+    Ok(launcher::plan(&make_launch_spec(options, inputs, grpc, workers))?)
+}
+
+fn start_hook(options: &RunOptions, dir: &RunDir, run_id: &str) -> anyhow::Result<Option<Arc<Hook>>> {
+    let Some(command) = &options.exec_on_step else { return Ok(None) };
+    let hook = Hook::start(command, dir.path(), run_id).context("cannot start the thread of --exec-on-step")?;
+    Ok(Some(Arc::new(hook)))
+}
+
+/// Fails the run as soon as another coordinator takes over its mirror.
+fn stop_when_fenced(run: Handle, mirror: Mirror) {
+    tokio::spawn(async move {
+        let reason = mirror.fenced().await;
+        run.stop(RunEnd::Failed(reason)).await;
+    });
 }
 
 fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
@@ -133,53 +166,59 @@ fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: 
 
 /// Writes the endpoints file, through which remote processes find the run.
 /// Called last, once startup can no longer fail.
-fn announce(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+fn write_endpoints(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
     let cluster = &inputs.config.cluster;
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
-        "url": url(cluster, grpc, &quorum_cluster::os::hostname()),
+        "url": format_url(cluster, grpc, &quorum_cluster::os::hostname()),
         "pid": std::process::id(),
     });
+
     // Remove the stale report of a run that resumes after its sentinel halted it.
     dir.remove(REPORT);
-    inputs.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
-    Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
+    let line = format!("{endpoints}\n");
+    if let Some(parent_dir) = &inputs.within {
+        replace(parent_dir, ENDPOINTS, &line)?;
+    }
+    Ok(dir.write(ENDPOINTS, &line)?)
 }
 
 impl ActiveRun {
     /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
-        let notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
-        let timeout = if notified { GRACE_PERIOD } else { Duration::ZERO };
+        let are_members_notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
+        let timeout = if are_members_notified { GRACE_PERIOD } else { Duration::ZERO };
         let deadline = tokio::time::Instant::now() + timeout;
-        while tokio::time::Instant::now() < deadline && self.members().await > 0 {
+        while tokio::time::Instant::now() < deadline && self.count_members().await > 0 {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+
         if let Some(launcher) = self.launcher {
-            let left = deadline.saturating_duration_since(tokio::time::Instant::now());
-            let left = if self.followed { Duration::ZERO } else { left };
-            if let Err(e) = tokio::task::spawn_blocking(move || launcher.finish(left)).await {
-                tracing::error!("{e}");
-            }
+            let time_left = deadline.saturating_duration_since(tokio::time::Instant::now());
+            let time_to_exit = if self.has_next_run { Duration::ZERO } else { time_left };
+            run_blocking(move || launcher.finish(time_to_exit)).await;
         }
         self.server.farewell().await;
         self.server.stop().await;
-        if let Some(hook) = self.hook
-            && let Err(e) = tokio::task::spawn_blocking(move || hook.finish()).await
-        {
-            tracing::error!("{e}");
+        if let Some(hook) = self.hook {
+            run_blocking(move || hook.finish()).await;
         }
-        if let Some(trace) = self.trace
-            && let Err(e) = tokio::task::spawn_blocking(move || trace.close()).await
-        {
-            tracing::error!("{e}");
+        if let Some(trace) = self.trace {
+            run_blocking(move || trace.close()).await;
         }
     }
 
-    async fn members(&self) -> usize {
+    async fn count_members(&self) -> usize {
         let status = self.handle.status().await.unwrap_or_default();
         status.get("members").and_then(serde_json::Value::as_array).map_or(0, Vec::len)
+    }
+}
+
+/// Runs a blocking step of the shutdown. A panic is only logged, so that the other steps still run.
+async fn run_blocking(step: impl FnOnce() + Send + 'static) {
+    if let Err(error) = tokio::task::spawn_blocking(step).await {
+        tracing::error!("{error}");
     }
 }
 
@@ -189,9 +228,9 @@ fn has_leases(inputs: &RunInputs) -> bool {
     !inputs.supervised() || config.teacher.votes() || (config.eval.enabled && inputs.questions() > 0)
 }
 
-fn launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, workers: u32) -> LaunchSpec {
+fn make_launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, workers: u32) -> LaunchSpec {
     let cluster = &inputs.config.cluster;
-    let here = if !cluster.tls_cert.is_empty() {
+    let local_host = if !cluster.tls_cert.is_empty() {
         "localhost"
     } else if grpc.is_ipv4() {
         "127.0.0.1"
@@ -201,37 +240,38 @@ fn launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, worke
     // The other ranks wait while rank 0 writes f32 weights and two moments.
     let checkpoint_bytes =
         12 * inputs.weights_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
+
     LaunchSpec {
         workers,
         ranks: inputs.config.learner.ranks,
         torch: inputs.config.learner.uses_torch(),
-        group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK),
+        group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK_SPEED),
         devices: options.devices(),
         engines: options.engine_url.clone(),
         engine_launch: options.engine_launch.clone(),
         engine_flags: options.engine_flags(),
-        url: url(cluster, grpc, here),
+        url: format_url(cluster, grpc, local_host),
         cores: cores(),
         learner_threads: inputs.config.learner.threads,
         token_file: cluster.token_file.clone(),
         tls_ca: cluster.tls_ca.clone(),
         tls_cert: cluster.tls_member_cert.clone(),
         tls_key: cluster.tls_member_key.clone(),
-        log: child_log(&options.log).to_string(),
+        log: make_child_log_spec(&options.log).to_string(),
     }
 }
 
 /// Children log to files rather than the terminal, so they default to `info` instead of `warn`.
-fn child_log(own: &LogSpec) -> LogSpec {
+fn make_child_log_spec(own: &LogSpec) -> LogSpec {
     let filter = own.filter.as_deref().filter(|f| *f != "warn").unwrap_or("info");
     LogSpec { filter: Some(filter.to_owned()), ..own.clone() }
 }
 
-/// How to dial the coordinator; `any` is the host if it listens on every address.
-fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
+/// How to dial the coordinator; `default_host` is the host if it listens on every address.
+fn format_url(cluster: &ClusterSection, grpc: SocketAddr, default_host: &str) -> String {
     let scheme = if cluster.tls_cert.is_empty() { "http" } else { "https" };
     let host = match grpc.ip() {
-        ip if ip.is_unspecified() => any.to_owned(),
+        ip if ip.is_unspecified() => default_host.to_owned(),
         // Certificates carry names.
         ip if ip.is_loopback() && scheme == "https" => "localhost".to_owned(),
         ip if ip.is_ipv6() => format!("[{ip}]"),
@@ -241,7 +281,7 @@ fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
 }
 
 /// Forwards events to the progress display, mirror, trace and hook, and has unresponsive children killed.
-struct Watch {
+struct RunObservers {
     progress: Arc<Progress>,
     hung: Hung,
     mirror: Option<Mirror>,
@@ -249,7 +289,7 @@ struct Watch {
     hook: Option<Arc<Hook>>,
 }
 
-impl Observer for Watch {
+impl Observer for RunObservers {
     fn traces(&self) -> bool {
         self.trace.is_some()
     }
@@ -272,7 +312,7 @@ impl Observer for Watch {
 }
 
 /// Returns a callback that forwards child process events to the run.
-fn reporter(handle: Handle, observer: Arc<dyn Observer>) -> impl Fn(ChildEvent) + Send + 'static {
+fn forward_child_events(handle: Handle, observer: Arc<dyn Observer>) -> impl Fn(ChildEvent) + Send + 'static {
     let runtime = tokio::runtime::Handle::current();
     move |event| match event {
         ChildEvent::Gone { pid } => handle.process_gone(pid),
@@ -289,12 +329,12 @@ fn reporter(handle: Handle, observer: Arc<dyn Observer>) -> impl Fn(ChildEvent) 
 }
 
 fn install_metrics() -> anyhow::Result<PrometheusHandle> {
-    let mut page = PrometheusBuilder::new();
-    for m in metric::ALL.iter().filter(|m| m.kind == metric::Kind::Histogram) {
-        page = page.set_buckets_for_metric(Matcher::Full(m.name.into()), metric::buckets(m))?;
+    let mut builder = PrometheusBuilder::new();
+    for histogram in metric::ALL.iter().filter(|metric| metric.kind == metric::Kind::Histogram) {
+        builder = builder.set_buckets_for_metric(Matcher::Full(histogram.name.into()), metric::buckets(histogram))?;
     }
-    let page = page.install_recorder()?;
+    let handle = builder.install_recorder()?;
     metric::describe();
     metric::announce(&[]);
-    Ok(page)
+    Ok(handle)
 }

@@ -29,14 +29,16 @@ pub(crate) fn load_run(run_dir: &Path, data: Option<&Path>, labels: Option<&Path
     if let Some(labels) = labels {
         config.data.train_labels = labels.display().to_string();
     }
+
     let mut recovery = recover(&history, supervised_per_step(&config))?;
-    let (mut inputs, gone) = looked_at(config, super::stored::data_digest(&history))?;
+    let (mut inputs, data_error) = looked_at(config, super::stored::data_digest(&history))?;
     quorum_store::rundir::reviewed::restore(run_dir, &history, &mut inputs)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
-    let note = gone.map(|e| {
+
+    let note = data_error.map(|error| {
         format!(
-            "questions and images are not shown, because the run's data was not found ({e}); give its new path with \
-             --data PATH"
+            "questions and images are not shown, because the run's data was not found ({error}); give its new path \
+             with --data PATH"
         )
     });
     if let Some(note) = &note {

@@ -3,6 +3,11 @@
 use anyhow::{Context, anyhow};
 use quorum_cluster::member::StopSignals;
 use std::time::Duration;
+use tokio::runtime::Runtime;
+
+pub(crate) fn start_single_threaded_runtime() -> anyhow::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")
+}
 
 /// Drives a run on a runtime of its own.
 pub(crate) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
@@ -18,15 +23,14 @@ pub(crate) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
 pub(crate) fn run_interruptibly<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    let done = runtime.block_on(async {
+    let runtime = start_single_threaded_runtime()?;
+    let result = runtime.block_on(async {
         let mut stop = StopSignals::watch()?;
         tokio::select! {
-            done = tokio::task::spawn_blocking(work) => done.context("it ended abnormally")?,
+            result = tokio::task::spawn_blocking(work) => result.context("it ended abnormally")?,
             _ = stop.next() => Err(anyhow!("stopped")),
         }
     });
     runtime.shutdown_timeout(Duration::ZERO);
-    done
+    result
 }

@@ -79,40 +79,41 @@ pub(crate) fn make_rendered_data_section(given: &DataSection, data: &Path, image
 /// The configuration of a sample-only run: training settings are reset, so that they neither affect it nor keep it from
 /// resuming.
 pub(crate) fn make_sampling_config(given: &RunConfig, dir: &Path, steps: u64) -> RunConfig {
-    let mut c = given.clone();
-    c.run = make_run_section(given, dir, steps);
-    c.rollout = RolloutSection {
+    let mut config = given.clone();
+    config.run = make_run_section(given, dir, steps);
+    config.rollout = RolloutSection {
         max_new_tokens: given.rollout.max_new_tokens,
         max_prompt_tokens: given.rollout.max_prompt_tokens,
         // Also the timeout of the answer extraction program.
         reward_seconds: given.rollout.reward_seconds,
         ..RolloutSection::default()
     };
-    c.vote.min_votes = 1;
-    c.vote.min_answered = 0.0;
-    c.view.count = 1;
-    c.teacher = TeacherSection::default();
-    c.pool = PoolSection::default();
-    c.objective = ObjectiveSection { beta: 0.0, skip_flat_groups: true, ..ObjectiveSection::default() };
-    c.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
-    c.train.freeze.clear();
-    c.train.lora = LoraSection::default();
-    c.replay = ReplaySection::default();
-    c.checkpoint = CheckpointSection::default();
+    config.vote.min_votes = 1;
+    config.vote.min_answered = 0.0;
+    config.view.count = 1;
+    config.teacher = TeacherSection::default();
+    config.pool = PoolSection::default();
+
+    config.objective = ObjectiveSection { beta: 0.0, skip_flat_groups: true, ..ObjectiveSection::default() };
+    config.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
+    config.train.freeze.clear();
+    config.train.lora = LoraSection::default();
+    config.replay = ReplaySection::default();
+    config.checkpoint = CheckpointSection::default();
     // Without training, there is no collapse to detect.
-    c.sentinel = SentinelSection::default();
-    c.learner.ranks = 1;
-    c.cluster = make_loopback_cluster(&given.cluster);
-    c
+    config.sentinel = SentinelSection::default();
+    config.learner.ranks = 1;
+    config.cluster = make_loopback_cluster(&given.cluster);
+    config
 }
 
 /// Like `make_sampling_config`, for a run that has no steps and only evaluates.
 pub(crate) fn make_eval_config(given: &RunConfig, dir: &Path) -> RunConfig {
-    let mut c = make_sampling_config(given, dir, 0);
-    c.data.train_labels.clear();
-    c.eval.enabled = true;
-    c.eval.every = 0;
-    c
+    let mut config = make_sampling_config(given, dir, 0);
+    config.data.train_labels.clear();
+    config.eval.enabled = true;
+    config.eval.every = 0;
+    config
 }
 
 /// Serialises the configuration to TOML and validates it, so that errors surface here rather than in the members.
@@ -121,5 +122,6 @@ pub(crate) fn make_eval_config(given: &RunConfig, dir: &Path) -> RunConfig {
 /// Lists every invalid setting.
 pub(crate) fn to_validated_toml(config: &RunConfig) -> Result<String, ConfigError> {
     let text = to_toml(config)?;
-    from_toml(&text, "the run that asks").map(|_| text)
+    from_toml(&text, "the run that asks")?;
+    Ok(text)
 }

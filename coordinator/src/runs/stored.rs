@@ -13,7 +13,8 @@ pub(crate) fn read_run(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     let ledger = run_dir.join(LEDGER);
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;
-    Ok((history, quorum_hub::bundled::located(quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?)))
+    let config = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?;
+    Ok((history, quorum_hub::bundled::located(config)))
 }
 
 /// Opens a run's pseudo-labels on its present data, which is at `data` if it has moved.
@@ -28,5 +29,9 @@ pub(crate) fn reopen_labels(dir: &Path, data: Option<&Path>) -> anyhow::Result<R
 /// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known
 /// here.
 pub(crate) fn data_digest(history: &History) -> Option<&str> {
-    history.meta.get("set_aside").filter(|n| *n == "0").and(history.meta.get("data_shown")).map(String::as_str)
+    let skipped_rows = history.meta.get("set_aside")?;
+    if skipped_rows != "0" {
+        return None;
+    }
+    history.meta.get("data_shown").map(String::as_str)
 }

@@ -7,19 +7,27 @@ use std::path::Path;
 
 /// Creates `dir` and locks the file `name` in it; `None` if another process holds the lock.
 pub(crate) fn lock(dir: &Path, name: &str) -> std::io::Result<Option<File>> {
-    let file = fs::create_dir_all(dir).and_then(|()| File::create(dir.join(name)))?;
-    Ok((!matches!(file.try_lock(), Err(TryLockError::WouldBlock))).then_some(file))
+    fs::create_dir_all(dir)?;
+    let file = File::create(dir.join(name))?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Ok(None),
+        _ => Ok(Some(file)),
+    }
 }
 
 /// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files:
 /// without the command's lock file, it may hold only entries that `is_own` recognises.
 pub(crate) fn claim(work: &Path, command: &str, is_own: fn(&Path) -> bool) -> anyhow::Result<File> {
-    let mark = format!("{command}.lock");
+    let lock_name = format!("{command}.lock");
     let shown = work.display();
-    let all_own = |mut entries: fs::ReadDir| entries.all(|entry| entry.is_ok_and(|entry| is_own(&entry.path())));
-    let foreign = !work.join(&mark).exists() && fs::read_dir(work).is_ok_and(|entries| !all_own(entries));
-    ensure!(!foreign, "{shown} is needed for unfinished work but holds other files; choose another --to");
-    lock(work, &mark)
+    if !work.join(&lock_name).exists()
+        && let Ok(mut entries) = fs::read_dir(work)
+    {
+        let are_all_own = entries.all(|entry| entry.is_ok_and(|entry| is_own(&entry.path())));
+        ensure!(are_all_own, "{shown} is needed for unfinished work but holds other files; choose another --to");
+    }
+
+    lock(work, &lock_name)
         .with_context(|| format!("cannot write to {shown}"))?
         .with_context(|| format!("another `quorum {command}` is using {shown}; wait for it, or choose another --to"))
 }

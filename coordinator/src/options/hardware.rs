@@ -1,0 +1,137 @@
+//! What follows from the flags for devices and inference servers.
+
+use super::RunOptions;
+use anyhow::{bail, ensure};
+use quorum_cluster::logging::notify;
+use quorum_core::config::RunConfig;
+use quorum_core::text::count;
+use quorum_hub::{self as hub, Backends, HubError, Part};
+use quorum_server::launcher::Devices;
+
+impl RunOptions {
+    /// Checks that the inference server flags fit the local workers and the configuration.
+    ///
+    /// # Errors
+    /// Describes the first mismatch.
+    pub fn check_engines(&self, config: &RunConfig) -> anyhow::Result<()> {
+        let workers = self.workers as usize;
+        let engines = self.engine_url.len();
+        ensure!(
+            engines == 0 || (1..=engines).contains(&workers),
+            "--engine-url names {}, and --workers is {workers}: one worker keeps a server busy, so start 1 to \
+             {engines}",
+            count(engines as u64, "server")
+        );
+        ensure!(
+            engines > 0 || self.engine_launch.is_none(),
+            "--engine-launch starts the servers of --engine-url, which is missing, e.g. --engine-url \
+             http://127.0.0.1:8000"
+        );
+        if engines == 0
+            && let Some(flag) = self.engine_flags().first()
+        {
+            bail!(
+                "{flag} applies to the servers of --engine-url, which is missing, e.g. --engine-url \
+                 http://127.0.0.1:8000"
+            );
+        }
+        if engines > 0
+            && let Some(reason) = config.unserved()
+        {
+            bail!(reason);
+        }
+
+        // Without local workers, the kind of server is unknown here.
+        let may_colocate = workers == 0 || (self.uses_vllm() && self.engine_nccl.is_none());
+        let on_gpu = self.devices().learner.iter().any(|device| device.starts_with("cuda"));
+        if let Some(reason) = config.uncolocated(may_colocate, on_gpu) {
+            bail!(reason);
+        }
+        Ok(())
+    }
+
+    fn uses_vllm(&self) -> bool {
+        if self.engine_url.is_empty() {
+            return false;
+        }
+        match &self.engine {
+            Some(kind) => kind == "vllm",
+            None => !self.engine_launch.as_ref().is_some_and(|command| command.contains("sglang")),
+        }
+    }
+
+    /// Downloads the model and data if needed, and returns the configuration with local paths.
+    /// Fails if the backends do not support the model.
+    pub(crate) fn fetch_inputs(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
+        if config.model.int8
+            && config.teacher.voters.is_empty()
+            && let Some(reason) = self.explain_unused_int8(&config, trains)
+        {
+            notify(&format!("note: --int8 has no effect: {reason}"));
+        }
+
+        let devices = self.devices();
+        let trains_on_own_engine = trains && !config.learner.uses_torch();
+        // Remote workers may sample through inference servers, so their backend is unknown.
+        let samples_on_own_engine = self.engine_url.is_empty() && (self.workers > 0 || !trains);
+        let learner = trains_on_own_engine.then_some(&devices.learner[..]);
+        let sampler = samples_on_own_engine.then_some(&devices.workers[..]);
+        hub::fetched(config, Part::For(Backends::on(learner, sampler)))
+    }
+
+    /// Says why no vision tower computes in 8 bits; `None` if one does.
+    fn explain_unused_int8(&self, config: &RunConfig, trains: bool) -> Option<&'static str> {
+        let is_tower_frozen = config.train.lora.rank > 0 || config.train.freeze.iter().any(|part| part == "vision");
+        if trains && !is_tower_frozen {
+            return Some(
+                "this run trains the vision tower; freeze it with --set 'train.freeze=[\"vision\"]', or use LoRA",
+            );
+        }
+
+        let devices = self.devices();
+        let has_cpu = |devices: &[String]| devices.is_empty() || devices.iter().any(|device| device == "cpu");
+        let learner_uses_int8 = trains && !config.learner.uses_torch() && has_cpu(&devices.learner);
+        let workers_use_int8 = self.engine_url.is_empty() && has_cpu(&devices.workers);
+        if learner_uses_int8 || workers_use_int8 { None } else { Some("it needs Quorum's own engine on a CPU") }
+    }
+
+    /// Devices of the processes that are started here.
+    pub fn devices(&self) -> Devices {
+        let learner = if self.learner_device.is_empty() { &self.device } else { &self.learner_device };
+        // Workers that drive servers compute nothing.
+        let workers = if self.engine_url.is_empty() { self.device.clone() } else { Vec::new() };
+        Devices { workers, learner: learner.clone() }
+    }
+
+    /// The device and server flags, to pass on to commands that start the processes again.
+    pub fn device_flags(&self) -> Vec<String> {
+        let flags = [
+            ("--device", self.device.join(",")),
+            ("--learner-device", self.learner_device.join(",")),
+            ("--group-seconds", self.group_seconds.map(|seconds| seconds.to_string()).unwrap_or_default()),
+            ("--engine-url", self.engine_url.join(",")),
+            ("--engine-launch", self.engine_launch.clone().unwrap_or_default()),
+        ];
+        let mut words = Vec::new();
+        for (flag, value) in flags {
+            if !value.is_empty() {
+                words.extend([flag.to_owned(), value]);
+            }
+        }
+        words.extend(self.engine_flags());
+        words
+    }
+
+    /// The inference server flags that are passed unchanged to every worker.
+    pub fn engine_flags(&self) -> Vec<String> {
+        let dir = self.engine_dir.as_ref().map(|dir| dir.display().to_string());
+        let flags = [("--engine", &self.engine), ("--engine-nccl", &self.engine_nccl), ("--engine-dir", &dir)];
+        let mut words = Vec::new();
+        for (flag, value) in flags {
+            if let Some(value) = value {
+                words.extend([flag.to_owned(), value.clone()]);
+            }
+        }
+        words
+    }
+}
