@@ -1,0 +1,75 @@
+//! The report at the end of training, with the check for forgetting.
+
+use crate::general::forgetting;
+use crate::options::RunOptions;
+use crate::show::{Report, Style, print, report, table};
+use quorum_cluster::logging;
+use quorum_cluster::member::StopSignals;
+use quorum_labels::inputs::RunInputs;
+use quorum_preflight::prepare::general::checks_at_end;
+use quorum_store::ledger::{Ledger, supervised_per_step};
+use quorum_store::record::skipped;
+use quorum_store::rundir::{REPORT, RunDir};
+
+/// Writes a finished run's report, and prints it as a table or as a JSON line.
+pub(super) async fn write_and_print_report(
+    inputs: &RunInputs,
+    dir: &RunDir,
+    options: &RunOptions,
+) -> anyhow::Result<()> {
+    let report = write_checked_report(inputs, dir, options).await?;
+    match options.progress.resolved() {
+        Style::Json => print(&serde_json::json!({"event": "report", "report": report}).to_string()),
+        _ => print(table(&report).trim_end()),
+    }
+    Ok(())
+}
+
+/// Writes the report, and adds the check for forgetting if one is due. A stop signal gives up the check alone.
+async fn write_checked_report(inputs: &RunInputs, dir: &RunDir, options: &RunOptions) -> anyhow::Result<Report> {
+    let report = write_report(inputs, dir)?;
+    let config = &inputs.config;
+    let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty();
+    let is_check_due = is_trained && checks_at_end(config) && forgetting::is_applicable(config);
+    if !is_check_due {
+        return Ok(report);
+    }
+
+    // The workers of such a run have left, and this machine may be far too small for the model.
+    if options.workers == 0 || !options.engine_url.is_empty() {
+        if report.forgetting.is_none() {
+            logging::notify("note: the check for forgetting needs local workers; `quorum compare` runs it");
+        }
+        return Ok(report);
+    }
+
+    let request = forgetting::CheckRequest {
+        run_dir: dir.path().to_owned(),
+        step: None,
+        settings: config.forgetting.clone(),
+        options: options.clone(),
+        workers: None,
+    };
+    let mut stop = StopSignals::watch()?;
+    tokio::select! {
+        checked = tokio::task::spawn_blocking(move || request.check_or_warn()) => checked?,
+        _ = stop.next() => logging::notify("stopped the check for forgetting; `quorum compare` repeats it"),
+    }
+    write_report(inputs, dir)
+}
+
+/// Writes report.json and the per-question files from the ledger.
+fn write_report(inputs: &RunInputs, dir: &RunDir) -> anyhow::Result<Report> {
+    let history = Ledger::inspect(&dir.ledger())?;
+    let per_step = supervised_per_step(&inputs.config);
+    let questions = if inputs.config.eval.enabled { inputs.questions() } else { 0 };
+    let skipped = skipped::report(inputs, &history.quarantine);
+    let report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
+
+    let recovery = quorum_store::ledger::recover(&history, per_step)?;
+    for (version, evaluation) in &recovery.evaluations {
+        dir.write_evaluation(*version, report.steps, evaluation)?;
+    }
+    dir.write(REPORT, &format!("{:#}\n", serde_json::to_value(&report)?))?;
+    Ok(report)
+}

@@ -1,0 +1,128 @@
+//! The steps before training: finding the run to resume, checking the flags and advising the user.
+
+use crate::options::RunOptions;
+use crate::runs::lifecycle::find_run_to_continue;
+use crate::voters;
+use crate::voters::voting::Voters;
+use anyhow::{anyhow, bail, ensure};
+use quorum_cluster::logging;
+use quorum_core::config::RunConfig;
+use quorum_core::text::count;
+use quorum_labels::inputs::RunInputs;
+use quorum_model::{Arithmetic, ModelConfig};
+use quorum_preflight::plan::Model;
+use quorum_preflight::plan::time::{Job, runs_on_cpus};
+use quorum_preflight::prepare::{Prepared, RunRequest};
+use quorum_server::launcher;
+use quorum_store::mirror::{self, Bucket};
+use std::path::Path;
+
+const PARTIAL_NOTE: &str =
+    "rollout.partial: responses continue with the newest weights available, so the run is not bitwise reproducible";
+
+/// Turns the flags into a request, which names the local directory of the run to resume if there is one.
+pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunRequest> {
+    // The parser misses conflicts between options on different sides of a sub-command.
+    ensure!(!options.go_on || options.resume.is_none(), "--continue cannot be used with --resume");
+    ensure!(!options.stay || !options.answers_only, "--stay cannot be used with --answers-only");
+
+    let mut request = options.request();
+    if options.go_on {
+        request.resume = find_run_to_continue(&request)?;
+    }
+    if request.resume.is_none() {
+        request.resume = voters::train::find_interrupted(&request);
+    }
+    restore_from_mirror(options, &mut request).await?;
+    if let Some(choices) = &options.choices
+        && let Some(dir) = request.resume.clone()
+    {
+        choices.keep_for(&dir, &mut request);
+    }
+    Ok(request)
+}
+
+/// If the run to resume is on S3, downloads it into `--run-dir` and points the request there.
+async fn restore_from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::Result<()> {
+    let location = request.resume.as_deref().and_then(Path::to_str);
+    let Some(url) = location.filter(|location| Bucket::looks_like(location)) else {
+        ensure!(
+            options.run_dir.is_none(),
+            "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use --out DIR"
+        );
+        return Ok(());
+    };
+
+    let dir =
+        options.run_dir.clone().ok_or_else(|| anyhow!("resuming {url} needs --run-dir DIR, an empty directory"))?;
+    let steps = mirror::restore(&Bucket::parse(url)?, &dir).await?;
+    logging::notify(&format!("restored {url} with {} into {}", count(steps, "step"), dir.display()));
+    request.resume = Some(dir);
+    Ok(())
+}
+
+/// Checks the flags against the configuration and the local processes to be started.
+pub(super) fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
+    options.check_engines(config)?;
+    ensure!(
+        config.teacher.votes() || !options.answers_only,
+        "--answers-only needs a teacher: set teacher.samples, e.g. to 16"
+    );
+
+    let devices = options.devices();
+    if options.workers > 0 {
+        launcher::check_run(options.workers, config, &devices)?;
+    } else if devices != launcher::Devices::default() {
+        bail!(
+            "--device and --learner-device are for the processes that --workers N starts; give --device to \
+             rollout-worker and learner themselves"
+        );
+    }
+    Ok(())
+}
+
+/// Opens the voters of a new run. A resumed run may have all their answers already.
+pub(super) fn open_voters_if_new(
+    options: &RunOptions,
+    request: &RunRequest,
+    config: &RunConfig,
+) -> anyhow::Result<Option<Voters>> {
+    if !config.teacher.has_voters() || request.resume.is_some() {
+        return Ok(None);
+    }
+    Voters::open(config, options).map(Some)
+}
+
+/// Prints a note if another recipe suits this model, data and machine better.
+pub(super) fn suggest_better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) {
+    if let Some(note) = find_better_recipe(options, request, inputs) {
+        logging::notify(&format!("note: {note}"));
+    }
+}
+
+fn find_better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) -> Option<String> {
+    let config = &inputs.config;
+    let json = std::fs::read(Path::new(&config.model.path).join("config.json")).ok()?;
+    let shapes = ModelConfig::from_json(&json).ok().filter(|model| model.family.arithmetic > Arithmetic::Library)?;
+    let model = Model::new(shapes, false);
+    let job = Job {
+        model: &model,
+        processor: inputs.processor()?,
+        train: inputs.train().input_rows(),
+        test_questions: inputs.questions().into(),
+    };
+
+    let has_engine_url = !options.engine_url.is_empty();
+    let on_cpus = runs_on_cpus(config, &options.devices(), has_engine_url);
+    job.better_recipe(request, config, on_cpus, None)
+}
+
+/// Adds the notes on inference servers and partial rollouts to those that the run prints at its start.
+pub(super) fn add_sampling_notes(options: &RunOptions, prepared: &mut Prepared) {
+    if !options.engine_url.is_empty() {
+        prepared.notes.push(quorum_server::run::SERVED.to_owned());
+    }
+    if prepared.material.config.rollout.partial {
+        prepared.notes.push(PARTIAL_NOTE.to_owned());
+    }
+}
