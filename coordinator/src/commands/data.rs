@@ -21,7 +21,7 @@ use serde::Serialize;
 use std::path::Path;
 
 /// Maximum number of skipped rows listed, unless `--limit` is higher.
-const SKIPPED: usize = 20;
+const MAX_SKIPPED_LISTED: usize = 20;
 
 #[derive(Debug, Clone, Subcommand)]
 pub enum DataCommand {
@@ -57,6 +57,53 @@ struct ShownRow<'a> {
 }
 
 pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) -> anyhow::Result<()> {
+    let config = load_config(run)?;
+    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
+    let (config, _) = fit_positions(config, processor.max_positions());
+    let mut train = None;
+    if !config.data.train.is_empty() {
+        train = Some(training_data(&config)?.into_input_rows());
+    }
+    let mut test = None;
+    if !config.data.test.is_empty() {
+        test = Some(test_data(&config)?);
+    }
+    if let Some(train) = &mut train
+        && !config.data.train_labels.is_empty()
+    {
+        train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
+    }
+
+    let limit = if options.limit == 0 { usize::MAX } else { options.limit };
+    let mut notes = Vec::new();
+    let sets = [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)];
+    for (set, data, followed) in sets {
+        let Some(data) = data else { continue };
+        Ruler::new(&config, &processor).narrow(data, followed);
+        for record in data.records().iter().take(limit) {
+            let row = ShownRow::new(set, record, data.path(), &config, &processor)?;
+            let text = if options.json { serde_json::to_string(&row)? } else { row.to_text() };
+            show(&(text + "\n"))?;
+        }
+        notes.extend(summarize(data, limit));
+    }
+
+    notes.extend(describe_data(train.as_ref(), test.as_ref()));
+    notes.extend(describe_choices(&config.data));
+    if options.json {
+        notify(&notes.join("\n"));
+    } else {
+        show(&(notes.join("\n") + "\n"))?;
+    }
+
+    for data in train.iter().chain(&test) {
+        ensure!(!data.is_empty(), "{}: no row can be used", data.path().display());
+    }
+    Ok(())
+}
+
+/// Loads the configuration with only the data sets to show, and downloads what is needed to render their prompts.
+fn load_config(run: &RunOptions) -> anyhow::Result<RunConfig> {
     let mut config = QueriedModel::new(run, None, None)?.configuration(&[])?;
     ensure!(!config.model.path.is_empty(), "give the model whose prompts to show: --model MODEL");
     match (&run.data, &run.test) {
@@ -64,38 +111,7 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
         (_, None) if !config.data.train.is_empty() => config.data.test.clear(),
         _ => ensure!(!config.data.test.is_empty(), "give the data: --data PATH, or --test PATH"),
     }
-    let config = hub::fetched(config, Part::Shapes)?;
-    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
-    let (config, _) = fit_positions(config, processor.max_positions());
-    let mut train =
-        (!config.data.train.is_empty()).then(|| training_data(&config)).transpose()?.map(Dataset::into_input_rows);
-    let mut test = (!config.data.test.is_empty()).then(|| test_data(&config)).transpose()?;
-    if let Some(train) = train.as_mut().filter(|_| !config.data.train_labels.is_empty()) {
-        train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
-    }
-    let limit = if options.limit == 0 { usize::MAX } else { options.limit };
-    let mut notes = Vec::new();
-    for (set, data, followed) in
-        [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)]
-    {
-        let Some(data) = data else { continue };
-        Ruler::new(&config, &processor).narrow(data, followed);
-        for record in data.records().iter().take(limit) {
-            let row = ShownRow::new(set, record, data.path(), &config, &processor)?;
-            show(&(if options.json { serde_json::to_string(&row)? } else { row.text() } + "\n"))?;
-        }
-        notes.extend(summary(data, limit));
-    }
-    notes.extend(describe_data(train.as_ref(), test.as_ref()));
-    notes.extend(describe_choices(&config.data));
-    match options.json {
-        true => notify(&notes.join("\n")),
-        false => show(&(notes.join("\n") + "\n"))?,
-    }
-    for data in train.iter().chain(&test) {
-        ensure!(!data.is_empty(), "{}: no row can be used", data.path().display());
-    }
-    Ok(())
+    Ok(hub::fetched(config, Part::Shapes)?)
 }
 
 impl<'a> ShownRow<'a> {
@@ -108,7 +124,11 @@ impl<'a> ShownRow<'a> {
     ) -> anyhow::Result<Self> {
         let system = record.system.as_deref();
         let text = quorum_data::prompt(&record.question, &config.data.suffix);
-        let names = images::names(record, root).into_iter().zip(&record.images);
+        let mut image_names = Vec::new();
+        for (name, image) in images::names(record, root).into_iter().zip(&record.images) {
+            image_names.push(name.unwrap_or_else(|| format!("embedded:{:.16}", image.hash())));
+        }
+
         Ok(Self {
             set,
             row: record.row,
@@ -117,49 +137,51 @@ impl<'a> ShownRow<'a> {
             system,
             prompt: processor.render_prompt(system, &text, record.images.len())?,
             prompt_tokens: Ruler::new(config, processor).length(record, Followed::Evaluated)?.prompt.tokens,
-            images: names
-                .map(|(name, image)| name.unwrap_or_else(|| format!("embedded:{:.16}", image.hash())))
-                .collect(),
+            images: image_names,
             choices: &record.choices,
             labels: record.answer.as_deref().map(Label::answers).unwrap_or_default(),
             response: record.response.as_deref(),
         })
     }
 
-    fn text(&self) -> String {
-        let block = |text: &str| text.lines().flat_map(|line| ["  | ", line, "\n"]).collect::<String>();
+    fn to_text(&self) -> String {
+        let quote_lines = |text: &str| text.lines().flat_map(|line| ["  | ", line, "\n"]).collect::<String>();
         let id = self.id.map(|id| format!(", id {id}")).unwrap_or_default();
-        let response = self.response.map(|text| format!("  response:\n{}", block(text))).unwrap_or_default();
+        let response = self.response.map(|text| format!("  response:\n{}", quote_lines(text))).unwrap_or_default();
         format!(
             "{} row {}{id}: {}\n{}  images: {}\n  labels: {}\n{response}",
             self.set,
             self.row,
             count(self.prompt_tokens as u64, "token"),
-            block(&self.prompt),
-            list(self.images.iter().cloned()),
-            list(self.labels.iter().map(|label| format!("\"{label}\""))),
+            quote_lines(&self.prompt),
+            join_or_none(self.images.iter().cloned()),
+            join_or_none(self.labels.iter().map(|label| format!("\"{label}\""))),
         )
     }
 }
 
 /// The number of rows, the use of each column, and the rows that were skipped.
-fn summary(data: &Dataset, limit: usize) -> Vec<String> {
+fn summarize(data: &Dataset, limit: usize) -> Vec<String> {
     let rows = count(data.len() as u64, "usable row");
     let skipped = data.skipped();
     let mut lines = vec![format!("{}: {rows}", data.path().display())];
     if !data.columns().is_empty() {
         let used = data.columns().iter().filter_map(|column| Some(format!("{} ({})", column.name, column.role?)));
         let ignored = data.columns().iter().filter(|column| column.role.is_none()).map(|column| column.name.clone());
-        lines.extend([format!("columns used: {}", list(used)), format!("columns ignored: {}", list(ignored))]);
+        lines.push(format!("columns used: {}", join_or_none(used)));
+        lines.push(format!("columns ignored: {}", join_or_none(ignored)));
     }
-    let listed = skipped.iter().take(limit.max(SKIPPED));
-    lines.extend(listed.map(|row| format!("skipped {}", data.describe_row(row.row, &row.reason))));
-    if data.len() > limit || skipped.len() > limit.max(SKIPPED) {
+
+    let skipped_limit = limit.max(MAX_SKIPPED_LISTED);
+    for row in skipped.iter().take(skipped_limit) {
+        lines.push(format!("skipped {}", data.describe_row(row.row, &row.reason)));
+    }
+    if data.len() > limit || skipped.len() > skipped_limit {
         lines.push("--limit 0 shows all rows".to_owned());
     }
     lines
 }
 
-fn list(items: impl Iterator<Item = String>) -> String {
+fn join_or_none(items: impl Iterator<Item = String>) -> String {
     items.reduce(|all, item| all + ", " + &item).unwrap_or_else(|| "none".to_owned())
 }

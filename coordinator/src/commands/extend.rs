@@ -1,6 +1,7 @@
 //! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given.
 
 use crate::options::RunOptions;
+use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use quorum_cluster::logging;
@@ -9,7 +10,7 @@ use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_preflight::prepare::resume;
 use quorum_store::ledger::{Ledger, Write};
-use quorum_store::rundir::{REPORT, RunDir};
+use quorum_store::rundir::{CONFIG, REPORT, RunDir};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -28,11 +29,11 @@ pub struct ExtendOptions {
 
 pub(super) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
     let dir = &options.run_dir;
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    let longer = runtime.block_on(lengthen(dir, options.steps))?;
+    let runtime = start_single_threaded_runtime()?;
+    let longer = runtime.block_on(extend_run(dir, options.steps))?;
     drop(runtime);
-    logging::notify(&summary(dir, &longer));
+    logging::notify(&describe_extension(dir, &longer));
+
     match options.workers.unwrap_or(run.workers) {
         0 => {
             logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
@@ -44,61 +45,83 @@ pub(super) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<Ex
 
 /// Writes the extended configuration to the ledger, which is authoritative, then to its file.
 /// If interrupted in between, the same command finishes it.
-async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
+async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
     let meta = Ledger::inspect(&run_dir.ledger())?.meta;
     let stored = meta
         .get("config")
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
-    let counts = config::from_toml(stored, "the ledger")?;
-    let file = dir.join("config.resolved.toml");
+    let ledger_config = config::from_toml(stored, "the ledger")?;
+
+    let file = dir.join(CONFIG);
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     // Start from the file, whose paths and addresses may be newer than the ledger's.
-    let shown = config::from_toml(&text, &file.display().to_string())?;
-    let half_done = counts.run.steps == steps && shown.run.steps < steps;
+    let mut file_config = config::from_toml(&text, &file.display().to_string())?;
+
     let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
-    ensure!(
-        !counts.teacher.has_voters() || counts.run.steps * u64::from(counts.rollout.prompts_per_step) >= rows,
-        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to \
-         reuse their answers",
-        shell::path(dir)
-    );
-    let longer = if half_done { counts.clone() } else { checked(&counts, steps, dir)? };
-    let mut shown = shown;
-    shown.run.steps = longer.run.steps;
-    shown.run.extended_from = longer.run.extended_from.clone();
-    let shown = config::to_toml(&shown)?;
-    config::from_toml(&shown, "the longer run")?;
-    if !half_done {
+    check_voters_cover_data(&ledger_config, rows, dir)?;
+
+    let is_ledger_extended = ledger_config.run.steps == steps && file_config.run.steps < steps;
+    let longer = if is_ledger_extended { ledger_config.clone() } else { extend_config(&ledger_config, steps, dir)? };
+    file_config.run.steps = longer.run.steps;
+    file_config.run.extended_from = longer.run.extended_from.clone();
+    let new_text = config::to_toml(&file_config)?;
+    config::from_toml(&new_text, "the longer run")?;
+
+    if !is_ledger_extended {
         let (ledger, _) = Ledger::open(&run_dir.ledger())?;
-        let meta = [("config", config::to_toml(&longer)?), ("config_digest", config::digest(&longer))];
-        ledger.commit(meta.map(|(key, value)| Write::Meta { key, value }).into()).await?;
+        let writes = vec![
+            Write::Meta { key: "config", value: config::to_toml(&longer)? },
+            Write::Meta { key: "config_digest", value: config::digest(&longer) },
+        ];
+        ledger.commit(writes).await?;
     }
-    run_dir.write("config.resolved.toml", &shown)?;
-    let last = counts.run.extended_from.last().filter(|_| half_done).copied().unwrap_or(counts.run.steps);
-    let after = dir.join("eval-after.jsonl");
-    if after.is_file() {
-        std::fs::rename(&after, dir.join(format!("eval-{last}.jsonl"))).with_context(|| after.display().to_string())?;
-    }
+    run_dir.write(CONFIG, &new_text)?;
+
+    let previous_steps = match ledger_config.run.extended_from.last() {
+        Some(&steps) if is_ledger_extended => steps,
+        _ => ledger_config.run.steps,
+    };
+    rename_final_evaluation(dir, previous_steps)?;
     run_dir.remove(REPORT);
     Ok(longer)
 }
 
-/// Returns the extended configuration. Fails unless `steps` exceeds the current number.
-fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConfig> {
-    let now = config.run.steps;
+/// Fails if the run has voters, and they have not answered all `rows` of the training data.
+fn check_voters_cover_data(config: &RunConfig, rows: u64, dir: &Path) -> anyhow::Result<()> {
     ensure!(
-        steps > now,
-        "run {} already has {}; give more with --steps N, N > {now}",
+        !config.teacher.has_voters() || config.run.steps * u64::from(config.rollout.prompts_per_step) >= rows,
+        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to \
+         reuse their answers",
+        shell::path(dir)
+    );
+    Ok(())
+}
+
+/// Names the final evaluation after its step, which is no longer the last.
+fn rename_final_evaluation(dir: &Path, step: u64) -> anyhow::Result<()> {
+    let file = dir.join("eval-after.jsonl");
+    if file.is_file() {
+        std::fs::rename(&file, dir.join(format!("eval-{step}.jsonl"))).with_context(|| file.display().to_string())?;
+    }
+    Ok(())
+}
+
+/// Returns the extended configuration. Fails unless `steps` exceeds the current number.
+fn extend_config(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConfig> {
+    let current_steps = config.run.steps;
+    ensure!(
+        steps > current_steps,
+        "run {} already has {}; give more with --steps N, N > {current_steps}",
         dir.display(),
-        count(now, "step")
+        count(current_steps, "step")
     );
     Ok(config.extended(steps))
 }
 
 /// Describes the extension and its effect on the learning rate.
-fn summary(dir: &Path, longer: &RunConfig) -> String {
+fn describe_extension(dir: &Path, longer: &RunConfig) -> String {
     let steps = longer.run.steps;
     let last = longer.run.extended_from.last().copied().unwrap_or(0);
     let rate = match longer.optim.schedule {
@@ -125,18 +148,22 @@ mod tests {
 
     #[test]
     fn what_extending_does_to_the_learning_rate_is_said() {
-        let of = |schedule: &str| {
+        let describe = |schedule: &str| {
             let config = config::load(None, &["run.steps=4".into(), format!("optim.schedule={schedule}")]).unwrap();
-            summary(Path::new("runs/x"), &checked(&config, 9, Path::new("runs/x")).unwrap())
+            describe_extension(Path::new("runs/x"), &extend_config(&config, 9, Path::new("runs/x")).unwrap())
         };
-        assert!(of("constant").contains("from step 4 to step 9; the learning rate is constant"), "{}", of("constant"));
         assert!(
-            of("cosine").contains("\"cosine\" the learning rate of step 5 is that of a run of 9 steps"),
+            describe("constant").contains("from step 4 to step 9; the learning rate is constant"),
             "{}",
-            of("cosine")
+            describe("constant")
+        );
+        assert!(
+            describe("cosine").contains("\"cosine\" the learning rate of step 5 is that of a run of 9 steps"),
+            "{}",
+            describe("cosine")
         );
         let config = config::load(None, &["run.steps=4".into()]).unwrap();
-        let e = checked(&config, 4, Path::new("runs/x")).unwrap_err().to_string();
+        let e = extend_config(&config, 4, Path::new("runs/x")).unwrap_err().to_string();
         assert!(e.contains("already has 4 steps") && e.contains("--steps"), "{e}");
     }
 }

@@ -7,19 +7,19 @@ use std::path::Path;
 
 pub(super) fn run(pairs_file: Option<&Path>, responses_file: Option<&Path>, rule: &VoteRule) -> anyhow::Result<()> {
     match (pairs_file, responses_file) {
-        (Some(file), _) => pairs(file, rule),
-        (None, Some(file)) => responses(file, rule),
+        (Some(file), _) => grade_pairs(file, rule),
+        (None, Some(file)) => grade_responses(file, rule),
         (None, None) => anyhow::bail!("give --pairs or --responses with a file of JSON lines"),
     }
 }
 
 /// Prints each pair of answers and whether they are equivalent.
-fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+fn grade_pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     transform_file(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
 /// Prints each response, its extracted answer and whether that matches the reference.
-fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
+fn grade_responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     transform_file(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }
 

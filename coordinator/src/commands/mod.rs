@@ -216,7 +216,7 @@ pub enum Command {
 }
 
 /// The `[vote]` settings of these options, as for a user's own data: the bundled preset applies only if it is named.
-fn vote_rule(options: &RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
+fn load_vote_rule(options: &RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
     let mut request = options.request();
     request.set.insert(0, "data.train=".to_owned());
     let rule = quorum_preflight::prepare::configuration(&request)?.vote;
@@ -239,6 +239,7 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
         cli.run.voter_weight = Default::default();
         cli.run.known_labels = Default::default();
     }
+
     let bare_data = match &cli.command {
         Some(Command::Label(options)) => options.images.as_deref(),
         _ => None,
@@ -247,8 +248,15 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     if !cli.ignored.has("schema") {
         cli.run.read_schema()?;
     }
-    cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
-    execute(cli).or_else(|error| error.downcast().map(|ReportedFailure(status)| status.into()))
+    for warning in cli.ignored.warnings() {
+        quorum_cluster::logging::notify(&format!("warning: {warning}"));
+    }
+
+    execute(cli).or_else(|error| {
+        // A child run that failed has printed its own error, so only its exit status is passed on.
+        let ReportedFailure(status) = error.downcast()?;
+        Ok(ExitCode::from(status))
+    })
 }
 
 fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
@@ -258,9 +266,9 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Some(Command::Resume { run }) => resume::run(cli.run, run),
         Some(Command::Completions { shell }) => completions::run(shell, Cli::command(), help::program_name()).map(done),
         Some(Command::Grade { pairs, responses }) => {
-            grade::run(pairs.as_deref(), responses.as_deref(), &vote_rule(&cli.run)?).map(done)
+            grade::run(pairs.as_deref(), responses.as_deref(), &load_vote_rule(&cli.run)?).map(done)
         }
-        Some(Command::Vote { groups }) => vote::run(&groups, &vote_rule(&cli.run)?).map(done),
+        Some(Command::Vote { groups }) => vote::run(&groups, &load_vote_rule(&cli.run)?).map(done),
         Some(Command::Export(options)) => export::run(&options).map(done),
         Some(Command::Extend(options)) => extend::run(cli.run, &options),
         Some(Command::Rewind { run_dir, older }) => rewind::run(&run_dir, older).map(done),

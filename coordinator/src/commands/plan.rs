@@ -23,33 +23,38 @@ pub struct PlanOptions {
 pub(super) fn run(run: &RunOptions, options: &PlanOptions) -> anyhow::Result<ExitCode> {
     let workers = options.workers.unwrap_or(run.workers);
     // `--device` may describe another machine's GPUs instead of naming local ones.
-    let described = run.device.first().and_then(|text| Gpus::read(text)).filter(|_| run.device.len() == 1);
+    let described_gpus = match run.device.as_slice() {
+        [description] => Gpus::read(description),
+        _ => None,
+    };
     let mut devices = run.devices();
-    if let Some(gpus) = &described {
+    if let Some(gpus) = &described_gpus {
         devices.workers = gpus.names();
         if run.learner_device.is_empty() {
             devices.learner = gpus.names();
         }
     }
+
     let setting = Setting {
         workers: u64::from(workers.max(1)),
         sample: options.sample,
-        launched: workers > 0 && described.is_none(),
+        launched: workers > 0 && described_gpus.is_none(),
         devices: &devices,
-        room: described.as_ref().map(|gpus| gpus.room),
+        room: described_gpus.as_ref().map(|gpus| gpus.room),
         served: !run.engine_url.is_empty(),
     };
     let plan = plan(&run.request(), setting);
-    quorum_output::print::show(&if options.json {
+
+    let output = if options.json {
         serde_json::to_string_pretty(&plan)? + "\n"
     } else {
-        quorum_cluster::typed::reword(&text(&plan, terminal_width(&console::Term::stdout())))
-    })?;
-    Ok(match in_short(&plan) {
-        None => ExitCode::SUCCESS,
-        Some(mistakes) => {
-            quorum_cluster::logging::fail(&mistakes);
-            ExitCode::FAILURE
-        }
-    })
+        let width = terminal_width(&console::Term::stdout());
+        quorum_cluster::typed::reword(&text(&plan, width))
+    };
+    quorum_output::print::show(&output)?;
+    if let Some(mistakes) = in_short(&plan) {
+        quorum_cluster::logging::fail(&mistakes);
+        return Ok(ExitCode::FAILURE);
+    }
+    Ok(ExitCode::SUCCESS)
 }

@@ -10,14 +10,16 @@ use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
 
 pub(super) fn run(dir: &Path, older: bool) -> anyhow::Result<()> {
-    let (retained, gone) =
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(take_back(dir, older))?;
-    let done = match gone {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (retained, discarded) = runtime.block_on(take_back(dir, older))?;
+    drop(runtime);
+
+    let summary = match discarded {
         0 => format!("run {} has no step after its checkpoint of step {retained}: nothing changed", dir.display()),
-        _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(gone, "step")),
+        _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(discarded, "step")),
     };
     logging::notify(&format!(
-        "{done}\nresume with: quorum resume {}, and the same device flags as before",
+        "{summary}\nresume with: quorum resume {}, and the same device flags as before",
         shell::path(dir)
     ));
     Ok(())
@@ -33,21 +35,24 @@ pub(super) fn run(dir: &Path, older: bool) -> anyhow::Result<()> {
 pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
     let run_dir = RunDir::open(dir)?;
     let (history, _) = read_run(dir)?;
-    let named = history.checkpoints();
-    let to = named.get(usize::from(older));
-    if let Some(row) = to {
-        let way = if older { "" } else { "; put it back, or go to the one before it with --older" };
+    let newest_first = history.checkpoints();
+    let kept_checkpoints = if older { newest_first.get(1..).unwrap_or_default() } else { &newest_first[..] };
+    let target = kept_checkpoints.first();
+    if let Some(row) = target {
+        let advice = if older { "" } else { "; put it back, or go to the one before it with --older" };
         checkpoints::verify(&run_dir.checkpoint(&row.name), row)
-            .map_err(|fault| anyhow!("checkpoint {} cannot be used: {}{way}", row.name, fault.reason))?;
+            .map_err(|fault| anyhow!("checkpoint {} cannot be used: {}{advice}", row.name, fault.reason))?;
     }
-    let retained = to.map_or(0, |row| row.steps);
-    let gone = history.committed() - retained;
-    if gone > 0 {
+
+    let retained = target.map_or(0, |row| row.steps);
+    let discarded = history.committed() - retained;
+    if discarded > 0 {
         // Remove later checkpoints, which would make the ledger look like a stale copy.
-        run_dir.remove_unnamed_checkpoints(named.get(usize::from(older)..).unwrap_or_default());
+        run_dir.remove_unnamed_checkpoints(kept_checkpoints);
         run_dir.remove(REPORT);
         run_dir.rewrite_metrics(history.steps.get(..retained as usize).unwrap_or_default())?;
-        Ledger::open(&run_dir.ledger())?.0.commit(vec![Write::Forget { step: retained, slots: Vec::new() }]).await?;
+        let (ledger, _) = Ledger::open(&run_dir.ledger())?;
+        ledger.commit(vec![Write::Forget { step: retained, slots: Vec::new() }]).await?;
     }
-    Ok((retained, gone))
+    Ok((retained, discarded))
 }

@@ -22,24 +22,29 @@ use std::sync::Arc;
 
 /// Minimum default lease deadline. The normal default scales with generated tokens, but short answers spend their time
 /// on the images.
-const LEASE_SECONDS: f64 = 3600.0;
+const MIN_LEASE_SECONDS: f64 = 3600.0;
 
 pub(super) fn run(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
     let mut request = options.request();
     request.resume = find_run_to_continue(&request)?;
     let mut config = configuration(&request)?;
     if config.cluster.lease_seconds <= 0.0 {
-        config.cluster.lease_seconds = config.lease_seconds().max(LEASE_SECONDS);
+        config.cluster.lease_seconds = config.lease_seconds().max(MIN_LEASE_SECONDS);
     }
     options.check_engines(&config)?;
     launcher::check_workers(options.workers, &options.devices())?;
+
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
         Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
         let inputs = prepared.material.clone();
         let dir = prepared.dir.clone();
-        let done = prepared.recovery.recovered.done.len() / kind.task_kinds().len().max(1);
-        prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
+        let tasks_per_question = kind.task_kinds().len().max(1);
+        let answered = prepared.recovery.recovered.done.len() / tasks_per_question;
+        if answered > 0 {
+            prepared.notes.push(format!("resuming: {answered} already answered"));
+        }
+
         if !is_complete(&prepared) {
             drive(options, prepared).await?;
         }
@@ -55,43 +60,55 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     let dir = prepared.dir.clone();
     let mut stop = StopSignals::watch()?;
     // JSON progress would go to stdout, which is for the command's result.
-    let progress = Arc::new(Progress::new(match options.progress.resolved() {
+    let style = match options.progress.resolved() {
         Style::Json => Style::Plain,
         style => style,
-    }));
+    };
+    let progress = Arc::new(Progress::new(style));
     let sockets = bind(&inputs.config.cluster)?;
-    let (_ledger, running) =
+    let (_ledger, active_run) =
         start_run(options, &trace::TraceOptions::default(), prepared, sockets, progress.clone(), None)?;
-    let _watchdog = start_watchdog(&running.handle, &inputs.config, "the same command")?;
+    let _watchdog = start_watchdog(&active_run.handle, &inputs.config, "the same command")?;
+
     tokio::select! {
-        _ = running.handle.ended() => {}
-        _ = stop.next() => running.handle.stop(RunEnd::Stopped).await,
+        _ = active_run.handle.ended() => {}
+        _ = stop.next() => active_run.handle.stop(RunEnd::Stopped).await,
     }
-    let end = running.handle.ended().await;
-    running.end(&end).await;
+    let end = active_run.handle.ended().await;
+
+    active_run.end(&end).await;
     dir.remove(ENDPOINTS);
     // Remove the parent's endpoints file too, so that members wait for the next run's address.
-    let _ = inputs.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
+    if let Some(parent_dir) = &inputs.within {
+        let _ = std::fs::remove_file(parent_dir.join(ENDPOINTS));
+    }
     progress.close();
+
     match end {
         RunEnd::Complete => Ok(()),
-        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_log_lines(&dir.logs(), &reason)),
+        RunEnd::Failed(reason) | RunEnd::Halted(reason) => {
+            bail!("{reason}{}", quote_last_log_lines(&dir.logs(), &reason))
+        }
         RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),
     }
 }
 
 /// The last line of each log, for the error message, because the logs are deleted with their directory.
 /// Lines that repeat the `reason` are left out.
-fn last_log_lines(logs: &Path, reason: &str) -> String {
-    let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
+fn quote_last_log_lines(logs: &Path, reason: &str) -> String {
+    let Ok(entries) = std::fs::read_dir(logs) else { return String::new() };
+    let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.sort();
-    let last = |path: &PathBuf| {
-        let line = Some(last_line(path)).filter(|line| !line.is_empty() && !line.contains(reason))?;
-        Some(format!(
-            "; {}: {}",
-            path.file_name()?.to_string_lossy(),
-            foreign::printable(line.trim_start_matches("error: "), 300)
-        ))
-    };
-    files.iter().filter_map(last).collect()
+
+    let mut quotes = String::new();
+    for file in &files {
+        let line = last_line(file);
+        if line.is_empty() || line.contains(reason) {
+            continue;
+        }
+        let Some(name) = file.file_name() else { continue };
+        let message = foreign::printable(line.trim_start_matches("error: "), 300);
+        quotes += &format!("; {}: {message}", name.to_string_lossy());
+    }
+    quotes
 }

@@ -9,30 +9,32 @@ use std::path::Path;
 
 /// Prints each group with its extracted answers and vote record.
 pub(super) fn run(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    transform_file(file, |line| voted(line, rule))
+    transform_file(file, |line| add_vote(line, rule))
 }
 
 /// Adds `extracted` (one entry per response, null if it has no answer) and `vote` to the line.
-fn voted(line: &Value, rule: &VoteRule) -> anyhow::Result<Value> {
-    let mut out =
+fn add_vote(line: &Value, rule: &VoteRule) -> anyhow::Result<Value> {
+    let mut group =
         line.as_object().context("the line is not a JSON object; write one object with \"responses\" a line")?.clone();
-    let responses = match out.get("responses") {
+    let responses = match group.get("responses") {
         Some(Value::Array(responses)) => responses,
         Some(_) => bail!("key \"responses\" is not a list; write the responses to one prompt as a list of strings"),
         None => bail!("key \"responses\" is missing; write the responses to one prompt as a list of strings"),
     };
+
     let mut answers = Vec::with_capacity(responses.len());
-    for (i, response) in responses.iter().enumerate() {
+    for (index, response) in responses.iter().enumerate() {
         answers.push(match response {
             Value::String(text) => rule.answer(text),
             Value::Null => None,
-            _ => bail!("response {} is neither a string nor null; a response is the model's whole text", i + 1),
+            _ => bail!("response {} is neither a string nor null; a response is the model's whole text", index + 1),
         });
     }
+
     let record = serde_json::to_value(vote_with(&answers, rule, &grader_of_line(line, rule)?))?;
-    out.insert("extracted".into(), answers.into());
-    out.insert("vote".into(), record);
-    Ok(Value::Object(out))
+    group.insert("extracted".into(), answers.into());
+    group.insert("vote".into(), record);
+    Ok(Value::Object(group))
 }
 
 #[cfg(test)]
@@ -44,18 +46,18 @@ mod tests {
     fn a_group_gets_its_answers_and_the_record() {
         let line =
             json!({ "id": 3, "responses": ["\\boxed{60^\\circ}", "so \\boxed{60°}", "\\boxed{120}", "no idea", null] });
-        let out = voted(&line, &VoteRule::default()).unwrap();
-        assert_eq!(out["id"], 3);
-        assert_eq!(out["extracted"], json!(["60^\\circ", "60°", "120", null, null]));
-        assert_eq!(out["vote"]["majority"], "60");
-        assert_eq!((&out["vote"]["answered"], &out["vote"]["missing"]), (&json!(3), &json!(2)));
-        assert_eq!(out["vote"]["clusters"][0]["samples"], json!([0, 1]));
-        assert_eq!(out["vote"]["outcome"], "used");
+        let group = add_vote(&line, &VoteRule::default()).unwrap();
+        assert_eq!(group["id"], 3);
+        assert_eq!(group["extracted"], json!(["60^\\circ", "60°", "120", null, null]));
+        assert_eq!(group["vote"]["majority"], "60");
+        assert_eq!((&group["vote"]["answered"], &group["vote"]["missing"]), (&json!(3), &json!(2)));
+        assert_eq!(group["vote"]["clusters"][0]["samples"], json!([0, 1]));
+        assert_eq!(group["vote"]["outcome"], "used");
     }
 
     #[test]
     fn what_is_wrong_with_a_group_is_named() {
-        let error = |line: Value| format!("{:#}", voted(&line, &VoteRule::default()).unwrap_err());
+        let error = |line: Value| format!("{:#}", add_vote(&line, &VoteRule::default()).unwrap_err());
         assert!(error(json!([])).contains("one object with \"responses\""));
         assert!(error(json!({ "a": 1 })).contains("\"responses\" is missing"));
         assert!(error(json!({ "responses": "5" })).contains("not a list"));

@@ -7,7 +7,7 @@ use crate::options::RunOptions;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Parser};
 use std::path::Path;
-use table::{GROUPS, MAIN_EXAMPLES, TASKS, Usage, is_common, names};
+use table::{GROUPS, MAIN_EXAMPLES, TASKS, Usage, is_common, split_names};
 
 /// Ends the short top-level help.
 const MORE_HELP: &str = "\
@@ -57,17 +57,18 @@ impl ByTask for Command {
         let heading = *self.get_styles().get_header();
         let literal = *self.get_styles().get_literal();
         let mut sections = Vec::new();
-        for (at, (task, commands)) in TASKS.into_iter().enumerate() {
+        for (index, (task, commands)) in TASKS.into_iter().enumerate() {
             let mut section = format!("{heading}{task}:{heading:#}\n");
             for command in commands.split(' ').filter_map(|name| self.find_subcommand(name)) {
                 let about = command.get_about().map(ToString::to_string).unwrap_or_default();
                 section += &format!("  {literal}{:<12}{literal:#} {about}\n", command.get_name());
             }
-            if let Some(example) = MAIN_EXAMPLES.get(at) {
+            if let Some(example) = MAIN_EXAMPLES.get(index) {
                 section += &format!("\n{}\n", format_example(example));
             }
             sections.push(section + "\n");
         }
+
         self.help_template("{about}\n\n{usage-heading} quorum COMMAND [OPTIONS]{after-help}")
             .after_help(sections[..MAIN_EXAMPLES.len()].concat() + MORE_HELP)
             .after_long_help(sections.concat() + OVERVIEW)
@@ -78,23 +79,29 @@ impl ByTask for Command {
 const INHERITED: &str = "inherited";
 
 /// The long names of the shared options with their headings, in the order of the help.
-fn grouped() -> impl Iterator<Item = (&'static str, &'static str)> {
-    GROUPS.into_iter().flat_map(|(heading, lists)| names(lists).map(move |name| (name, heading)))
+fn list_names_and_headings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    GROUPS.into_iter().flat_map(|(heading, lists)| split_names(lists).map(move |name| (name, heading)))
 }
 
 /// Puts a shared option under its heading, and lets it follow a sub-command.
 pub(super) fn share_option(arg: Arg) -> Arg {
-    match grouped().enumerate().find(|(_, (name, _))| arg.get_long() == Some(name)) {
-        Some((order, (_, heading))) => arg.global(true).help_heading(heading).display_order(order),
-        None => arg,
+    for (order, (name, heading)) in list_names_and_headings().enumerate() {
+        if arg.get_long() == Some(name) {
+            return arg.global(true).help_heading(heading).display_order(order);
+        }
     }
+    arg
 }
 
-fn shared_options() -> Vec<(&'static str, Arg)> {
+fn build_shared_options() -> Vec<(&'static str, Arg)> {
     let all = RunOptions::augment_args(Command::new(""));
-    let named =
-        |name| Some((name, share_option(all.get_arguments().find(|arg| arg.get_long() == Some(name))?.clone())));
-    grouped().filter_map(|(name, _)| named(name)).collect()
+    let mut shared = Vec::new();
+    for (name, _) in list_names_and_headings() {
+        if let Some(arg) = all.get_arguments().find(|arg| arg.get_long() == Some(name)) {
+            shared.push((name, share_option(arg.clone())));
+        }
+    }
+    shared
 }
 
 /// Gives a sub-command of `parent` its example and its own copies of the shared options, hiding those that it does not
@@ -102,7 +109,7 @@ fn shared_options() -> Vec<(&'static str, Arg)> {
 pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     let path = format!("{parent} {}", command.get_name()).trim().to_owned();
     let Some(usage) = Usage::find(&path) else { return command };
-    for (name, arg) in shared_options() {
+    for (name, arg) in build_shared_options() {
         if command.get_arguments().any(|own| own.get_id() == arg.get_id()) {
             continue;
         }
@@ -114,6 +121,7 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
         };
         command = command.arg(arg.hide(!usage.shows(name)));
     }
+
     let hide_if_rare = |arg: Arg| {
         let is_rare = arg.get_long().is_some_and(|name| !is_common(&path, name));
         arg.hide_short_help(is_rare)
@@ -127,7 +135,7 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
 pub struct Ignored(Vec<String>);
 
 impl Ignored {
-    /// One line for each.
+    /// One warning for each ignored option.
     pub fn warnings(&self) -> &[String] {
         &self.0
     }
@@ -140,18 +148,26 @@ impl Ignored {
 
 impl FromArgMatches for Ignored {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-        let path = path.map(|(name, _)| name).collect::<Vec<_>>().join(" ");
-        let Some(usage) = Usage::find(&path).filter(|_| !matches.get_flag(INHERITED)) else {
+        let subcommands = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+        let path = subcommands.map(|(name, _)| name).collect::<Vec<_>>().join(" ");
+        let Some(usage) = Usage::find(&path) else { return Ok(Self::default()) };
+        if matches.get_flag(INHERITED) {
             return Ok(Self::default());
-        };
-        let given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let ignored = shared_options().into_iter().filter(|(name, arg)| usage.ignores(name) && given(arg));
-        Ok(Self(ignored.map(|(name, _)| format!("--{name} has no effect on `quorum {path}`")).collect()))
+        }
+
+        let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
+        let mut warnings = Vec::new();
+        for (name, arg) in build_shared_options() {
+            if usage.ignores(name) && is_given(&arg) {
+                warnings.push(format!("--{name} has no effect on `quorum {path}`"));
+            }
+        }
+        Ok(Self(warnings))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|ignored| *self = ignored)
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
     }
 }
 

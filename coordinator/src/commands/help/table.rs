@@ -65,7 +65,11 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ("Logging", &[MONITORING, ALWAYS]),
 ];
 
+/// What one sub-command does with the shared options.
 pub struct Usage {
+    /// The sub-command, such as `eval` or `ledger find`.
+    path: &'static str,
+    /// The options in its help.
     shown: &'static [&'static str],
     /// Neither shown nor warned about: they rarely matter, or the command refuses them with an error of its own.
     unlisted: &'static [&'static str],
@@ -74,134 +78,178 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of a sub-command such as `eval` or `ledger find`.
-    pub fn find(path: &str) -> Option<Self> {
-        let &(_, shown, unlisted, example) = COMMANDS.iter().find(|row| row.0 == path)?;
-        Some(Self { shown, unlisted, example })
+    /// Hidden sub-commands have no entry.
+    pub fn find(path: &str) -> Option<&'static Self> {
+        COMMANDS.iter().find(|usage| usage.path == path)
     }
 
     pub fn shows(&self, option: &str) -> bool {
-        option == ALWAYS || names(self.shown).any(|name| name == option)
+        option == ALWAYS || split_names(self.shown).any(|name| name == option)
     }
 
     pub fn ignores(&self, option: &str) -> bool {
-        !self.shows(option) && names(self.unlisted).all(|name| name != option)
+        !self.shows(option) && split_names(self.unlisted).all(|name| name != option)
     }
 }
 
-pub fn names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static str> {
+pub fn split_names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static str> {
     lists.iter().flat_map(|list| list.split(' '))
 }
 
-/// Sub-command, then the fields of [`Usage`].
-const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
-    (
-        "train",
-        &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
-        &["resume run-dir"],
-        TRAIN_EXAMPLE,
-    ),
-    (
-        "resume",
-        &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, VOTERS, SETTINGS, "resume int8 schema"],
-        "resume runs/mine",
-    ),
-    ("data", &[INPUTS, "schema", SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
-    ("data show", &[INPUTS, "schema", SETTINGS], &[], "data show --model my-model --data questions.jsonl --limit 3"),
-    (
-        "plan",
-        &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        &["out resume answers-only insecure engine-launch"],
-        "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
-    ),
-    (
-        "probe",
-        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
-        &[],
-        "probe --model my-model --data questions.jsonl",
-    ),
-    (
-        "ask",
-        &["model short-answers choices config set device int8", SERVERS],
-        &[SETTINGS, "data question workers progress"],
-        "ask --model my-model --image photo.jpg 'Which fruit is this?'",
-    ),
-    (
-        "answer",
-        &["model data question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
-        &["test"],
-        "answer runs/mine --data questions.jsonl --to answers.csv",
-    ),
-    (
-        "label",
-        &["model data question short-answers choices schema insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
-        &["test"],
-        LABEL_EXAMPLE,
-    ),
-    ("review", &["data"], &[], "review labels.csv"),
-    (
-        "eval",
-        &["model test question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
-        &[],
-        "eval runs/mine --test test.jsonl",
-    ),
-    (
-        "compare",
-        &["data question schema set progress", SAMPLING, SERVERS],
-        &["model config test short-answers"],
-        "compare runs/mine --data held-out.jsonl",
-    ),
-    (
-        "synthesize",
-        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
-        &[],
-        "synthesize --model my-model --data questions.jsonl --to new.parquet",
-    ),
-    (
-        "peers",
-        &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        &["resume answers-only engine-url insecure"],
-        "peers --config self-training.toml --model first --with second --to runs/peers",
-    ),
-    ("table", &["workers device learner-device", SERVERS], &[INPUTS, SETTINGS, "int8"], "table table.toml"),
-    ("ledger", &["data"], &[], "ledger runs/mine find"),
-    ("ledger show", &["data"], &[], "ledger runs/mine show 3 0"),
-    ("ledger find", &["data question"], &[], "ledger runs/mine find --outcome tie --limit 5"),
-    ("ledger rescore", &["data short-answers set"], &[], "ledger runs/mine rescore --set vote.band_low=0.6"),
-    ("ledger export", &["data"], &[], "ledger runs/mine export --parquet responses.parquet"),
-    ("grade", &["short-answers", SETTINGS], &["resume"], "grade --pairs pairs.jsonl --set vote.notation=common"),
-    ("vote", &["short-answers", SETTINGS], &["resume"], "vote --groups groups.jsonl"),
-    ("export", &["data"], &[], "export runs/mine --to trained --format gguf"),
-    (
-        "extend",
-        &["set workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, SETTINGS, "run-dir continue int8"],
-        "extend runs/mine --steps 400 --workers 1",
-    ),
-    ("rewind", &[], &[], "rewind runs/mine"),
-    ("import", &[], &[], "import model.gguf --to my-model"),
-    ("status", &[], &[], "status runs/mine --watch"),
-    (
-        "chaos",
-        &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        &[VOTERS, "schema out resume answers-only engine-url"],
-        "chaos --workers 2 --set run.steps=20 --kills 10",
-    ),
-    ("certs", &[], &[], "certs certs --host coordinator.example"),
-    ("view", &["data"], &[], "view runs/mine runs/other"),
-    ("report", &["data"], &[], "report runs/mine --to report.html"),
-    (
-        "config",
-        &[INPUTS, "schema", VOTERS, SETTINGS],
-        &["out ranks resume answers-only insecure int8"],
-        "config --explain rollout.group_size",
-    ),
-    (
-        "doctor",
-        &["config set device learner-device ranks engine-url engine engine-launch engine-dir"],
-        &[INPUTS, SETTINGS, "workers colocate"],
-        "doctor --set learner.backend=torch",
-    ),
-    ("completions", &[], &[], "completions bash > quorum.bash"),
+const COMMANDS: &[Usage] = &[
+    Usage {
+        path: "train",
+        shown: &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
+        unlisted: &["resume run-dir"],
+        example: TRAIN_EXAMPLE,
+    },
+    Usage {
+        path: "resume",
+        shown: &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        unlisted: &[INPUTS, VOTERS, SETTINGS, "resume int8 schema"],
+        example: "resume runs/mine",
+    },
+    Usage {
+        path: "data",
+        shown: &[INPUTS, "schema", SETTINGS],
+        unlisted: &[],
+        example: "data show --model my-model --data questions.jsonl",
+    },
+    Usage {
+        path: "data show",
+        shown: &[INPUTS, "schema", SETTINGS],
+        unlisted: &[],
+        example: "data show --model my-model --data questions.jsonl --limit 3",
+    },
+    Usage {
+        path: "plan",
+        shown: &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
+        unlisted: &["out resume answers-only insecure engine-launch"],
+        example: "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
+    },
+    Usage {
+        path: "probe",
+        shown: &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        unlisted: &[],
+        example: "probe --model my-model --data questions.jsonl",
+    },
+    Usage {
+        path: "ask",
+        shown: &["model short-answers choices config set device int8", SERVERS],
+        unlisted: &[SETTINGS, "data question workers progress"],
+        example: "ask --model my-model --image photo.jpg 'Which fruit is this?'",
+    },
+    Usage {
+        path: "answer",
+        shown: &["model data question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
+        unlisted: &["test"],
+        example: "answer runs/mine --data questions.jsonl --to answers.csv",
+    },
+    Usage {
+        path: "label",
+        shown: &[
+            "model data question short-answers choices schema insecure progress",
+            VOTERS,
+            SETTINGS,
+            SAMPLING,
+            SERVERS,
+        ],
+        unlisted: &["test"],
+        example: LABEL_EXAMPLE,
+    },
+    Usage { path: "review", shown: &["data"], unlisted: &[], example: "review labels.csv" },
+    Usage {
+        path: "eval",
+        shown: &["model test question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
+        unlisted: &[],
+        example: "eval runs/mine --test test.jsonl",
+    },
+    Usage {
+        path: "compare",
+        shown: &["data question schema set progress", SAMPLING, SERVERS],
+        unlisted: &["model config test short-answers"],
+        example: "compare runs/mine --data held-out.jsonl",
+    },
+    Usage {
+        path: "synthesize",
+        shown: &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        unlisted: &[],
+        example: "synthesize --model my-model --data questions.jsonl --to new.parquet",
+    },
+    Usage {
+        path: "peers",
+        shown: &[INPUTS, SETTINGS, SAMPLING, LEARNER],
+        unlisted: &["resume answers-only engine-url insecure"],
+        example: "peers --config self-training.toml --model first --with second --to runs/peers",
+    },
+    Usage {
+        path: "table",
+        shown: &["workers device learner-device", SERVERS],
+        unlisted: &[INPUTS, SETTINGS, "int8"],
+        example: "table table.toml",
+    },
+    Usage { path: "ledger", shown: &["data"], unlisted: &[], example: "ledger runs/mine find" },
+    Usage { path: "ledger show", shown: &["data"], unlisted: &[], example: "ledger runs/mine show 3 0" },
+    Usage {
+        path: "ledger find",
+        shown: &["data question"],
+        unlisted: &[],
+        example: "ledger runs/mine find --outcome tie --limit 5",
+    },
+    Usage {
+        path: "ledger rescore",
+        shown: &["data short-answers set"],
+        unlisted: &[],
+        example: "ledger runs/mine rescore --set vote.band_low=0.6",
+    },
+    Usage {
+        path: "ledger export",
+        shown: &["data"],
+        unlisted: &[],
+        example: "ledger runs/mine export --parquet responses.parquet",
+    },
+    Usage {
+        path: "grade",
+        shown: &["short-answers", SETTINGS],
+        unlisted: &["resume"],
+        example: "grade --pairs pairs.jsonl --set vote.notation=common",
+    },
+    Usage {
+        path: "vote",
+        shown: &["short-answers", SETTINGS],
+        unlisted: &["resume"],
+        example: "vote --groups groups.jsonl",
+    },
+    Usage { path: "export", shown: &["data"], unlisted: &[], example: "export runs/mine --to trained --format gguf" },
+    Usage {
+        path: "extend",
+        shown: &["set workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        unlisted: &[INPUTS, SETTINGS, "run-dir continue int8"],
+        example: "extend runs/mine --steps 400 --workers 1",
+    },
+    Usage { path: "rewind", shown: &[], unlisted: &[], example: "rewind runs/mine" },
+    Usage { path: "import", shown: &[], unlisted: &[], example: "import model.gguf --to my-model" },
+    Usage { path: "status", shown: &[], unlisted: &[], example: "status runs/mine --watch" },
+    Usage {
+        path: "chaos",
+        shown: &[INPUTS, SETTINGS, SAMPLING, LEARNER],
+        unlisted: &[VOTERS, "schema out resume answers-only engine-url"],
+        example: "chaos --workers 2 --set run.steps=20 --kills 10",
+    },
+    Usage { path: "certs", shown: &[], unlisted: &[], example: "certs certs --host coordinator.example" },
+    Usage { path: "view", shown: &["data"], unlisted: &[], example: "view runs/mine runs/other" },
+    Usage { path: "report", shown: &["data"], unlisted: &[], example: "report runs/mine --to report.html" },
+    Usage {
+        path: "config",
+        shown: &[INPUTS, "schema", VOTERS, SETTINGS],
+        unlisted: &["out ranks resume answers-only insecure int8"],
+        example: "config --explain rollout.group_size",
+    },
+    Usage {
+        path: "doctor",
+        shown: &["config set device learner-device ranks engine-url engine engine-launch engine-dir"],
+        unlisted: &[INPUTS, SETTINGS, "workers colocate"],
+        example: "doctor --set learner.backend=torch",
+    },
+    Usage { path: "completions", shown: &[], unlisted: &[], example: "completions bash > quorum.bash" },
 ];

@@ -5,45 +5,53 @@ mod watch;
 
 pub(super) use client::StatusOptions;
 
-use anyhow::{anyhow, bail};
-use client::{RunFinished, StatusClient};
+use anyhow::bail;
+use client::{RunFinished, fetch_status};
+use quorum_output::print;
 use serde_json::Value;
 use std::process::ExitCode;
 
 pub(super) fn run(options: &StatusOptions) -> anyhow::Result<ExitCode> {
-    let asking = StatusClient(options.clone());
     if options.watch {
         if let Some(id) = &options.member {
             bail!("--watch shows the whole run, not {id} alone: leave out --member (and QUORUM_ID), or --watch");
         }
-        return watch::watch(&asking);
+        return watch::watch(options);
     }
-    let status = asking.ask();
-    match status.as_ref().err().and_then(|e| e.downcast_ref::<RunFinished>()) {
-        Some(RunFinished { status, .. }) if options.json => quorum_output::print::show(&format!("{status:#}\n"))?,
-        Some(RunFinished { outcome: Some(outcome), .. }) => {
-            quorum_cluster::logging::notify(&outcome.lines().join("\n"))
-        }
-        _ => {}
+
+    let status = fetch_status(options);
+    if let Err(error) = &status
+        && let Some(finished) = error.downcast_ref::<RunFinished>()
+    {
+        show_finished_run(finished, options.json)?;
     }
     let status = status?;
     match &options.member {
-        Some(id) => member(&status, id)?,
-        None if options.json || !watch::on_terminal() => quorum_output::print::show(&format!("{status:#}\n"))?,
-        None => quorum_output::print::styled(
-            &watch::fitting(&status).iter().map(|line| format!("{line}\n")).collect::<String>(),
-        )?,
+        Some(id) => print_json(find_member(&status, id)?)?,
+        None if options.json || !watch::is_terminal() => print_json(&status)?,
+        None => print::styled(&watch::render_to_fit(&status, "\n"))?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints what is known of one member.
-fn member(status: &Value, id: &str) -> anyhow::Result<()> {
-    let members = status.get("members").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let member = members.iter().find(|m| m.get("id").and_then(Value::as_str) == Some(id));
-    let member = member.ok_or_else(|| {
-        let ids: Vec<_> = members.iter().filter_map(|m| m.get("id")?.as_str()).collect();
-        anyhow!("{id} is not a member of the run; members are: {}", ids.join(", "))
-    })?;
-    quorum_output::print::show(&format!("{member:#}\n"))
+fn show_finished_run(finished: &RunFinished, json: bool) -> anyhow::Result<()> {
+    if json {
+        print_json(&finished.status)?;
+    } else if let Some(outcome) = &finished.outcome {
+        quorum_cluster::logging::notify(&outcome.lines().join("\n"));
+    }
+    Ok(())
+}
+
+fn find_member<'a>(status: &'a Value, id: &str) -> anyhow::Result<&'a Value> {
+    let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if let Some(member) = members.iter().find(|member| member["id"] == id) {
+        return Ok(member);
+    }
+    let ids: Vec<_> = members.iter().filter_map(|member| member["id"].as_str()).collect();
+    bail!("{id} is not a member of the run; members are: {}", ids.join(", "))
+}
+
+fn print_json(value: &Value) -> anyhow::Result<()> {
+    print::show(&format!("{value:#}\n"))
 }

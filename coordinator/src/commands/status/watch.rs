@@ -1,7 +1,7 @@
 //! `quorum status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe
 //! it prints a line when something changes.
 
-use super::client::StatusClient;
+use super::client::{StatusOptions, fetch_status};
 use crate::show::{render_screen, render_status_line, status_fingerprint};
 use anyhow::{anyhow, bail};
 use serde_json::Value;
@@ -10,65 +10,75 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive failed polls after which the coordinator is considered gone.
-const TRIES: u32 = 3;
+const MAX_FAILED_POLLS: u32 = 3;
 /// Fallback terminal size, in rows and columns.
-const USUAL: (u16, u16) = (24, 80);
+const DEFAULT_SIZE: (u16, u16) = (24, 80);
+
+/// Switches to the terminal's alternate screen and hides the cursor.
+const ENTER_FULL_SCREEN: &str = "\x1b[?1049h\x1b[?25l";
+const LEAVE_FULL_SCREEN: &str = "\x1b[?25h\x1b[?1049l";
+const CURSOR_HOME: &str = "\x1b[H";
+const CLEAR_REST_OF_LINE: &str = "\x1b[K";
+const CLEAR_REST_OF_SCREEN: &str = "\x1b[J";
 
 /// Whether stdout can be redrawn.
-pub(super) fn on_terminal() -> bool {
+pub(super) fn is_terminal() -> bool {
     std::io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|t| t != "dumb")
 }
 
-/// Renders the status to fit the terminal.
-pub(super) fn fitting(status: &Value) -> Vec<String> {
-    let (rows, columns) = console::Term::stdout().size_checked().unwrap_or(USUAL);
-    render_screen(status, columns.into(), usize::from(rows).saturating_sub(1))
+/// Renders the status to fit the terminal, with `line_end` after each line.
+pub(super) fn render_to_fit(status: &Value, line_end: &str) -> String {
+    let (rows, columns) = console::Term::stdout().size_checked().unwrap_or(DEFAULT_SIZE);
+    let lines = render_screen(status, columns.into(), usize::from(rows).saturating_sub(1));
+    lines.iter().map(|line| format!("{line}{line_end}")).collect()
 }
 
-pub(super) fn watch(asking: &StatusClient) -> anyhow::Result<ExitCode> {
+pub(super) fn watch(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let result = runtime.block_on(follow(asking.clone()));
+    let result = runtime.block_on(follow(options));
     // Do not wait for a status request that is still in flight.
     runtime.shutdown_background();
     result
 }
 
-async fn follow(asking: StatusClient) -> anyhow::Result<ExitCode> {
+async fn follow(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut display = StatusDisplay::open();
-    let mut beats = tokio::time::interval(EVERY);
-    beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut missed = 0;
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
+    let mut failed_polls = 0;
     loop {
-        let asking = asking.clone();
-        let answer = async {
-            beats.tick().await;
-            tokio::task::spawn_blocking(move || asking.ask()).await
+        let options = options.clone();
+        let poll = async {
+            ticks.tick().await;
+            tokio::task::spawn_blocking(move || fetch_status(&options)).await
         };
         let answer = tokio::select! {
-            answer = answer => answer?,
+            answer = poll => answer?,
             _ = interrupt.recv() => return Ok(ExitCode::from(130)),
             _ = terminate.recv() => return Ok(ExitCode::from(143)),
         };
+
         match answer {
             Ok(status) => {
-                missed = 0;
+                failed_polls = 0;
                 if !display.show(status) {
                     return Ok(ExitCode::SUCCESS);
                 }
                 match display.state() {
                     "complete" => return Ok(ExitCode::SUCCESS),
                     "running" => {}
-                    other => bail!("{}", display.ended(other)),
+                    other => bail!("{}", display.describe_end(other)),
                 }
             }
             Err(error) => {
-                missed += 1;
+                failed_polls += 1;
                 let Some(last) = &display.last else { return Err(error) };
-                if missed == TRIES {
+                if failed_polls == MAX_FAILED_POLLS {
                     let last_status = render_status_line(last);
                     return Err(anyhow!("the coordinator went away; it was last seen at: {last_status} ({error:#})"));
                 }
@@ -85,10 +95,10 @@ struct StatusDisplay {
 
 impl StatusDisplay {
     fn open() -> Self {
-        let terminal = on_terminal();
+        let terminal = is_terminal();
         if terminal {
-            // Switch to the alternate screen and hide the cursor. The original content is restored on drop.
-            print(b"\x1b[?1049h\x1b[?25l");
+            // The original content is restored on drop.
+            print(ENTER_FULL_SCREEN);
         }
         Self { terminal, last: None }
     }
@@ -96,10 +106,10 @@ impl StatusDisplay {
     /// Shows a status. Returns false if stdout is closed.
     fn show(&mut self, status: Value) -> bool {
         let shown = if self.terminal {
-            let lines = fitting(&status).iter().map(|line| format!("{line}\x1b[K\r\n")).collect::<String>();
-            print(format!("\x1b[H{lines}\x1b[J").as_bytes())
+            let lines = render_to_fit(&status, &format!("{CLEAR_REST_OF_LINE}\r\n"));
+            print(&format!("{CURSOR_HOME}{lines}{CLEAR_REST_OF_SCREEN}"))
         } else if self.last.as_ref().is_none_or(|last| status_fingerprint(last) != status_fingerprint(&status)) {
-            print(format!("{}\n", render_status_line(&status)).as_bytes())
+            print(&format!("{}\n", render_status_line(&status)))
         } else {
             true
         };
@@ -119,7 +129,7 @@ impl StatusDisplay {
         }
     }
 
-    fn ended(&self, state: &str) -> String {
+    fn describe_end(&self, state: &str) -> String {
         let dir = quorum_core::shell::word(self.text("run_dir"));
         match self.text("reason") {
             // The reason for a halt already explains how to resume.
@@ -133,16 +143,17 @@ impl StatusDisplay {
 impl Drop for StatusDisplay {
     fn drop(&mut self) {
         if self.terminal {
-            print(b"\x1b[?25h\x1b[?1049l");
+            print(LEAVE_FULL_SCREEN);
             // Reprint the last status, so that it stays visible.
-            let lines = self.last.as_ref().map(fitting).unwrap_or_default();
-            print(lines.iter().map(|line| format!("{line}\n")).collect::<String>().as_bytes());
+            if let Some(status) = &self.last {
+                print(&render_to_fit(status, "\n"));
+            }
         }
     }
 }
 
 /// Writes to stdout. Returns false if it is closed.
-fn print(bytes: &[u8]) -> bool {
+fn print(text: &str) -> bool {
     let mut out = std::io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).is_ok()
+    out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
 }
