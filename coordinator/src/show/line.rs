@@ -3,42 +3,43 @@
 use console::{Term, measure_text_width, truncate_str};
 
 /// Fallback width if the output is not a terminal or its size is unknown.
-const USUAL: u16 = 80;
+const DEFAULT_WIDTH: u16 = 80;
 
 /// Maximum and minimum bar width, in columns.
-const WIDEST: usize = 28;
-const NARROWEST: usize = 6;
+const MAX_BAR_WIDTH: usize = 28;
+const MIN_BAR_WIDTH: usize = 6;
 
 /// Columns of stdout or stderr.
-pub(crate) fn terminal_width(of: &Term) -> usize {
-    usize::from(of.size_checked().map_or(USUAL, |(_, columns)| columns))
+pub(crate) fn terminal_width(terminal: &Term) -> usize {
+    usize::from(terminal.size_checked().map_or(DEFAULT_WIDTH, |(_, columns)| columns))
 }
 
 /// Renders `head`, a bar at `done` of `all`, and as many leading `parts` as fit in `width` columns.
 /// There is no bar if `all` is 0.
-pub(super) fn bar(head: &str, done: u64, all: u64, parts: &[String], width: usize) -> String {
-    let own = measure_text_width(head);
+pub(super) fn render_bar(head: &str, done: u64, all: u64, parts: &[String], width: usize) -> String {
+    let head_width = measure_text_width(head);
     for shown in (0..=parts.len()).rev() {
-        let rest: String = parts.get(..shown).unwrap_or_default().iter().map(|part| format!("  {part}")).collect();
-        let free = width.saturating_sub(own + 1 + measure_text_width(&rest));
+        let rest: String = parts.iter().take(shown).map(|part| format!("  {part}")).collect();
+        let free = width.saturating_sub(head_width + 1 + measure_text_width(&rest));
         if all == 0 && (free > 0 || shown == 0) {
             return truncate_str(&format!("{head}{rest}"), width, "…").into_owned();
         }
-        if free >= NARROWEST {
-            return format!("{head} {}{rest}", strokes(done, all, free.min(WIDEST)));
+        if free >= MIN_BAR_WIDTH {
+            return format!("{head} {}{rest}", render_strokes(done, all, free.min(MAX_BAR_WIDTH)));
         }
     }
     truncate_str(head, width, "…").into_owned()
 }
 
-fn strokes(done: u64, all: u64, width: usize) -> String {
+fn render_strokes(done: u64, all: u64, width: usize) -> String {
     let all = all.max(1);
-    let full = usize::try_from(done.min(all).saturating_mul(width as u64) / all).unwrap_or(width).min(width);
+    let scaled = done.min(all).saturating_mul(width as u64) / all;
+    let full = usize::try_from(scaled).unwrap_or(width).min(width);
     format!("{}{}", "━".repeat(full), "╌".repeat(width - full))
 }
 
 /// Wraps `text` at `width` columns without splitting words. Continuation lines are indented.
-pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
+pub(super) fn wrap_words(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
         match lines.last_mut() {
@@ -53,16 +54,16 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Like [`wrapped`], for metrics separated by two spaces. A metric is split only if it is too wide on its own.
-pub(super) fn wrapped_metrics(text: &str, width: usize) -> Vec<String> {
+/// Like [`wrap_words`], for metrics separated by two spaces. A metric is split only if it is too wide on its own.
+pub(super) fn wrap_metrics(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for metric in text.split("  ") {
         match lines.last_mut() {
             Some(line) if measure_text_width(line) + 2 + measure_text_width(metric) <= width => {
                 line.extend(["  ", metric]);
             }
-            Some(_) => lines.extend(wrapped(&format!("    {metric}"), width)),
-            None => lines.extend(wrapped(metric, width)),
+            Some(_) => lines.extend(wrap_words(&format!("    {metric}"), width)),
+            None => lines.extend(wrap_words(metric, width)),
         }
     }
     lines
@@ -75,24 +76,28 @@ mod tests {
     #[test]
     fn a_bar_gives_way_first_then_the_last_figures_do() {
         let parts = ["reward 0.250", "agreement 0.750", "1 h 12 min left", "10.2k tok/s"].map(str::to_owned);
-        let at = |width| bar("step 1234/5000", 1234, 5000, &parts, width);
+        let at = |width| render_bar("step 1234/5000", 1234, 5000, &parts, width);
         for width in 1..200 {
             assert!(measure_text_width(&at(width)) <= width, "{width}: {}", at(width));
         }
-        assert_eq!(at(200), format!("step 1234/5000 {}  {}", strokes(1234, 5000, WIDEST), parts.join("  ")));
+        assert_eq!(
+            at(200),
+            format!("step 1234/5000 {}  {}", render_strokes(1234, 5000, MAX_BAR_WIDTH), parts.join("  "))
+        );
         let usual = at(80);
         assert!(usual.contains("agreement 0.750") && usual.contains("left") && usual.contains('━'), "{usual}");
         assert!(!at(50).contains("tok/s") && at(50).contains("reward 0.250"), "{}", at(50));
-        assert_eq!(bar("waiting", 0, 0, &["12 s".into()], 80), "waiting  12 s", "an empty count is no full bar");
-        assert_eq!(strokes(9, 3, 6), "━━━━━━");
+        assert_eq!(render_bar("waiting", 0, 0, &["12 s".into()], 80), "waiting  12 s", "an empty count is no full bar");
+        assert_eq!(render_strokes(9, 3, 6), "━━━━━━");
     }
 
     #[test]
     fn sentences_break_between_words() {
         let text = "version 12 on 2048 held-out questions: greedy 60.0 %  mean 50.0 %  mean at low temperature 50.0 \
                     %  vote 50.0 %";
-        let lines = wrapped(text, 79);
+        let lines = wrap_words(text, 79);
         assert!(lines.len() == 2 && lines.iter().all(|l| l.chars().count() <= 79), "{lines:#?}");
-        assert_eq!(wrapped(&"x".repeat(99), 20).len(), 1, "one word stays one");
+        assert!(lines.join(" ").split_whitespace().eq(text.split_whitespace()), "{lines:#?}");
+        assert_eq!(wrap_words(&"x".repeat(99), 20).len(), 1, "one word stays one");
     }
 }

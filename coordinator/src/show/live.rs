@@ -1,100 +1,140 @@
 //! Renders the output of `quorum status` as a terminal screen, or as one line for pipes. Pure. The metrics match those
 //! of the dashboard and the progress line.
 
-use super::line::{bar, wrapped, wrapped_metrics};
-use super::progress::{evaluated, spent, step_metrics};
-use console::{Alignment, measure_text_width, pad_str, truncate_str};
+mod members;
+
+use super::line::{render_bar, wrap_metrics, wrap_words};
+use super::metric_lines::{StepPace, format_evaluation, format_step_metrics};
+use console::truncate_str;
+use members::{list_worker_ids, render_member_table};
 use quorum_cluster::foreign::inert;
-use quorum_core::text::{self, duration};
+use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_labels::outcome::Outcome;
 use quorum_scheduler::Phase;
-use quorum_store::record::text::thousands;
 use serde_json::Value;
-
-/// Index of the fleet table column that shrinks on a narrow terminal; `NARROW` is its minimum width.
-const DEVICE: usize = 2;
-const NARROW: usize = 6;
 
 /// The screen in lines that fit `width` columns, at most `height` of them.
 pub(crate) fn render_screen(status: &Value, width: usize, height: usize) -> Vec<String> {
-    let text = |key: &str| status.get(key).and_then(Value::as_str).unwrap_or_default();
-    let seconds = status.get("seconds").and_then(Value::as_f64).unwrap_or(0.0);
-    let mut lines = vec![format!("run {} · {} · {}", text("run_id"), inert(text("run_dir")), duration(seconds))];
-    lines
-        .extend(outcome(status).iter().flat_map(Outcome::lines).take(2).flat_map(|line| wrapped(&inert(&line), width)));
-    lines.extend(wrapped(&judgement(status), width));
-    let reasons = status.pointer("/verdict/reasons").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let more = reasons.iter().skip(1).filter_map(|r| r.get("text")?.as_str());
-    lines.extend(more.flat_map(|text| wrapped(&format!("  {}", inert(text)), width)));
+    let mut lines = render_header(status, width);
     lines.push(String::new());
-    lines.push(step_bar(status, width));
-    lines.extend(waiting(status).iter().flat_map(|text| wrapped(text, width)));
-    lines.extend(pace(status).map(|parts| parts.join("  ")).iter().flat_map(|text| wrapped(text, width)));
-    lines.extend(times(status));
-    lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped_metrics(text, width)));
-    let table = if members(status).is_empty() { Vec::new() } else { fleet(status, width) };
-    lines.extend((!table.is_empty()).then(String::new));
-    let free_lines = height.saturating_sub(lines.len());
-    let hidden = table.len().saturating_sub(free_lines);
-    if hidden > 0 {
-        let shown = free_lines.saturating_sub(1);
-        lines.extend(table.iter().take(shown).cloned());
-        lines.push(format!("… and {} more; see all with --json", table.len() - shown.max(1)));
-    } else {
-        lines.extend(table);
+    lines.extend(render_progress(status, width));
+
+    let table = render_member_table(status, width);
+    if !table.is_empty() {
+        lines.push(String::new());
+        let free_lines = height.saturating_sub(lines.len());
+        lines.extend(shorten_table(table, free_lines));
     }
+
     lines.truncate(height.max(1));
     lines.iter().map(|line| truncate_str(line, width, "…").into_owned()).collect()
 }
 
+/// The run's name, outcome and health.
+fn render_header(status: &Value, width: usize) -> Vec<String> {
+    let run_id = read_text(status, "/run_id");
+    let run_dir = inert(read_text(status, "/run_dir"));
+    let seconds = status["seconds"].as_f64().unwrap_or(0.0);
+    let mut lines = vec![format!("run {run_id} · {run_dir} · {}", duration(seconds))];
+    if let Some(outcome) = read_outcome(status) {
+        for line in outcome.lines().iter().take(2) {
+            lines.extend(wrap_words(&inert(line), width));
+        }
+    }
+
+    lines.extend(wrap_words(&describe_health(status), width));
+    let reasons = status["verdict"]["reasons"].as_array().map(Vec::as_slice).unwrap_or_default();
+    // The verdict's own line has the first reason.
+    for reason in reasons.iter().skip(1) {
+        if let Some(text) = reason["text"].as_str() {
+            lines.extend(wrap_words(&format!("  {}", inert(text)), width));
+        }
+    }
+    lines
+}
+
+/// The bar of steps and the newest metrics.
+fn render_progress(status: &Value, width: usize) -> Vec<String> {
+    let committed = read_count(status, "/committed");
+    let steps = read_count(status, "/steps");
+    let mut lines = vec![render_bar(&format_steps(status), committed, steps, &[describe_phase(status)], width)];
+    if let Some(wait) = describe_wait(status) {
+        lines.extend(wrap_words(&wait, width));
+    }
+    if let Some(metrics) = format_newest_step(status) {
+        lines.extend(wrap_words(&metrics.join("  "), width));
+    }
+    if let Some(times) = format_step_times(status) {
+        lines.push(times);
+    }
+    if let Some(evaluation) = format_newest_evaluation(status) {
+        lines.extend(wrap_metrics(&evaluation, width));
+    }
+    lines
+}
+
+/// Replaces the rows that do not fit in `height` lines with their number.
+fn shorten_table(mut table: Vec<String>, height: usize) -> Vec<String> {
+    if table.len() > height {
+        let shown = height.saturating_sub(1);
+        // The header is not counted, even if it is left out.
+        let hidden = table.len() - shown.max(1);
+        table.truncate(shown);
+        table.push(format!("… and {hidden} more; see all with --json"));
+    }
+    table
+}
+
 /// The run in one line.
 pub(crate) fn render_status_line(status: &Value) -> String {
-    let mut parts = vec![format!("step {}", count(status)), doing(status)];
-    parts.extend(pace(status).into_iter().flatten());
-    parts.extend(waiting(status));
-    parts.push(text::count(workers(status).len() as u64, "worker"));
-    parts.extend(outcome(status).map(|outcome| outcome.level.to_string()));
-    parts.push(judgement(status));
-    parts.retain(|p| !p.is_empty());
+    let mut parts = vec![format_steps(status), describe_phase(status)];
+    parts.extend(format_newest_step(status).unwrap_or_default());
+    parts.extend(describe_wait(status));
+    parts.push(count(list_worker_ids(status).len() as u64, "worker"));
+    if let Some(outcome) = read_outcome(status) {
+        parts.push(outcome.level.to_string());
+    }
+    parts.push(describe_health(status));
+    parts.retain(|part| !part.is_empty());
     console::strip_ansi_codes(&parts.join("  ")).into_owned()
 }
 
 /// A fingerprint of the status for detecting changes. It excludes rates and times, which always change.
 pub(crate) fn status_fingerprint(status: &Value) -> String {
-    let get = |key: &str| status.get(key).map(Value::to_string).unwrap_or_default();
-    let level = status.pointer("/verdict/level").map(Value::to_string).unwrap_or_default();
-    let evaluations = status.get("evaluations").and_then(Value::as_object).map_or(0, serde_json::Map::len);
-    let waits = status.pointer("/waiting/for").map(Value::to_string).unwrap_or_default();
-    [get("state"), get("epoch"), get("committed"), get("doing"), level, waits, evaluations.to_string()].join(" ")
-        + &workers(status).join(" ")
+    let pointers = ["/state", "/epoch", "/committed", "/doing", "/verdict/level", "/waiting/for"];
+    let values = pointers.map(|pointer| status.pointer(pointer).map(Value::to_string).unwrap_or_default());
+    let evaluations = status["evaluations"].as_object().map_or(0, serde_json::Map::len);
+    format!("{} {evaluations}{}", values.join(" "), list_worker_ids(status).join(" "))
 }
 
-fn workers(status: &Value) -> Vec<&str> {
-    let role = |m: &&Value| m.get("role").and_then(Value::as_str) == Some("rollout_worker");
-    members(status).iter().filter(role).filter_map(|m| m.get("id")?.as_str()).collect()
+/// The string at a JSON pointer; empty if there is none.
+fn read_text<'a>(status: &'a Value, pointer: &str) -> &'a str {
+    status.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn members(status: &Value) -> &[Value] {
-    status.get("members").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+/// The whole number at a JSON pointer; 0 if there is none.
+fn read_count(status: &Value, pointer: &str) -> u64 {
+    status.pointer(pointer).and_then(Value::as_u64).unwrap_or(0)
 }
 
-fn outcome(status: &Value) -> Option<Outcome> {
+fn read_outcome(status: &Value) -> Option<Outcome> {
     serde_json::from_value(status.get("outcome")?.clone()).ok()
 }
 
-fn judgement(status: &Value) -> String {
-    let ended = match status.get("state").and_then(Value::as_str) {
-        Some("failed") => "Failed",
-        Some("halted") => "Halted",
-        _ => "",
-    };
-    if !ended.is_empty() {
-        let reason = status.get("reason").and_then(Value::as_str).unwrap_or_default();
-        return format!("{}  {}", console::style(ended).red().bold(), inert(reason));
+/// Why the run failed or was halted, or else how stable its training is.
+fn describe_health(status: &Value) -> String {
+    let describe_end =
+        |word: &str| format!("{}  {}", console::style(word).red().bold(), inert(read_text(status, "/reason")));
+    match read_text(status, "/state") {
+        "failed" => describe_end("Failed"),
+        "halted" => describe_end("Halted"),
+        _ => describe_verdict(status),
     }
-    let text = |key: &str| status.pointer(&format!("/verdict/{key}")).and_then(Value::as_str).unwrap_or_default();
-    let word = match text("level") {
+}
+
+fn describe_verdict(status: &Value) -> String {
+    let word = match read_text(status, "/verdict/level") {
         "starting" => console::style("Starting").dim(),
         "healthy" => console::style("Healthy training").dim(),
         "watch" => console::style("Watch").yellow().bold(),
@@ -103,103 +143,71 @@ fn judgement(status: &Value) -> String {
         // The ledger was busy.
         _ => return String::new(),
     };
-    format!("{word}  {}", inert(text("line")))
+    format!("{word}  {}", inert(read_text(status, "/verdict/line")))
 }
 
-fn count(status: &Value) -> String {
-    let number = |key: &str| status.get(key).and_then(Value::as_u64).unwrap_or(0);
-    format!("{}/{}", number("committed"), number("steps"))
+fn format_steps(status: &Value) -> String {
+    format!("step {}/{}", read_count(status, "/committed"), read_count(status, "/steps"))
 }
 
-/// What is under way.
-fn doing(status: &Value) -> String {
-    let number = |path: &str| status.pointer(path).and_then(Value::as_u64);
-    let done = || {
-        let all = number("/tasks/all")?;
-        let open = number("/tasks/open")?;
-        (all > 0).then(|| format!(", {} of {all}", all.saturating_sub(open)))
+fn describe_phase(status: &Value) -> String {
+    let tasks = read_count(status, "/tasks/all");
+    let done = match status["tasks"]["open"].as_u64() {
+        Some(open) if tasks > 0 => format!(", {} of {tasks}", tasks.saturating_sub(open)),
+        _ => String::new(),
     };
-    let done = done().unwrap_or_default();
-    let step = number("/doing/step").unwrap_or(1);
-    let version = number("/doing/version").unwrap_or(0);
-    match status.pointer("/doing/phase").and_then(Value::as_str) {
-        Some("evaluate") => Phase::Evaluate { version }.describe() + &done,
-        Some("teach") => Phase::Teach { version }.describe() + &done,
-        Some("sample") => format!("sampling step {step}{done}"),
-        Some("train") => format!("training step {step}"),
-        Some("complete") => "complete".into(),
+    let step = status["doing"]["step"].as_u64().unwrap_or(1);
+    let version = read_count(status, "/doing/version");
+    match read_text(status, "/doing/phase") {
+        "evaluate" => Phase::Evaluate { version }.describe() + &done,
+        "teach" => Phase::Teach { version }.describe() + &done,
+        "sample" => format!("sampling step {step}{done}"),
+        "train" => format!("training step {step}"),
+        "complete" => "complete".into(),
         _ => String::new(),
     }
 }
 
-fn step_bar(status: &Value, width: usize) -> String {
-    let number = |key: &str| status.get(key).and_then(Value::as_u64).unwrap_or(0);
-    bar(&format!("step {}", count(status)), number("committed"), number("steps"), &[doing(status)], width)
-}
-
 /// Describes which processes the run is waiting for, for how long, and the deadline.
-fn waiting(status: &Value) -> Option<String> {
-    status.pointer("/waiting/text")?.as_str().map(str::to_owned)
+fn describe_wait(status: &Value) -> Option<String> {
+    status["waiting"]["text"].as_str().map(str::to_owned)
 }
 
-fn pace(status: &Value) -> Option<Vec<String>> {
-    let metrics = status.get("last_step").filter(|m| !m.is_null())?;
-    let get = |key: &str| status.pointer(&format!("/pace/{key}")).and_then(Value::as_f64);
-    Some(step_metrics(metrics, [get("step_seconds")?, get("seconds_left")?], get("tokens_per_second")?))
+fn format_newest_step(status: &Value) -> Option<Vec<String>> {
+    let metrics = status.get("last_step").filter(|metrics| !metrics.is_null())?;
+    let pace = &status["pace"];
+    let pace = StepPace {
+        seconds: pace["step_seconds"].as_f64()?,
+        seconds_left: pace["seconds_left"].as_f64()?,
+        tokens_per_second: pace["tokens_per_second"].as_f64()?,
+    };
+    Some(format_step_metrics(metrics, pace))
 }
 
 /// Where the time of the newest step went.
-fn times(status: &Value) -> Option<String> {
-    let get = |key: &str| status.pointer(&format!("/pace/{key}_seconds")).and_then(Value::as_f64);
-    Some(spent(get("step")?, [get("sample")?, get("wait")?, get("train")?]))
+fn format_step_times(status: &Value) -> Option<String> {
+    let pace = &status["pace"];
+    let step = pace["step_seconds"].as_f64()?;
+    let sampling = pace["sample_seconds"].as_f64()?;
+    let waiting = pace["wait_seconds"].as_f64()?;
+    let training = pace["train_seconds"].as_f64()?;
+    Some(format!(
+        "newest step {step:.1} s = sampling {sampling:.1} s + waiting {waiting:.1} s + training {training:.1} s"
+    ))
 }
 
-fn newest_evaluation(status: &Value) -> Option<String> {
-    let evaluations = status.get("evaluations")?.as_object()?;
-    let newest = evaluations.iter().filter_map(|(v, f)| Some((v.parse::<u64>().ok()?, f))).max_by_key(|(v, _)| *v)?;
-    let metrics: EvalMetrics = serde_json::from_value(newest.1.clone()).ok()?;
-    Some(evaluated(newest.0, &metrics))
-}
-
-/// The table of members, header first.
-fn fleet(status: &Value, width: usize) -> Vec<String> {
-    const HEAD: [&str; 8] = ["process", "role", "device", "weights", "prompts", "groups", "tokens/s", "last seen"];
-    let mut rows = vec![HEAD.map(str::to_owned)];
-    rows.extend(members(status).iter().map(row));
-    let mut widths: [usize; 8] =
-        std::array::from_fn(|i| rows.iter().map(|r| measure_text_width(&r[i])).max().unwrap_or(0));
-    let beyond = (widths.iter().sum::<usize>() + 2 * (widths.len() - 1)).saturating_sub(width);
-    widths[DEVICE] = widths[DEVICE].saturating_sub(beyond).max(NARROW);
-    let aligned = |row: &[String; 8]| {
-        let cells = row.iter().zip(widths).enumerate().map(|(i, (cell, width))| {
-            let side = if i <= DEVICE { Alignment::Left } else { Alignment::Right };
-            pad_str(&truncate_str(cell, width, "…"), width, side, None).into_owned()
-        });
-        cells.collect::<Vec<_>>().join("  ")
-    };
-    rows.iter().map(aligned).collect()
-}
-
-fn row(member: &Value) -> [String; 8] {
-    let text = |key: &str| member.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let number = |key: &str| member.get(key).and_then(Value::as_f64).unwrap_or(0.0);
-    let worker = member.get("role").and_then(Value::as_str) == Some("rollout_worker");
-    let of_worker = |text: String| if worker { text } else { "–".into() };
-    [
-        text("id"),
-        text("role").replace('_', " "),
-        text("instruction_set"),
-        format!("{:.0}", number("version")),
-        of_worker(format!("{:.0}", number("leases"))),
-        of_worker(format!("{:.0}", number("delivered"))),
-        of_worker(thousands(number("tokens_per_second"))),
-        format!("{} ago", duration(number("last_seen_seconds_ago"))),
-    ]
+fn format_newest_evaluation(status: &Value) -> Option<String> {
+    let evaluations = status["evaluations"].as_object()?;
+    let by_version = evaluations.iter().filter_map(|(version, metrics)| Some((version.parse::<u64>().ok()?, metrics)));
+    let (version, metrics) = by_version.max_by_key(|(version, _)| *version)?;
+    let metrics: EvalMetrics = serde_json::from_value(metrics.clone()).ok()?;
+    Some(format_evaluation(version, &metrics))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use console::measure_text_width;
     use serde_json::json;
 
     fn status() -> Value {
@@ -208,20 +216,24 @@ mod tests {
                 "version": 7, "leases": 2, "delivered": 31, "tokens_per_second": 1234.4, "last_seen_seconds_ago": 0.4})
         };
         json!({
-            "run_id": "r1", "run_dir": "runs/x", "state": "running", "epoch": 1, "steps": 20, "committed": 7, "seconds": 83.0,
+            "run_id": "r1", "run_dir": "runs/x", "state": "running", "epoch": 1,
+            "steps": 20, "committed": 7, "seconds": 83.0,
             "doing": {"phase": "sample", "step": 8}, "tasks": {"all": 64, "open": 60},
             "pace": {"tokens_per_second": 2400.0, "seconds_left": 65.0, "step_seconds": 5.0,
                 "sample_seconds": 3.0, "wait_seconds": 0.25, "train_seconds": 1.75},
             "last_step": {"reward_mean": 0.25, "agreement_mean": 0.75, "entropy_sampled": 1.0, "votes_used": 10},
-            "verdict": {"level": "watch", "line": "responses shrank", "reasons": [{"text": "responses shrank"}, {"text": "a second one"}]},
+            "verdict": {"level": "watch", "line": "responses shrank",
+                "reasons": [{"text": "responses shrank"}, {"text": "a second one"}]},
             "evaluations": {"0": eval_metrics(0.5), "12": eval_metrics(0.6), "6": eval_metrics(0.1)},
-            "members": [member("learner-0", "learner"), member("worker-0", "rollout_worker"), member("worker-1", "rollout_worker")],
+            "members": [member("learner-0", "learner"), member("worker-0", "rollout_worker"),
+                member("worker-1", "rollout_worker")],
         })
     }
 
     fn eval_metrics(greedy: f64) -> Value {
         json!({"greedy": greedy, "mean": 0.5, "mean_cool": 0.5, "vote": 0.5, "n": 10, "truncated": 0.0,
-            "greedy_interval": [0.0, 1.0], "mean_interval": [0.0, 1.0], "mean_cool_interval": [0.0, 1.0], "vote_interval": [0.0, 1.0]})
+            "greedy_interval": [0.0, 1.0], "mean_interval": [0.0, 1.0],
+            "mean_cool_interval": [0.0, 1.0], "vote_interval": [0.0, 1.0]})
     }
 
     #[test]
@@ -238,7 +250,9 @@ mod tests {
             "the model of step 12 on 10 held-out questions: greedy 60.0 % [0.0, 100.0]  mean 50.0 % [",
             "worker-1   rollout worker  cpu, avx512 and more        7        2      31      1234    0 s ago",
         ];
-        expected.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
+        for part in expected {
+            assert!(text.contains(part), "{part}: {text}");
+        }
         let learner = lines.iter().find(|l| l.starts_with("learner-0")).unwrap();
         assert_eq!(learner.matches('–').count(), 3, "{learner}");
         let narrow = render_screen(&status(), 80, 50);

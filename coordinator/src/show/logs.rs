@@ -24,27 +24,37 @@ const TARGETS: [(&str, &str); 16] = [
 
 /// Starts logging as `--log` asks.
 pub fn init_logging(spec: &LogSpec) {
-    let spec = LogSpec { filter: spec.filter.as_deref().map(with_libraries), ..*spec };
+    let spec = LogSpec { filter: spec.filter.as_deref().map(extend_to_libraries), ..*spec };
     logging::init(&spec, "coordinator", "warn");
 }
 
 /// Repeats each directive for the targets that it covers by their re-exported paths.
-fn with_libraries(filter: &str) -> String {
-    let split = |directive| str::split_at(directive, str::find(directive, ['[', '=']).unwrap_or(str::len(directive)));
-    let mut directives: Vec<_> = filter.split(',').map(split).filter(|d| d.0.starts_with("quorum_co")).collect();
+fn extend_to_libraries(filter: &str) -> String {
+    let mut directives: Vec<_> = filter.split(',').map(split_directive).collect();
+    directives.retain(|(prefix, _)| prefix.starts_with("quorum_co"));
     // Of two directives for one target, the later wins.
     directives.sort_by_key(|(prefix, _)| prefix.len());
+
     let mut added = String::new();
     for (prefix, rest) in directives {
         for (module, target) in TARGETS {
             let path = format!("quorum_coordinator::{module}");
-            let inner = prefix.strip_prefix(&path).filter(|inner| inner.starts_with("::"));
-            if let Some(inner) = inner.or(path.starts_with(prefix).then_some("")) {
+            if let Some(inner) = prefix.strip_prefix(&path)
+                && inner.starts_with("::")
+            {
                 added += &format!("{target}{inner}{rest},");
+            } else if path.starts_with(prefix) {
+                added += &format!("{target}{rest},");
             }
         }
     }
     added + filter
+}
+
+/// Splits `target[span]=level` after the target.
+fn split_directive(directive: &str) -> (&str, &str) {
+    let end = directive.find(['[', '=']).unwrap_or(directive.len());
+    directive.split_at(end)
 }
 
 #[cfg(test)]
@@ -53,11 +63,11 @@ mod tests {
 
     #[test]
     fn a_directive_covers_the_modules_below_its_path() {
-        let one = with_libraries("warn,quorum_coordinator::run::leases=debug");
+        let one = extend_to_libraries("warn,quorum_coordinator::run::leases=debug");
         assert_eq!(one, "quorum_server::run::leases=debug,warn,quorum_coordinator::run::leases=debug");
-        let all = with_libraries("quorum_coordinator::state=off,quorum_coordinator=debug");
+        let all = extend_to_libraries("quorum_coordinator::state=off,quorum_coordinator=debug");
         assert!(TARGETS.iter().all(|(_, target)| all.contains(&format!("{target}=debug,"))), "{all}");
         assert!(all.rfind("quorum_scheduler=off") > all.rfind("quorum_scheduler=debug"), "{all}");
-        assert_eq!(with_libraries("info,quorum_core=trace"), "info,quorum_core=trace");
+        assert_eq!(extend_to_libraries("info,quorum_core=trace"), "info,quorum_core=trace");
     }
 }

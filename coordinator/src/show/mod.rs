@@ -6,6 +6,7 @@ mod line;
 mod live;
 pub(crate) mod logs;
 mod measures;
+mod metric_lines;
 mod print;
 mod progress;
 mod report;

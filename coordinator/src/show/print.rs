@@ -6,7 +6,7 @@ use quorum_store::record::Event;
 use quorum_store::record::text::json_line;
 use std::sync::LazyLock;
 
-static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout(), missed));
+static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout(), format_dropped_lines_note));
 
 /// Prints a line on stdout, with control characters escaped.
 pub fn print(text: &str) {
@@ -18,7 +18,7 @@ pub fn flush() {
     STDOUT.flush();
 }
 
-fn missed(lines: u64) -> String {
+fn format_dropped_lines_note(lines: u64) -> String {
     let note = Event::Note(format!("{} dropped here: the output was not being read", text::count(lines, "line")));
     json_line(&note).unwrap_or_default().to_string()
 }

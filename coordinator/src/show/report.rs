@@ -13,6 +13,7 @@ use quorum_store::rundir::compared::Comparisons;
 use quorum_store::rundir::forgetting::find_forgetting;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// Held-out metrics before and after training.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -91,19 +92,32 @@ pub fn report(
     let recovery = recover(history, supervised_per_step)?;
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let steps = history.committed();
-    let metrics = |version: u64| recovery.evaluations.get(&version).and_then(|e| e.metrics(questions));
-    let evaluation = |version: u64| recovery.evaluations.get(&version).filter(|_| metrics(version).is_some());
-    let gain = if steps > 0 { evaluation(0).zip(evaluation(steps)).and_then(|(b, a)| b.gain(a)) } else { None };
+    let metrics_at = |version: u64| recovery.evaluations.get(&version)?.metrics(questions);
+    let before = metrics_at(0);
+    let after = metrics_at(steps);
+    let is_comparable = steps > 0 && before.is_some() && after.is_some();
+    let gain = match (recovery.evaluations.get(&0), recovery.evaluations.get(&steps)) {
+        (Some(first), Some(last)) if is_comparable => first.gain(last),
+        _ => None,
+    };
+    let evaluation_outcome = Outcome::from_gains(steps, gain, after.as_ref().map(|after| after.n));
+
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
-    let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, metrics(*v)?))), &config);
-    let own = Outcome::from_gains(steps, gain, metrics(steps).map(|after| after.n));
+    let mut probes = Vec::new();
+    for &version in recovery.evaluations.keys() {
+        if let Some(metrics) = metrics_at(version) {
+            probes.push(metrics.probe(version));
+        }
+    }
+
+    let dir = Path::new(run_dir);
     Ok(Report {
-        outcome: Comparisons::shown(run_dir.as_ref()).combine_outcomes(run_dir.as_ref(), &weights_sha256, own),
-        forgetting: find_forgetting(run_dir.as_ref(), &weights_sha256),
-        verdict: judged,
+        outcome: Comparisons::shown(dir).combine_outcomes(dir, &weights_sha256, evaluation_outcome),
+        forgetting: find_forgetting(dir, &weights_sha256),
+        verdict: describe_health(history, &probes, &config),
         halted: history.halted().unwrap_or_default().to_owned(),
-        eval: EvalReport { before: metrics(0), after: metrics(steps), gain },
+        eval: EvalReport { before, after, gain },
         steps,
         extended_from: config.run.extended_from,
         seconds: history.seconds,
@@ -117,25 +131,28 @@ pub fn report(
         quarantined: recovery.quarantined,
         set_aside: skipped,
         workers: history.workers.clone(),
-        groups_used: history.steps.iter().filter_map(|s| number(&s.metrics, "groups_used")).reduce(|a, b| a + b),
-        mismatch_nats_max: history.steps.iter().filter_map(|s| number(&s.metrics, "mismatch_nats")).reduce(f64::max),
+        groups_used: read_step_metric(history, "groups_used").reduce(|a, b| a + b),
+        mismatch_nats_max: read_step_metric(history, "mismatch_nats").reduce(f64::max),
         known_labels: history.known_summary(),
     })
 }
 
 /// The run's health in one line.
-fn judged(history: &History, evaluations: impl Iterator<Item = (u64, EvalMetrics)>, config: &RunConfig) -> String {
-    let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
-    let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::from_metrics(&line)).collect();
-    let probes: Vec<Probe> = evaluations.map(|(version, f)| f.probe(version)).collect();
-    let health = assess(&points, &probes, config);
+fn describe_health(history: &History, probes: &[Probe], config: &RunConfig) -> String {
+    let points: Vec<Point> = parse_step_metrics(history).map(|metrics| Point::from_metrics(&metrics)).collect();
+    let health = assess(&points, probes, config);
     match health.level {
         Level::Starting => health.line,
         level => format!("{}: {}", level.word(), health.line),
     }
 }
 
-/// One number of a line of metrics.jsonl; supervised steps lack some.
-fn number(metrics: &str, key: &str) -> Option<f64> {
-    serde_json::from_str::<serde_json::Value>(metrics).ok()?.get(key)?.as_f64()
+/// Each step's line of metrics.jsonl.
+fn parse_step_metrics(history: &History) -> impl Iterator<Item = serde_json::Value> {
+    history.steps.iter().filter_map(|step| serde_json::from_str(&step.metrics).ok())
+}
+
+/// The values of one metric in the steps that have it; supervised steps lack some.
+fn read_step_metric(history: &History, key: &str) -> impl Iterator<Item = f64> {
+    parse_step_metrics(history).filter_map(move |metrics| metrics[key].as_f64())
 }

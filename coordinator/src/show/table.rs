@@ -1,9 +1,9 @@
 //! The table at the end of a run: held-out accuracy before and after with 95 % intervals, and the paths of the outputs.
 
 use super::card::fields::rows_by_field;
-use super::line::wrapped;
-use super::measures::{MEASURES, cell};
-use super::report::Report;
+use super::line::wrap_words;
+use super::measures::MEASURES;
+use super::report::{EvalReport, Report};
 use quorum_core::text::{count, duration};
 use std::fmt::Write;
 
@@ -13,35 +13,47 @@ const WIDTH: usize = 80;
 /// The table as text.
 pub fn table(report: &Report) -> String {
     let outcome = report.outcome.clone().in_run(report.run_dir.as_ref());
-    let mut out = Vec::from_iter(outcome.lines().iter().flat_map(|line| wrapped(line, WIDTH))).join("\n") + "\n\n";
-    // Writing to a String cannot fail.
-    if let (Some(before), Some(after)) = (&report.eval.before, &report.eval.after) {
-        let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
-        let _ = writeln!(out, "{:<21} {:>17}  {:>17}  {:>17}", "", "before", "after", "change, paired");
-        for (name, get, gain) in MEASURES {
-            let change = match &report.eval.gain {
-                Some(gains) => gain(gains).to_string(),
-                None => format!("{:+.1}", 100.0 * (get(after).0 - get(before).0)),
-            };
-            let _ = writeln!(out, "{name:<21} {:>17}  {:>17}  {change:>17}", cell(before, get), cell(after, get));
-        }
-        for row in rows_by_field(before, after) {
-            let [before, after, change] = row.cells();
-            let _ = writeln!(out, "{:<21} {before:>5}{:12}  {after:>5}{:12}  {change:>17}", row.name, "", "");
-        }
-        let _ = writeln!(out);
+    let outcome_lines: Vec<String> = outcome.lines().iter().flat_map(|line| wrap_words(line, WIDTH)).collect();
+    // Writing to a String cannot fail, so the parts ignore the result of `writeln!`.
+    let mut out = outcome_lines.join("\n") + "\n\n";
+    write_accuracy(&mut out, &report.eval);
+    write_training_summary(&mut out, report);
+    write_skipped(&mut out, report);
+    write_paths(&mut out, report);
+    out
+}
+
+fn write_accuracy(out: &mut String, eval: &EvalReport) {
+    let (Some(before), Some(after)) = (&eval.before, &eval.after) else { return };
+    let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
+    let _ = writeln!(out, "{:<21} {:>17}  {:>17}  {:>17}", "", "before", "after", "change, paired");
+    for measure in MEASURES {
+        let change = match &eval.gain {
+            Some(gains) => (measure.gain)(gains).to_string(),
+            None => format!("{:+.1}", 100.0 * ((measure.value)(after) - (measure.value)(before))),
+        };
+        let before = measure.format_cell(before);
+        let after = measure.format_cell(after);
+        let _ = writeln!(out, "{:<21} {before:>17}  {after:>17}  {change:>17}", measure.name);
     }
+    for row in rows_by_field(before, after) {
+        let [before, after, change] = row.cells();
+        let _ = writeln!(out, "{:<21} {before:>5}{:12}  {after:>5}{:12}  {change:>17}", row.name, "", "");
+    }
+    let _ = writeln!(out);
+}
+
+fn write_training_summary(out: &mut String, report: &Report) {
     if let Some(known) = &report.known_labels {
-        wrapped(&known.line(), WIDTH).iter().for_each(|line| _ = writeln!(out, "{line}"));
+        write_paragraph(out, &known.line());
     }
     if !report.verdict.is_empty() {
-        wrapped(&format!("training stability: {}", report.verdict), WIDTH)
-            .iter()
-            .for_each(|line| _ = writeln!(out, "{line}"));
+        write_paragraph(out, &format!("training stability: {}", report.verdict));
     }
     if !report.halted.is_empty() {
-        wrapped(&report.halted, WIDTH).iter().for_each(|line| _ = writeln!(out, "{line}"));
+        write_paragraph(out, &report.halted);
     }
+
     let _ = writeln!(
         out,
         "{}, {}, {}",
@@ -59,37 +71,45 @@ pub fn table(report: &Report) -> String {
             "nothing was learned: no question in any step had a pseudo-label;\nmetrics.jsonl counts why (votes_…)"
         );
     }
-    write_skipped(&mut out, report);
+}
+
+fn write_paragraph(out: &mut String, text: &str) {
+    for line in wrap_words(text, WIDTH) {
+        let _ = writeln!(out, "{line}");
+    }
+}
+
+/// Writes where the outputs are, and the commands that use them.
+fn write_paths(out: &mut String, report: &Report) {
     let _ = writeln!(out, "run directory  {}", report.run_dir);
-    let word = quorum_core::shell::word(&report.run_dir);
-    let _ = writeln!(out, "view           quorum view {word}");
+    let quoted_dir = quorum_core::shell::word(&report.run_dir);
+    let _ = writeln!(out, "view           quorum view {quoted_dir}");
     let _ = writeln!(out, "report         {}/report.json", report.run_dir);
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
-        let _ = writeln!(out, "export         quorum export {word} --to DIR");
+        let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
     }
-    out
 }
 
 /// Writes the counts of skipped rows and lists the first few.
 fn write_skipped(out: &mut String, report: &Report) {
-    let a = &report.set_aside;
-    if a.count() == 0 {
+    let skipped = &report.set_aside;
+    if skipped.count() == 0 {
         return;
     }
     let _ = writeln!(
         out,
         "{} skipped ({} of the training data, {} of the test data, {} while running):",
-        count(a.count(), "record"),
-        a.train,
-        a.test,
-        a.running
+        count(skipped.count(), "record"),
+        skipped.train,
+        skipped.test,
+        skipped.running
     );
-    for one in &a.first {
-        let _ = writeln!(out, "  {one}");
+    for record in &skipped.first {
+        let _ = writeln!(out, "  {record}");
     }
-    if a.count() > a.first.len() as u64 {
+    if skipped.count() > skipped.first.len() as u64 {
         let _ = writeln!(out, "  … more in {}/{}", report.run_dir, quorum_store::record::skipped::FILE);
     }
 }
@@ -97,7 +117,6 @@ fn write_skipped(out: &mut String, report: &Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::report::EvalReport;
     use quorum_labels::evaluate::EvalMetrics;
 
     #[test]
@@ -162,7 +181,9 @@ mod tests {
         assert!(text.contains("extended after step 2") && text.contains("\n1 step, 24 responses, 12 s\n"), "{text}");
         assert!(text.starts_with("not measured: ") && text.contains("compare runs/x --data"), "{text}");
         let accuracy = text.lines().skip_while(|l| !l.starts_with("held-out accuracy")).take_while(|l| !l.is_empty());
-        assert!(accuracy.map(console::measure_text_width).all(|w| w <= 79), "{text}");
+        let widths: Vec<usize> = accuracy.map(console::measure_text_width).collect();
+        assert_eq!(widths.len(), 2 + MEASURES.len(), "{text}");
+        assert!(widths.iter().all(|width| *width <= 79), "{text}");
         let halted = Report { groups_used: Some(2.0), halted: "the sentinel ended the run".into(), ..report };
         let text = table(&halted);
         assert!(!text.contains("nothing was learned") && text.contains("\nthe sentinel ended the run\n"), "{text}");

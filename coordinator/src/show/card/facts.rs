@@ -67,16 +67,17 @@ impl Facts {
         self.served.iter().flatten().map(String::as_str).filter(|command| !command.is_empty()).collect()
     }
 
-    fn evaluated(&self) -> Outcome {
+    fn evaluation_outcome(&self) -> Outcome {
         Outcome::from_gains(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
     }
 
     pub(super) fn outcome(&self) -> Outcome {
-        self.evaluated().followed_by(&self.compared)
+        self.evaluation_outcome().followed_by(&self.compared)
     }
 
     /// The newest measurement that found these weights worse than the start.
     pub(crate) fn worse(&self) -> Option<Outcome> {
-        self.compared.iter().rev().cloned().chain([self.evaluated()]).find(|outcome| outcome.level == Level::Worse)
+        let mut newest_first = self.compared.iter().rev().cloned().chain([self.evaluation_outcome()]);
+        newest_first.find(|outcome| outcome.level == Level::Worse)
     }
 }

@@ -16,25 +16,24 @@ pub(crate) fn schema_files(config: &RunConfig) -> Vec<(&'static str, String)> {
 }
 
 /// How to ask a server. llama.cpp's and Ollama's templates add the run's suffix themselves.
-pub(super) fn section(out: &mut String, config: &RunConfig, is_gguf: bool) {
+pub(super) fn write_section(out: &mut String, config: &RunConfig, is_gguf: bool) {
     if config.data.schema.is_empty() {
         return;
     }
-    let (address, servers) = match is_gguf {
-        true => ("http://127.0.0.1:8080/v1", "llama.cpp; for Ollama, use the port 11434 and the model's name there"),
-        false => ("http://127.0.0.1:8000/v1", "vLLM"),
-    };
-    let suffix = match quorum_data::prompt("", &config.data.suffix) {
-        suffix if is_gguf || suffix.is_empty() => String::new(),
-        suffix => format!(" + {}", super::text::quote(&suffix)),
-    };
+
+    let address = if is_gguf { "http://127.0.0.1:8080/v1" } else { "http://127.0.0.1:8000/v1" };
+    let servers = if is_gguf { "llama.cpp; for Ollama, use the port 11434 and the model's name there" } else { "vLLM" };
+    let suffix = quorum_data::prompt("", &config.data.suffix);
+    let add_suffix =
+        if is_gguf || suffix.is_empty() { String::new() } else { format!(" + {}", super::text::quote(&suffix)) };
     let tokens = config.eval_tokens();
+
     let example = format!(
         r#"import base64, json
 from openai import OpenAI
 
 image = base64.b64encode(open("IMAGE.jpg", "rb").read()).decode()
-prompt = open("{PROMPT}", encoding="utf-8").read(){suffix}
+prompt = open("{PROMPT}", encoding="utf-8").read(){add_suffix}
 schema = json.load(open("{SCHEMA}", encoding="utf-8"))
 client = OpenAI(base_url="{address}", api_key="none")
 reply = client.chat.completions.create(
@@ -60,8 +59,11 @@ pub(crate) fn rows_by_field(before: &EvalMetrics, after: &EvalMetrics) -> Vec<Fi
     for (before, after) in before.fields.iter().zip(&after.fields) {
         rows.push(FieldRow { name: format!("greedy, {}", after.name), before: before.greedy, after: after.greedy });
     }
-    let valid = before.valid.zip(after.valid);
-    rows.extend(valid.map(|(before, after)| FieldRow { name: "valid JSON".to_owned(), before, after }));
+    if let Some(before) = before.valid
+        && let Some(after) = after.valid
+    {
+        rows.push(FieldRow { name: "valid JSON".to_owned(), before, after });
+    }
     rows
 }
 
@@ -75,7 +77,8 @@ pub(crate) struct FieldRow {
 impl FieldRow {
     /// Before, after and the change, in points.
     pub fn cells(&self) -> [String; 3] {
-        let [before, after] = [self.before, self.after].map(|share| 100.0 * share);
+        let before = 100.0 * self.before;
+        let after = 100.0 * self.after;
         [format!("{before:.1}"), format!("{after:.1}"), format!("{:+.1}", after - before)]
     }
 

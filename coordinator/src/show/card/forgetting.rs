@@ -4,8 +4,7 @@ use quorum_labels::forgetting::{Example, Forgetting, Known};
 use quorum_store::record::escape::markdown;
 use std::fmt::Write;
 
-/// Writing to a String cannot fail.
-pub(super) fn section(out: &mut String, result: &Forgetting) {
+pub(super) fn write_section(out: &mut String, result: &Forgetting) {
     let _ = writeln!(out, "## Other questions\n");
     let _ = writeln!(out, "Result on other questions than the task's: {}.\n", markdown(&result.line));
     if !result.known_by_kind.is_empty() {
@@ -15,6 +14,7 @@ pub(super) fn section(out: &mut String, result: &Forgetting) {
         }
         let _ = writeln!(out);
     }
+
     let mut examples = Vec::from_iter(&result.leak_examples);
     examples.extend(result.lost_examples.iter().filter(|lost| !result.leak_examples.contains(lost)));
     if !examples.is_empty() {

@@ -4,11 +4,13 @@ use quorum_core::config::{ObjectiveKind, RunConfig};
 
 /// Describes the training method in one paragraph.
 /// `pool_steps` says which of the pool's steps applied, if that is known.
-pub(super) fn method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
-    let by_field = match (config.data.schema.is_empty(), config.objective.kind.samples()) {
-        (true, _) => "",
-        (false, true) => " Each field was voted on separately, and a response got the mean of its fields' rewards.",
-        (false, false) => " Fields without a label were left out of the loss.",
+pub(super) fn describe_method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
+    let by_field = if config.data.schema.is_empty() {
+        ""
+    } else if config.objective.kind.samples() {
+        " Each field was voted on separately, and a response got the mean of its fields' rewards."
+    } else {
+        " Fields without a label were left out of the loss."
     };
     let replay = match config.replay_rows() {
         0 => String::new(),
@@ -25,7 +27,7 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
         return "Supervised fine-tuning on worked responses.".into();
     }
     if config.pools() {
-        return pseudo_labelled(config, pool_steps.unwrap_or([true; 3]));
+        return describe_pseudo_labels(config, pool_steps.unwrap_or([true; 3]));
     }
     if config.imitates() {
         return format!(
@@ -36,15 +38,15 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
         );
     }
     if config.objective.distils() {
+        let teacher = match config.objective.teacher_rate {
+            0.0 => "the start model",
+            1.0 => "the model itself",
+            _ => "a moving average of the model",
+        };
         return format!(
             "On-policy self-distillation: the model gave {} responses to each question from augmented images, and was \
              trained to match the token probabilities of {} on the original images.",
-            config.rollout.group_size,
-            match config.objective.teacher_rate {
-                0.0 => "the start model",
-                1.0 => "the model itself",
-                _ => "a moving average of the model",
-            }
+            config.rollout.group_size, teacher
         );
     }
     if config.objective.kind == ObjectiveKind::Dpo {
@@ -64,28 +66,9 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
 }
 
 /// Describes training on scored or pooled pseudo-labels.
-fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
-    let pool = &config.pool;
-    let samples = config.teacher.samples;
-    let choices = config.data.choices.len();
-    let source = match config.teacher.scores {
-        _ if config.teacher.has_voters() => "the weighted vote of the start model and the voters below".to_owned(),
-        true if choices > 0 => format!("its probabilities of {choices} given answers"),
-        true if samples == 0 => "its probabilities of each question's options".to_owned(),
-        true => {
-            format!("its probabilities of a question's options if it has any, or else a vote of {samples} responses")
-        }
-        false => format!("a vote of {samples} of its responses"),
-    };
-    let steps = [
-        (pool.prior > 0.0).then(|| "corrected for each answer's share of the data".to_owned()),
-        (pool.neighbours > 0).then(|| format!("averaged over the {} most similar images", pool.neighbours)),
-        (pool.keep < 1.0).then(|| format!("limited to the most confident {:.0} % of each answer", 100.0 * pool.keep)),
-    ];
-    let steps = Vec::from_iter(steps.into_iter().zip(applied).filter_map(|(step, applied)| step.filter(|_| applied)))
-        .join(", then ");
-    let pooled =
-        if steps.is_empty() { steps } else { format!(" Where questions and answers recur, they were {steps}.") };
+fn describe_pseudo_labels(config: &RunConfig, applied: [bool; 3]) -> String {
+    let source = describe_label_source(config);
+    let pooled = describe_pool_steps(config, applied);
     let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };
     if config.teacher.has_known_labels() {
         return format!(
@@ -102,4 +85,41 @@ fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
         "Self-training: the model was {how} pseudo-labels from {source}: **no label of the training data was \
          used**.{pooled}"
     )
+}
+
+fn describe_label_source(config: &RunConfig) -> String {
+    let samples = config.teacher.samples;
+    let choices = config.data.choices.len();
+    if config.teacher.has_voters() {
+        "the weighted vote of the start model and the voters below".to_owned()
+    } else if !config.teacher.scores {
+        format!("a vote of {samples} of its responses")
+    } else if choices > 0 {
+        format!("its probabilities of {choices} given answers")
+    } else if samples == 0 {
+        "its probabilities of each question's options".to_owned()
+    } else {
+        format!("its probabilities of a question's options if it has any, or else a vote of {samples} responses")
+    }
+}
+
+/// A sentence on the pool's steps that were enabled and applied to some row; empty if there were none.
+fn describe_pool_steps(config: &RunConfig, applied: [bool; 3]) -> String {
+    let [prior_applied, neighbours_applied, selection_applied] = applied;
+    let pool = &config.pool;
+    let mut steps = Vec::new();
+    if prior_applied && pool.prior > 0.0 {
+        steps.push("corrected for each answer's share of the data".to_owned());
+    }
+    if neighbours_applied && pool.neighbours > 0 {
+        steps.push(format!("averaged over the {} most similar images", pool.neighbours));
+    }
+    if selection_applied && pool.keep < 1.0 {
+        steps.push(format!("limited to the most confident {:.0} % of each answer", 100.0 * pool.keep));
+    }
+
+    if steps.is_empty() {
+        return String::new();
+    }
+    format!(" Where questions and answers recur, they were {}.", steps.join(", then "))
 }

@@ -8,28 +8,14 @@ use quorum_store::record::escape::fenced;
 use std::fmt::Write;
 use toml::{Table, Value};
 
-pub(super) fn section(out: &mut String, config: &RunConfig, facts: &Facts) {
+pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     let mut shown = config.published();
-    shown.run.dir = String::new();
-    let data = &mut shown.data;
-    for path in [
-        &mut shown.model.path,
-        &mut data.train,
-        &mut data.train_labels,
-        &mut data.test,
-        &mut data.image_root,
-        &mut shown.teacher.run,
-        &mut shown.forgetting.questions,
-    ] {
-        *path = display_name(path);
-    }
-    shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
-    shown.teacher.known_labels.iter_mut().for_each(|source| *source = display_name(source));
-    shown.replay.sources.iter_mut().for_each(|source| *source = display_name(source));
+    shorten_paths(&mut shown);
     let mut table = to_table(&shown).unwrap_or_default();
     table.remove("cluster");
     remove_defaults(&mut table, &to_table(&RunConfig::default()).unwrap_or_default());
     let text = toml::to_string(&table).unwrap_or_default();
+
     let _ = writeln!(
         out,
         "## Recipe\n\n{}, {}, seed {}. These settings differ from Quorum's defaults. Paths are shortened.\n\n{}",
@@ -38,6 +24,29 @@ pub(super) fn section(out: &mut String, config: &RunConfig, facts: &Facts) {
         config.run.seed,
         fenced("toml", &text)
     );
+}
+
+/// Leaves out directories, which a published card should not reveal.
+fn shorten_paths(config: &mut RunConfig) {
+    config.run.dir = String::new();
+    let data = &mut config.data;
+    for path in [
+        &mut config.model.path,
+        &mut data.train,
+        &mut data.train_labels,
+        &mut data.test,
+        &mut data.image_root,
+        &mut config.teacher.run,
+        &mut config.forgetting.questions,
+    ] {
+        *path = display_name(path);
+    }
+    for voter in &mut config.teacher.voters {
+        *voter = quorum_core::fusion::voter::name(voter);
+    }
+    for source in config.teacher.known_labels.iter_mut().chain(&mut config.replay.sources) {
+        *source = display_name(source);
+    }
 }
 
 /// Versions of rules stay, because theirs are the only defaults that a later release may change.

@@ -9,6 +9,11 @@ pub(crate) fn quote(text: &str) -> String {
 
 /// A path's display name: the repository name if it is in the hub cache, else its last component.
 pub(super) fn display_name(path: &str) -> String {
-    let name = || Path::new(path).file_name().map_or_else(|| path.to_owned(), |n| n.to_string_lossy().into_owned());
-    quorum_hub::named(path).unwrap_or_else(name)
+    if let Some(repository) = quorum_hub::named(path) {
+        return repository;
+    }
+    match Path::new(path).file_name() {
+        Some(name) => name.to_string_lossy().into_owned(),
+        None => path.to_owned(),
+    }
 }

@@ -7,11 +7,11 @@ use quorum_data::schema::Schema;
 use quorum_data::template::Template;
 use quorum_store::record::escape::fenced;
 
-pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
+pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     if facts.served.is_some() {
-        return gguf_usage(out, config, facts);
+        return write_gguf_section(out, config, facts);
     }
-    *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));
+    *out += &format!("## Use\n\n{}\n", fenced("python", &render_example(config, facts)));
     *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its \
              system prompt as the default, and greedy decoding without penalties.\n\n";
     if !facts.row_system.is_empty() {
@@ -31,7 +31,7 @@ pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
     }
 }
 
-fn gguf_usage(out: &mut String, config: &RunConfig, facts: &Facts) {
+fn write_gguf_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     let commands = facts.serving_commands();
     let choice = if commands.len() > 1 { " one of" } else { "" };
     *out += &format!("## Use\n\nIn this directory, run{choice}:\n\n{}\n", fenced("sh", &commands.join("\n")));
@@ -44,11 +44,11 @@ fn gguf_usage(out: &mut String, config: &RunConfig, facts: &Facts) {
     *out += &format!(
         "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the run's system prompt and \
          suffix. The results below were measured before the conversion.\n\n",
-        fenced("text", &question(config))
+        fenced("text", &render_question(config))
     );
 }
 
-fn question(config: &RunConfig) -> String {
+fn render_question(config: &RunConfig) -> String {
     if let Some(schema) = Schema::from_section(&config.data) {
         return schema.prompt();
     }
@@ -56,43 +56,65 @@ fn question(config: &RunConfig) -> String {
     if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() }
 }
 
-fn example(config: &RunConfig, facts: &Facts) -> String {
-    let question = quote(&question(config));
+/// The pieces of Python that depend on whether the model takes images.
+struct ExampleSnippets {
+    model: &'static str,
+    processor: &'static str,
+    /// The variables that are assigned before `question`.
+    variables: &'static str,
+    /// The value of `image`, with its comma.
+    image: &'static str,
+    user_content: &'static str,
+    system_content: &'static str,
+}
+
+const VISION_SNIPPETS: ExampleSnippets = ExampleSnippets {
+    model: "AutoModelForImageTextToText",
+    processor: "AutoProcessor",
+    variables: "path, image",
+    image: r#""IMAGE.png", "#,
+    user_content: r#"[{"type": "image", "path": image}, {"type": "text", "text": question + suffix}]"#,
+    system_content: r#"[{"type": "text", "text": system}]"#,
+};
+
+const TEXT_SNIPPETS: ExampleSnippets = ExampleSnippets {
+    model: "AutoModelForCausalLM",
+    processor: "AutoTokenizer",
+    variables: "path",
+    image: "",
+    user_content: "question + suffix",
+    system_content: "system",
+};
+
+const LOAD_ADAPTER: &str = "\
+model.generation_config = model.generation_config.from_pretrained(path)
+model = PeftModel.from_pretrained(model, path)
+";
+
+fn render_example(config: &RunConfig, facts: &Facts) -> String {
+    let question = quote(&render_question(config));
     let suffix = quote(&quorum_data::prompt("", &config.data.suffix));
-    let (model, processor, names, image, user, system) = match facts.images {
-        true => (
-            "AutoModelForImageTextToText",
-            "AutoProcessor",
-            "path, image",
-            r#""IMAGE.png", "#,
-            r#"[{"type": "image", "path": image}, {"type": "text", "text": question + suffix}]"#,
-            r#"[{"type": "text", "text": system}]"#,
-        ),
-        false => ("AutoModelForCausalLM", "AutoTokenizer", "path", "", "question + suffix", "system"),
-    };
-    let (peft, weights, adapt) = match facts.adapter {
-        true => (
-            "from peft import PeftModel\n",
-            r#""BASE_MODEL""#,
-            "model.generation_config = model.generation_config.from_pretrained(path)\nmodel = \
-             PeftModel.from_pretrained(model, path)\n",
-        ),
-        false => ("", "path", ""),
-    };
-    let system = match facts.row_system.as_str() {
-        "" => String::new(),
-        text => {
-            format!("system = {}\nmessages.insert(0, {{\"role\": \"system\", \"content\": {system}}})\n", quote(text))
-        }
-    };
+    let ExampleSnippets { model, processor, variables, image, user_content, system_content } =
+        if facts.images { VISION_SNIPPETS } else { TEXT_SNIPPETS };
+
+    let peft = if facts.adapter { "from peft import PeftModel\n" } else { "" };
+    let weights = if facts.adapter { r#""BASE_MODEL""# } else { "path" };
+    let load_adapter = if facts.adapter { LOAD_ADAPTER } else { "" };
+
+    let mut system = String::new();
+    if !facts.row_system.is_empty() {
+        system += &format!("system = {}\n", quote(&facts.row_system));
+        system += &format!("messages.insert(0, {{\"role\": \"system\", \"content\": {system_content}}})\n");
+    }
+
     let tokens = config.eval_tokens();
     format!(
         r#"{peft}from transformers import {model}, {processor}
 
-{names}, question, suffix = "THIS_DIRECTORY", {image}{question}, {suffix}
+{variables}, question, suffix = "THIS_DIRECTORY", {image}{question}, {suffix}
 processor = {processor}.from_pretrained(path)
 model = {model}.from_pretrained({weights}, dtype="auto", device_map="auto")
-{adapt}messages = [{{"role": "user", "content": {user}}}]
+{load_adapter}messages = [{{"role": "user", "content": {user_content}}}]
 {system}inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
                                        return_dict=True, return_tensors="pt").to(model.device)
 out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)

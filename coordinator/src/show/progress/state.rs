@@ -1,0 +1,126 @@
+//! What the progress display knows of a run, and how it renders that.
+
+use crate::show::line::render_bar;
+use quorum_cluster::logging::{foot, line};
+use quorum_core::TaskKind;
+use quorum_core::text::{duration, row_rate};
+use quorum_scheduler::{Phase, Waiting};
+use std::time::Instant;
+
+pub(super) struct ProgressState {
+    /// When the bar was last drawn; `None` while there is no bar on the screen.
+    pub drawn_at: Option<Instant>,
+    /// When progress was last printed as a line.
+    pub printed_at: Instant,
+    /// Whether a task has finished since then.
+    pub has_unprinted_progress: bool,
+
+    pub phase: Option<Phase>,
+    pub phase_began: Instant,
+    pub tasks_done: usize,
+    pub tasks_total: usize,
+    /// Tasks that were done before the phase's clock started.
+    pub untimed_tasks: Option<usize>,
+    /// The mean over this phase.
+    pub seconds_per_task: Option<f64>,
+    /// How many tasks are displayed as one.
+    pub tasks_per_question: usize,
+
+    pub steps_done: u64,
+    pub steps_total: u64,
+    /// The newest step's formatted metrics.
+    pub step_metrics: Vec<String>,
+
+    pub waiting: Option<Waiting>,
+    /// The URL that members connect to.
+    pub url: String,
+}
+
+impl ProgressState {
+    pub fn new() -> Self {
+        let now = Instant::now();
+        Self {
+            drawn_at: None,
+            printed_at: now,
+            has_unprinted_progress: false,
+            phase: None,
+            phase_began: now,
+            tasks_done: 0,
+            tasks_total: 0,
+            untimed_tasks: None,
+            seconds_per_task: None,
+            tasks_per_question: 1,
+            steps_done: 0,
+            steps_total: 0,
+            step_metrics: Vec::new(),
+            waiting: None,
+            url: String::new(),
+        }
+    }
+
+    pub fn begin_phase(&mut self, phase: Phase) {
+        self.phase = Some(phase);
+        self.phase_began = Instant::now();
+        self.tasks_done = 0;
+        self.tasks_total = 0;
+        self.untimed_tasks = None;
+        self.seconds_per_task = None;
+        self.has_unprinted_progress = false;
+    }
+
+    pub fn clear_bar(&mut self) {
+        if self.drawn_at.take().is_some() {
+            foot("");
+        }
+    }
+
+    /// Prints how far the phase is.
+    pub fn print_pace(&mut self) {
+        self.printed_at = Instant::now();
+        self.has_unprinted_progress = false;
+        let phase = self.phase.map(Phase::describe).unwrap_or_default();
+        line(&format!("{phase}: {}", self.format_pace().join(", ")));
+    }
+
+    /// Renders the line at the foot of the terminal.
+    pub fn render(&self, width: usize) -> String {
+        if let Some(waiting) = &self.waiting {
+            return render_bar(&waiting.text(), 0, 0, &[waiting.cure(&self.url)], width);
+        }
+        if let Some(phase) = self.phase
+            && phase.asks()
+        {
+            let pace = if self.tasks_done > 0 { self.format_pace() } else { Vec::new() };
+            return render_bar(&phase.describe(), self.tasks_done as u64, self.tasks_total as u64, &pace, width);
+        }
+
+        let head = format!("step {}/{}", self.steps_done, self.steps_total);
+        let parts = if self.step_metrics.is_empty() { vec![self.describe_step()] } else { self.step_metrics.clone() };
+        render_bar(&head, self.steps_done, self.steps_total, &parts, width)
+    }
+
+    fn describe_step(&self) -> String {
+        match self.phase {
+            Some(Phase::Sample { step }) if self.tasks_total > 0 => {
+                format!("sampling step {}: {}", step + 1, self.format_pace().join(", "))
+            }
+            Some(Phase::Train { step }) => format!("training step {}", step + 1),
+            _ => String::new(),
+        }
+    }
+
+    /// How far the phase is and, once they are known, the time left and the rate.
+    fn format_pace(&self) -> Vec<String> {
+        let per_question = match self.phase {
+            Some(Phase::Evaluate { .. }) => TaskKind::EVALUATION.len(),
+            _ => self.tasks_per_question,
+        };
+        let mut parts = vec![format!("{} of {}", self.tasks_done / per_question, self.tasks_total / per_question)];
+        if let Some(seconds_per_task) = self.seconds_per_task {
+            let tasks_left = self.tasks_total.saturating_sub(self.tasks_done);
+            parts.push(format!("{} left", duration(seconds_per_task * tasks_left as f64)));
+            parts.push(row_rate(1.0, seconds_per_task * per_question as f64));
+        }
+        parts
+    }
+}
