@@ -19,8 +19,7 @@ use quorum_core::config::{ClusterSection, to_toml};
 use quorum_core::{RunConfig, shell};
 use quorum_data::{DataError, Dataset};
 use quorum_labels::inputs::{Model, RunInputs};
-use quorum_labels::known::Summary;
-use quorum_labels::pool::{pooled_and_fused, slow_note};
+use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_preflight::prepare::stored_run::StoredRun;
@@ -62,13 +61,13 @@ struct LabelJob {
     voters: Voters,
     setup: VotingSetup,
     output: Destination,
-    /// For its ledger.
+    /// What the run's ledger stores besides the answers.
     writes: Vec<Write>,
 }
 
 /// What a finished labelling has to say.
 struct LabelReport {
-    lines: LabelTable,
+    table: LabelTable,
     /// Sentences for a person.
     summary: Vec<String>,
 }
@@ -78,30 +77,42 @@ pub(super) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let to = options.to.clone();
-    let written = run_interruptibly(move || job.run(&to));
-    let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
-    work_dir::release(lock, &work, written.is_err() && begun);
-    written?.show(options, run.progress.resolved())
+    let report = run_interruptibly(move || job.run(&to));
+
+    // After a failure, whatever the voters have begun is kept, so that the same command resumes.
+    let keeps_work = report.is_err() && has_subdirectory(&work);
+    work_dir::release(lock, &work, keeps_work);
+    report?.show(options, run.progress.resolved())
+}
+
+fn has_subdirectory(dir: &Path) -> bool {
+    let Ok(entries) = std::fs::read_dir(dir) else { return false };
+    entries.flatten().any(|entry| entry.path().is_dir())
 }
 
 impl LabelReport {
     fn show(&self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
         let run_dir = run_beside(&options.to);
         if !options.json && style != Style::Json {
-            self.summary.iter().for_each(|line| print(line));
+            for line in &self.summary {
+                print(line);
+            }
             print(&format!("to check and correct them: quorum review {}", shell::path(&run_dir)));
             return Ok(());
         }
-        self.summary.iter().for_each(|line| notify(line));
+
+        for line in &self.summary {
+            notify(line);
+        }
         let mut result = json!({
             "event": "labelled",
             "to": options.to.to_string_lossy(),
             "run_dir": run_dir.to_string_lossy(),
-            "rows": self.lines.count(),
-            "unlabelled": self.lines.count_unlabelled(),
+            "rows": self.table.count(),
+            "unlabelled": self.table.count_unlabelled(),
         });
         if options.json {
-            result["labels"] = self.lines.to_objects().into();
+            result["labels"] = self.table.to_objects().into();
         }
         quorum_output::print::show(&format!("{result}\n"))
     }
@@ -112,24 +123,31 @@ impl LabelJob {
         ensure!(run.data.is_none() || options.images.is_none(), "the images are named twice; remove --data");
         let data = options.images.clone().or_else(|| run.data.clone());
         let run = RunOptions { workers: options.workers, data, ..run.clone() };
+
         let work = std::path::absolute(options.to.with_added_extension("work"))?;
-        let mut config = settings(&run, options, &work)?;
-        continue_in(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
-        let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
-        let read = Inputs::from_config(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
-        let read = read.files(&run.schema);
-        let read = read.files(config.teacher.voters.iter().map(|voter| file_of(voter))).data(folder);
-        let output = Destination::new(&options.to, &read, options.links)?;
+        let mut config = build_config(&run, options, &work)?;
+        set_run_dir(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
+        let protected = list_protected_inputs(&run, &config);
+        let output = Destination::new(&options.to, &protected, options.links)?;
+
         let mut config = run.fetch_inputs(config, false)?;
         let voters = Voters::open(&config, &run)?;
         let data = read_data(&mut config, &voters)?;
         output.check(&data)?;
-        describe_data(Some(&data), None).iter().chain(&describe_choices(&config.data)).for_each(|note| notify(note));
+        let data_notes = describe_data(Some(&data), None);
+        let choice_notes = describe_choices(&config.data);
+        for note in data_notes.iter().chain(&choice_notes) {
+            notify(note);
+        }
+
         let toml = to_toml(&config)?;
         let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
         let attached = known::attach(&mut inputs)?;
-        attached.notes.iter().for_each(|note| notify(note));
-        let setup = VotingSetup { within: work.clone(), work, trains: false, options: run };
+        for note in &attached.notes {
+            notify(note);
+        }
+
+        let setup = VotingSetup { parent_dir: work.clone(), work, trains: false, options: run };
         Ok(Self { inputs, voters, setup, output, writes: attached.writes })
     }
 
@@ -139,33 +157,65 @@ impl LabelJob {
         let records = Vec::from_iter(inputs.train().records());
         let votes = self.voters.collect_votes(inputs, &records, &self.setup)?;
         self.writes.push(votes.voter_keys);
-        let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(votes.answers));
+        let answered: Vec<_> = records.iter().map(|record| record.row).zip(votes.answers).collect();
+
         if let Some(note) = slow_note(answered.len()) {
             notify(&note);
         }
         let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
         warn_of_older_rules(&inputs.config, &labelled);
-        let lines = LabelTable::new(inputs, &labelled)?;
+        let table = LabelTable::new(inputs, &labelled)?;
+
         let dir = Path::new(&inputs.config.run.dir);
         work_dir::lock(dir, MARKER_FILE).with_context(|| format!("cannot write to {}", dir.display()))?;
-        // A spreadsheet may still hold the output of the run that this one replaces.
-        let mut revisions = match dir.join(LEDGER).is_file() {
-            true => Revisions::load(&StoredRun::open(dir, inputs.train())?)?,
-            false => Revisions::default(),
-        };
-        lines.record_in(&mut revisions);
+        let mut revisions = load_earlier_revisions(dir, inputs)?;
+        table.record_in(&mut revisions);
         revisions.publish(dir, || {
             labelled_run::save_with(inputs, &answered, &labelled, self.writes)?;
-            self.output.write(inputs, &lines)
+            self.output.write(inputs, &table)
         })?;
-        let mut summary = Vec::from_iter(labelled.fusion.iter().flat_map(voters::lines));
-        summary.extend(labelled.notes);
-        summary.extend(labelled.known.iter().flat_map(Summary::lines));
-        summary.push(self.output.describe(inputs, &lines, to));
-        Ok(LabelReport { lines, summary })
+
+        let mut summary = summarize_labelling(labelled);
+        summary.push(self.output.describe(inputs, &table, to));
+        Ok(LabelReport { table, summary })
     }
 }
 
+/// The files and folders that the command reads, and that its output must therefore not replace.
+fn list_protected_inputs(run: &RunOptions, config: &RunConfig) -> Inputs {
+    let choices_file = run.choices.as_ref().map(|file| &file.path);
+    let voter_files = config.teacher.voters.iter().map(|voter| file_of(voter));
+    let data_folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+    Inputs::from_config(config)
+        .files(&run.config)
+        .files(choices_file)
+        .files(&run.schema)
+        .files(voter_files)
+        .data(data_folder)
+}
+
+/// Loads the revisions of any run that this one replaces, since a spreadsheet may still hold that run's output.
+fn load_earlier_revisions(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Revisions> {
+    if !dir.join(LEDGER).is_file() {
+        return Ok(Revisions::default());
+    }
+    let earlier_run = StoredRun::open(dir, inputs.train())?;
+    Ok(Revisions::load(&earlier_run)?)
+}
+
+fn summarize_labelling(labelled: Labelled) -> Vec<String> {
+    let mut summary = Vec::new();
+    if let Some(fusion) = &labelled.fusion {
+        summary.extend(voters::lines(fusion));
+    }
+    summary.extend(labelled.notes);
+    if let Some(known) = &labelled.known {
+        summary.extend(known.lines());
+    }
+    summary
+}
+
+/// Reads the data, with a stand-in question if it has none and no voter would read one.
 fn read_data(config: &mut RunConfig, voters: &Voters) -> Result<Dataset, PrepareError> {
     let data = unlabelled_data(config);
     if let Err(PrepareError::Data { source, .. }) = &data
@@ -187,7 +237,7 @@ fn lacks_questions(error: &DataError) -> bool {
 }
 
 /// Puts the run in `dir`, and has it take up a person's labels from any earlier run there.
-fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
+fn set_run_dir(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
     config.run.dir = dir.display().to_string();
     let is_free = !dir.exists() || std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
     ensure!(
@@ -195,6 +245,7 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
         "{} is needed for the voters' answers but holds other files; choose another --to",
         dir.display()
     );
+
     let sources = &mut config.teacher.known_labels;
     if let Some(kept) = known::labels_to_keep(dir)?
         && !sources.iter().any(|source| Path::new(source) == kept)
@@ -204,18 +255,21 @@ fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
+fn build_config(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
     let mut request = RunOptions { resume: None, ..run.clone() }.request_for_voters();
     if request.config.is_none() && run.preset.is_none() {
         // No bundled model and data by default.
         request.set.insert(0, "data.train=".to_owned());
     }
-    if let Some(file) = &run.choices {
-        for interrupted in std::fs::read_dir(work).into_iter().flatten().flatten() {
+    if let Some(file) = &run.choices
+        && let Ok(interrupted_runs) = std::fs::read_dir(work)
+    {
+        for interrupted in interrupted_runs.flatten() {
             file.keep_for(&interrupted.path(), &mut request);
         }
     }
+
     let mut config = configuration(&request)?;
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
     ensure!(!config.data.train.is_empty(), "name the images or the data, as in `quorum label photos` or --data FILE");
@@ -223,9 +277,11 @@ fn settings(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Re
     config.data.test.clear();
     // Label every row; users can filter by the confidence column.
     config.pool.keep = 1.0;
+
     let cluster = &config.cluster;
-    let usual = ClusterSection::default();
-    if options.workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
+    let defaults = ClusterSection::default();
+    let has_default_addresses = cluster.listen == defaults.listen && cluster.http == defaults.http;
+    if options.workers > 0 && has_default_addresses {
         // Use free ports, so that the command can run alongside a training run.
         config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::make_loopback_cluster(cluster) };
     }

@@ -10,14 +10,15 @@ use std::time::Instant;
 /// A voter's ballot on a record. On a field that is read from the image it has no image features: a voter that misreads
 /// one logo the same way each time would look consistent, and get all the weight.
 pub(super) fn take_ballot(ballots: &mut Ballots, record: &Record) -> Ballot {
-    let mut ballot = ballots.remove(&record.row).unwrap_or_else(unasked);
+    let mut ballot = ballots.remove(&record.row).unwrap_or_else(make_unasked_ballot);
     if record.field.as_ref().is_some_and(|question| question.field.is_open()) {
         ballot.features = None;
     }
     ballot
 }
 
-pub(super) fn unasked() -> Ballot {
+/// The ballot for a row that the voter was not asked about, or that its file lacks.
+pub(super) fn make_unasked_ballot() -> Ballot {
     Ballot::abstention("it has no answer for this row")
 }
 
@@ -28,18 +29,24 @@ pub(super) fn summarize_ballots(
     records: &[&Record],
     began: Instant,
 ) -> anyhow::Result<String> {
-    let of = |record: &Record| ballots.get(&record.row);
-    let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));
-    let all = records.len();
-    let took = duration(began.elapsed().as_secs_f64());
-    let summary =
-        format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, inputs.train().row_noun()));
-    let Some(first) = missing.first() else { return Ok(summary) };
-    let why = of(first).and_then(|ballot| ballot.error.clone()).or(unasked().error).unwrap_or_default();
-    let row = match inputs.train().schema().zip(first.field.as_ref()) {
-        Some((schema, question)) => format!("`{}` of row {}", question.name(), schema.image_row(first.row)),
-        None => format!("row {}", first.row),
-    };
-    ensure!(missing.len() < all || ballots.is_empty(), "it answered none of the rows; {row}: {why}");
-    Ok(format!("{summary}; not {row}, as {why}"))
+    let has_answer = |record: &Record| ballots.get(&record.row).and_then(Ballot::answer).is_some();
+    let unanswered: Vec<_> = records.iter().filter(|record| !has_answer(record)).collect();
+    let answered = records.len() - unanswered.len();
+    let total = count(records.len() as u64, inputs.train().row_noun());
+    let elapsed = duration(began.elapsed().as_secs_f64());
+    let summary = format!("answered {answered} of {total} in {elapsed}");
+    let Some(example) = unanswered.first() else { return Ok(summary) };
+
+    let error = ballots.get(&example.row).and_then(|ballot| ballot.error.clone());
+    let reason = error.or(make_unasked_ballot().error).unwrap_or_default();
+    let row = name_row_or_field(inputs, example);
+    ensure!(answered > 0 || ballots.is_empty(), "it answered none of the rows; {row}: {reason}");
+    Ok(format!("{summary}; not {row}, as {reason}"))
+}
+
+fn name_row_or_field(inputs: &RunInputs, record: &Record) -> String {
+    match (inputs.train().schema(), &record.field) {
+        (Some(schema), Some(question)) => format!("`{}` of row {}", question.name(), schema.image_row(record.row)),
+        _ => format!("row {}", record.row),
+    }
 }

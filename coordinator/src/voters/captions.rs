@@ -8,19 +8,21 @@ use quorum_data::Record;
 use quorum_data::schema::Schema;
 use quorum_labels::choices::field_list;
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::speller::fill_caption;
 use std::collections::BTreeSet;
 
 /// Answers that mean something only after a question.
 const REPLIES: &str = "yes,no,true,false,ok,okay,not ok,nok,ng,pass,fail,passed,failed,good,bad,positive,negative,pos,\
                        neg,present,absent,correct,incorrect,wrong,valid,invalid,accept,reject,accepted,rejected,maybe,\
                        ja,nein,oui,non,si,sí,是,否,both,neither,all of the above,none of the above";
-/// Answers that a warning names.
-const SHOWN: usize = 4;
+/// The most answers that a warning names.
+const MAX_NAMED_ANSWERS: usize = 4;
 
 /// The lists that a contrastive voter chooses from: `data.choices`, or each enumeration of the schema.
-pub(super) fn lists(config: &RunConfig) -> Vec<Vec<Vec<String>>> {
+pub(super) fn collect_answer_lists(config: &RunConfig) -> Vec<Vec<Vec<String>>> {
     let Ok(schema) = Schema::parse(&config.data.schema) else { return vec![config.data.choices.clone()] };
-    schema.questions.iter().filter(|question| question.is_enumeration()).map(|question| field_list(question)).collect()
+    let enumerations = schema.questions.iter().filter(|question| question.is_enumeration());
+    enumerations.map(|question| field_list(question)).collect()
 }
 
 /// Shows a caption of these answers, each a name with its synonyms, and warns if they describe no image.
@@ -30,34 +32,49 @@ pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>])
     }
 }
 
-/// The same for the options that rows have of their own.
+/// As [`announce`], for the options of multiple-choice rows.
 pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Record]) {
-    let with_options = records.iter().filter(|record| !inputs.uses_list(record) && record.field.is_none());
-    let options = with_options.flat_map(|record| inputs.choices(record).synonyms());
-    // An option's first name is its letter, which gets no caption.
-    let texts = BTreeSet::from_iter(options.filter_map(|mut names| Some(vec![names.pop()?])));
-    announce(voter, &inputs.config, &Vec::from_iter(texts));
+    let mut texts = BTreeSet::new();
+    for record in records {
+        if inputs.uses_list(record) || record.field.is_some() {
+            continue;
+        }
+        for mut names in inputs.choices(record).synonyms() {
+            // An option's first name is its letter, which gets no caption.
+            if let Some(text) = names.pop() {
+                texts.insert(text);
+            }
+        }
+    }
+    let answers: Vec<_> = texts.into_iter().map(|text| vec![text]).collect();
+    announce(voter, &inputs.config, &answers);
 }
 
 fn describe(voter: &str, template: &str, answers: &[Vec<String>]) -> Vec<String> {
     let Some(first) = answers.iter().flatten().next() else { return Vec::new() };
-    let caption = printable(&template.replace("{}", &natural(first)), 200);
+    let caption = printable(&fill_caption(template, &natural(first)), 200);
     let mut notes = vec![format!("{voter} compares each image with captions such as \"{caption}\" (teacher.caption)")];
-    // A caption of the user's own, such as `the digit {}`, can give a number or a letter its meaning.
-    let are_codes =
-        template == RunConfig::default().teacher.caption && answers.iter().flatten().all(|name| is_code(name));
-    let blind = answers.iter().filter(|names| are_codes || names.iter().all(|name| is_reply(name)));
-    let blind = Vec::from_iter(
-        blind.filter_map(|names| names.first()).take(SHOWN).map(|name| format!("`{}`", printable(name, 40))),
-    );
-    if !blind.is_empty() {
+
+    let meaningless = quote_meaningless_answers(template, answers);
+    if !meaningless.is_empty() {
         notes.push(format!(
             "warning: {voter} never sees the question, and answers such as {} describe no image, so its labels may \
              mean nothing; name what is seen, as in `cracked tile` and `intact tile`, or use a VLM as the voter",
-            blind.join(", ")
+            meaningless.join(", ")
         ));
     }
     notes
+}
+
+/// Quotes the first few answers whose captions describe no image.
+fn quote_meaningless_answers(template: &str, answers: &[Vec<String>]) -> Vec<String> {
+    // A caption of the user's own, such as `the digit {}`, can give a number or a letter its meaning.
+    let is_default_template = template == RunConfig::default().teacher.caption;
+    let are_codes = is_default_template && answers.iter().flatten().all(|name| is_code(name));
+
+    let meaningless = answers.iter().filter(|names| are_codes || names.iter().all(|name| is_reply(name)));
+    let first_names = meaningless.filter_map(|names| names.first());
+    first_names.take(MAX_NAMED_ANSWERS).map(|name| format!("`{}`", printable(name, 40))).collect()
 }
 
 fn is_reply(name: &str) -> bool {
@@ -78,7 +95,7 @@ mod tests {
     #[test]
     fn only_answers_that_describe_no_image_get_a_warning() {
         let notes = |list: &str| {
-            let answers = Vec::from_iter(list.split('|').map(|names| names.split(',').map(String::from).collect()));
+            let answers: Vec<_> = list.split('|').map(|names| names.split(',').map(String::from).collect()).collect();
             describe("clip", &RunConfig::default().teacher.caption, &answers)
         };
         for list in ["Yes|No", "true|false", "OK|NG", "ok|scratch", "0|1", "y|n", "class_0|class_1"] {

@@ -2,12 +2,10 @@
 
 mod ballots;
 mod captions;
-mod digest;
 mod endpoint;
 mod file;
 mod local;
 mod recorded;
 pub(crate) mod setup;
 pub(crate) mod train;
-mod unfinished;
 pub(crate) mod voting;

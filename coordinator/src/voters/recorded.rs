@@ -1,5 +1,6 @@
 //! Voters that have answered already: an earlier run, or its voters. Their answers follow each row's content.
 
+use super::ballots::make_unasked_ballot;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
@@ -17,82 +18,120 @@ use std::path::{Path, PathBuf};
 /// The labels of a run, as its review has corrected them.
 pub(super) fn read_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     let run = StoredRun::open(dir, inputs.train())?;
-    let shown = shell::path(dir);
-    let instead = match run.history.steps.is_empty() {
-        true => "give its own voters instead".to_owned(),
-        false => {
-            format!("let its model answer with `quorum answer {shown} --data … --to FILE`, and give that file")
-        }
+    let run_name = shell::path(dir);
+    let remedy = if run.history.steps.is_empty() {
+        "give its own voters instead".to_owned()
+    } else {
+        format!("let its model answer with `quorum answer {run_name} --data … --to FILE`, and give that file")
     };
+
     // Rows are in generation order, so later pseudo-labels overwrite earlier ones.
     let stored: HashMap<_, _> = run.history.teacher_answers().map(|row| (row.row, row)).collect();
-    ensure!(!stored.is_empty(), "that run has no pseudo-labels; {instead}");
+    ensure!(!stored.is_empty(), "that run has no pseudo-labels; {remedy}");
     let shared = run.shared_rows(inputs.train());
-    ensure!(!shared.is_empty(), "that run had other questions or images; {instead}");
+    ensure!(!shared.is_empty(), "that run had other questions or images; {remedy}");
     if !run.is_exact {
         notify(&format!(
-            "warning: the data has changed, and the older run {shown} knows its images only by their names"
+            "warning: the data has changed, and the older run {run_name} knows its images only by their names"
         ));
     }
+
     let labels = read_review(&run, inputs)?;
     let decided = last_decisions(&labels);
     let mut ballots = Ballots::new();
     for record in inputs.train().records() {
-        let scored =
-            match (decided.get(record.content().as_str()), shared.get(&record.row).and_then(|row| stored.get(row))) {
-                (Some(label), _) => Vec::from_iter(label.answer.clone().map(|answer| (answer, 1.0))),
-                (None, Some(row)) => scores(&row.read()?),
-                (None, None) => continue,
-            };
+        let stored_answer = shared.get(&record.row).and_then(|row| stored.get(row));
+        let scored = if let Some(decision) = decided.get(record.content().as_str()) {
+            match &decision.answer {
+                Some(answer) => vec![(answer.clone(), 1.0)],
+                None => Vec::new(),
+            }
+        } else if let Some(answer) = stored_answer {
+            list_model_answers(&answer.read()?)
+        } else {
+            continue;
+        };
         ballots.insert(record.row, Ballot::from_answers(inputs, record, scored));
     }
-    let is_known =
-        inputs.config.teacher.known_labels.iter().any(|source| find_reviewed_run(source).as_deref() == Some(dir));
-    if !decided.is_empty() && !is_known {
+
+    let known_sources = &inputs.config.teacher.known_labels;
+    let is_review_final = known_sources.iter().any(|source| find_reviewed_run(source).as_deref() == Some(dir));
+    if !decided.is_empty() && !is_review_final {
         let labels = count(decided.len() as u64, "label");
-        notify(&format!("the review of {shown} ({labels}) only votes; to make it final, give --known-labels {shown}"));
+        notify(&format!(
+            "the review of {run_name} ({labels}) only votes; to make it final, give --known-labels {run_name}"
+        ));
     }
     Ok(ballots)
 }
 
-/// The models' answers for a row. A person's label that the review no longer has was taken back.
-fn scores(answer: &TeacherAnswer) -> Vec<(String, f32)> {
-    if answer.is_by_person() || answer.known.is_none() && answer.pseudo_label().is_some() {
+/// The models' answers for a row that the review does not decide, each with its confidence. If a person's label is
+/// stored for such a row, it has been taken back and does not count.
+fn list_model_answers(answer: &TeacherAnswer) -> Vec<(String, f32)> {
+    let is_by_models_alone = answer.known.is_none() && answer.pseudo_label().is_some();
+    if answer.is_by_person() || is_by_models_alone {
         return answer.label_free().into_iter().map(|(name, confidence)| (name.to_owned(), confidence)).collect();
     }
-    Vec::from_iter(answer.answer().map(|name| (name.to_owned(), answer.confidence())))
+    match answer.answer() {
+        Some(name) => vec![(name.to_owned(), answer.confidence())],
+        None => Vec::new(),
+    }
 }
 
 /// A run whose voters have answered some of the present rows.
-pub(super) struct Earlier {
+pub(super) struct EarlierRun {
     pub run: StoredRun,
-    /// Its number of each such row.
+    /// Maps the present number of each such row to its number in that run.
     shared: BTreeMap<u64, u64>,
 }
 
-impl Earlier {
-    /// The run of `teacher.run`, those that give known labels, and the one that the new run `replaces`.
+impl EarlierRun {
+    /// Opens `teacher.run`, the runs that give known labels and, if the new run `replaces` one, the run in `run.dir`.
     pub fn open_all(inputs: &RunInputs, replaces: bool) -> anyhow::Result<Vec<Self>> {
         let config = &inputs.config;
-        let mut all = Vec::new();
-        if !config.teacher.run.is_empty() {
-            match Self::open(config.teacher.run.as_ref(), inputs) {
-                Ok(earlier) => {
-                    let is_of_use = !earlier.shared.is_empty() || implies_teacher_run(config);
-                    ensure!(is_of_use, "teacher.run: its questions are not those of --data");
-                    all.push(earlier);
-                }
-                Err(error) => {
-                    notify(&answers_again(config, &format!("{error:#}")).ok_or(error).context("teacher.run")?)
-                }
-            }
+        let mut runs = Vec::new();
+        if let Some(run) = Self::open_teacher_run(inputs)? {
+            runs.push(run);
+        }
+
+        let mut sources: Vec<_> = config.teacher.known_labels.iter().collect();
+        if replaces {
+            sources.push(&config.run.dir);
         }
         let mut seen = HashSet::from([PathBuf::from(&config.teacher.run)]);
-        let sources = config.teacher.known_labels.iter().chain(replaces.then_some(&config.run.dir));
-        let others = sources.filter_map(|source| find_reviewed_run(source)).filter(|dir| seen.insert(dir.clone()));
-        all.extend(others.filter_map(|dir| Self::open(&dir, inputs).ok()));
-        all.retain(|earlier| !earlier.shared.is_empty());
-        Ok(all)
+        for source in sources {
+            let Some(dir) = find_reviewed_run(source) else { continue };
+            if seen.insert(dir.clone())
+                && let Ok(run) = Self::open(&dir, inputs)
+            {
+                runs.push(run);
+            }
+        }
+
+        runs.retain(|run| !run.shared.is_empty());
+        Ok(runs)
+    }
+
+    /// Opens `teacher.run`, if there is one. It must be usable unless other settings merely imply it.
+    fn open_teacher_run(inputs: &RunInputs) -> anyhow::Result<Option<Self>> {
+        let config = &inputs.config;
+        if config.teacher.run.is_empty() {
+            return Ok(None);
+        }
+        match Self::open(config.teacher.run.as_ref(), inputs) {
+            Ok(run) => {
+                let is_acceptable = !run.shared.is_empty() || implies_teacher_run(config);
+                ensure!(is_acceptable, "teacher.run: its questions are not those of --data");
+                Ok(Some(run))
+            }
+            Err(error) => {
+                let Some(note) = answers_again(config, &format!("{error:#}")) else {
+                    return Err(error).context("teacher.run");
+                };
+                notify(&note);
+                Ok(None)
+            }
+        }
     }
 
     fn open(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Self> {
@@ -107,9 +146,18 @@ impl Earlier {
     }
 
     /// The ballots of its voter with this index, by present row.
-    pub fn ballots(&self, index: usize) -> anyhow::Result<Ballots> {
-        let answered = self.run.answered()?;
-        let ballot = |(now, then): (&u64, &u64)| Some((*now, answered.get(then)?.ballots.get(index)?.clone()));
-        Ok(self.shared.iter().filter_map(ballot).filter(|(_, ballot)| *ballot != super::ballots::unasked()).collect())
+    pub fn read_ballots(&self, voter_index: usize) -> anyhow::Result<Ballots> {
+        let answers = self.run.answered()?;
+        let unasked = make_unasked_ballot();
+        let mut ballots = Ballots::new();
+        for (&present_row, stored_row) in &self.shared {
+            let Some(answer) = answers.get(stored_row) else { continue };
+            if let Some(ballot) = answer.ballots.get(voter_index)
+                && *ballot != unasked
+            {
+                ballots.insert(present_row, ballot.clone());
+            }
+        }
+        Ok(ballots)
     }
 }

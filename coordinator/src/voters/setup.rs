@@ -8,8 +8,8 @@ pub(crate) struct VotingSetup {
     /// Directory for unfinished work.
     pub work: PathBuf,
     /// The parent run's directory, where members look for the coordinator's address.
-    pub within: PathBuf,
-    /// Whether the workers are needed after the last voter.
+    pub parent_dir: PathBuf,
+    /// Whether training follows, and so needs the workers after the last voter.
     pub trains: bool,
     pub options: RunOptions,
 }

@@ -3,7 +3,9 @@
 use super::setup::VotingSetup;
 use super::voting::Voters;
 use crate::options::RunOptions;
+use quorum_cluster::logging::notify;
 use quorum_core::{Task, TaskKind};
+use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::{Prepared, RunRequest};
 use quorum_store::ledger::Write;
 use quorum_store::rundir::{REPORT, RunDir};
@@ -16,17 +18,23 @@ const WORK: &str = "voters";
 /// The unfinished run with voters that a repeated command names. Resuming it checks that the settings are the same.
 pub(crate) fn find_interrupted(request: &RunRequest) -> Option<PathBuf> {
     let config = quorum_core::config::load(request.config.as_deref(), &request.set).ok()?;
+    if !config.teacher.has_voters() || config.run.dir.is_empty() {
+        return None;
+    }
     let dir = PathBuf::from(&config.run.dir);
-    let is_unfinished = || RunDir::begun(&dir).is_ok_and(|begun| begun) && !dir.join(REPORT).exists();
-    (config.teacher.has_voters() && !config.run.dir.is_empty() && is_unfinished()).then_some(dir)
+    let has_begun = RunDir::begun(&dir).unwrap_or(false);
+    let is_unfinished = has_begun && !dir.join(REPORT).exists();
+    is_unfinished.then_some(dir)
 }
 
 /// The questions that the voters have still to answer.
 pub(crate) fn list_unanswered(prepared: &Prepared) -> Vec<Task> {
     let inputs = &prepared.material;
-    let questions = inputs.questions_by_teacher().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
-    let tasks =
-        (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: TaskKind::Teach, step: 0, slot: prompt_index });
+    if !inputs.config.teacher.has_voters() {
+        return Vec::new();
+    }
+    let questions = inputs.questions_by_teacher().get(&0).copied().unwrap_or(0);
+    let tasks = (0..questions).map(|slot| Task { purpose: TaskKind::Teach, step: 0, slot });
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 
@@ -38,29 +46,52 @@ pub(crate) async fn collect_ballots(
 ) -> anyhow::Result<Prepared> {
     let inputs = prepared.material.clone();
     let tasks = list_unanswered(&prepared);
-    let within = std::path::absolute(prepared.dir.path())?;
+    let parent_dir = std::path::absolute(prepared.dir.path())?;
     let began = Instant::now();
-    let work = within.join(WORK);
-    let setup = VotingSetup { work: work.clone(), within, trains: true, options: options.clone() };
+    let work = parent_dir.join(WORK);
+    let setup = VotingSetup { work: work.clone(), parent_dir, trains: true, options: options.clone() };
+
     // Print notes about the settings now, since voting is the longest part of the run.
-    prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::notify(&note));
+    for note in prepared.notes.drain(..) {
+        notify(&note);
+    }
+
     let ask = move || {
-        let voters = voters.map_or_else(|| Voters::open(&inputs.config, &setup.options), Ok)?;
-        let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;
-        let votes = voters.collect_votes(&inputs, &records, &setup)?;
-        let write = |((task, record), teacher_answer): ((&Task, &&quorum_data::Record), _)| {
-            let outcome = serde_json::to_string(&teacher_answer)?;
-            Ok(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row: record.row, outcome })
+        let voters = match voters {
+            Some(voters) => voters,
+            None => Voters::open(&inputs.config, &setup.options)?,
         };
-        let ballots = tasks.iter().zip(&records).zip(votes.answers).map(write);
-        ballots.chain([Ok(votes.voter_keys)]).collect::<anyhow::Result<Vec<_>>>()
+        answer_tasks(&voters, &inputs, &tasks, &setup)
     };
     let mut writes = tokio::task::spawn_blocking(ask).await??;
     writes.push(Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() });
     prepared.ledger.commit(writes).await?;
-    if let Err(error) = std::fs::remove_dir_all(&work).or_else(|error| if work.exists() { Err(error) } else { Ok(()) })
+
+    if let Err(error) = std::fs::remove_dir_all(&work)
+        && work.exists()
     {
         tracing::warn!("cannot remove {}: {error}", work.display());
     }
     Ok(prepared.reopened()?)
+}
+
+/// Asks the voters, and returns the ledger entries that store their ballots as the answers to `tasks`.
+fn answer_tasks(
+    voters: &Voters,
+    inputs: &RunInputs,
+    tasks: &[Task],
+    setup: &VotingSetup,
+) -> anyhow::Result<Vec<Write>> {
+    let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;
+    let votes = voters.collect_votes(inputs, &records, setup)?;
+
+    let mut writes = Vec::new();
+    for (index, answer) in votes.answers.into_iter().enumerate() {
+        let task = tasks[index];
+        let row = records[index].row;
+        let outcome = serde_json::to_string(&answer)?;
+        writes.push(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row, outcome });
+    }
+    writes.push(votes.voter_keys);
+    Ok(writes)
 }

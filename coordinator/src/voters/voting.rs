@@ -2,9 +2,10 @@
 
 use super::ballots::{summarize_ballots, take_ballot};
 use super::endpoint::Endpoint;
-use super::local::{Local, Turn};
+use super::file;
+use super::local::{LocalVoter, VoterTurn};
+use super::recorded::{self, EarlierRun};
 use super::setup::VotingSetup;
-use super::{file, recorded};
 use crate::options::RunOptions;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
@@ -15,112 +16,146 @@ use quorum_labels::ballot::Ballots;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
+use quorum_preflight::prepare::known::check_for_slips;
 use quorum_preflight::prepare::stored_run::{VoterKey, json_write};
 use quorum_store::ledger::{Ledger, VOTER_KEYS, Write};
 use quorum_store::rundir::LEDGER;
 use std::path::Path;
 use std::time::Instant;
 
-/// Voter kinds in polling order: fast or failure-prone ones first, and contrastive models last, because they need the
-/// others' answers.
 enum VoterKind {
     File,
     Run,
     Endpoint(Box<Endpoint>),
-    Local(Box<Local>),
+    Local(Box<LocalVoter>),
 }
 
 impl VoterKind {
-    fn turn(&self) -> usize {
+    fn open(voter: &Voter, config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
+        if let Some((url, model)) = voter::endpoint(&voter.source) {
+            return Ok(Self::Endpoint(Box::new(Endpoint::new(url, model, config)?)));
+        }
+        let path = Path::new(file_of(&voter.source));
+        if path.is_file() {
+            return Ok(Self::File);
+        }
+        let ledger = path.join(LEDGER);
+        if ledger.is_file() && Ledger::begun(&ledger)? {
+            return Ok(Self::Run);
+        }
+        Ok(Self::Local(Box::new(LocalVoter::open(voter, config, options)?)))
+    }
+
+    /// Fast or failure-prone voters are asked first. Contrastive models come last, as they need the others' answers.
+    fn polling_rank(&self) -> usize {
         match self {
             Self::File | Self::Run => 0,
             Self::Endpoint(_) => 1,
-            Self::Local(model) => 2 + usize::from(model.is_contrastive()),
+            Self::Local(model) if !model.is_contrastive => 2,
+            Self::Local(_) => 3,
         }
+    }
+}
+
+struct OpenVoter {
+    name: String,
+    /// The value of `--voter`.
+    source: String,
+    kind: VoterKind,
+}
+
+impl OpenVoter {
+    /// Returns the ballots and what they depend on. The key is empty unless the voter is a local model.
+    fn vote(&self, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<(Ballots, VoterKey)> {
+        let ballots = match &self.kind {
+            VoterKind::Local(model) => return model.vote(turn, records),
+            VoterKind::File => file::read_ballots(&self.source, turn.inputs)?,
+            VoterKind::Run => recorded::read_run(Path::new(&self.source), turn.inputs)?,
+            VoterKind::Endpoint(endpoint) => endpoint.collect_ballots(turn.inputs, records, &turn.setup.work)?,
+        };
+        Ok((ballots, VoterKey::default()))
     }
 }
 
 /// Voters that were found, fetched and checked.
 pub(crate) struct Voters {
-    voters: Vec<(Voter, VoterKind)>,
+    voters: Vec<OpenVoter>,
 }
 
 /// What the voters have answered.
 pub(crate) struct Votes {
     /// One for each record, with every voter's ballot.
     pub answers: Vec<TeacherAnswer>,
-    /// Stores whose ballots they are.
+    /// The ledger entry from which a later run can tell whether it may reuse the ballots.
     pub voter_keys: Write,
 }
 
 impl Voters {
     /// Opens all voters up front, so that an unusable one fails before the others have answered.
     pub fn open(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
-        let voters = Voter::all(config).map_err(anyhow::Error::msg)?;
-        let kind = |voter: &Voter| {
-            let path = Path::new(file_of(&voter.source));
-            Ok::<_, anyhow::Error>(match voter::endpoint(&voter.source) {
-                Some((url, model)) => VoterKind::Endpoint(Box::new(Endpoint::new(url, model, config)?)),
-                None if path.is_file() => VoterKind::File,
-                None if path.join(LEDGER).is_file() && Ledger::begun(&path.join(LEDGER))? => VoterKind::Run,
-                None => VoterKind::Local(Box::new(Local::open(voter, config, options)?)),
-            })
-        };
-        let kinds = voters.iter().map(kind).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { voters: voters.into_iter().zip(kinds).collect() })
+        let mut voters = Vec::new();
+        for voter in Voter::all(config).map_err(anyhow::Error::msg)? {
+            let kind = VoterKind::open(&voter, config, options)?;
+            voters.push(OpenVoter { name: voter.name, source: voter.source, kind });
+        }
+        Ok(Self { voters })
     }
 
     /// Whether all voters only match images to captions.
     pub fn is_contrastive(&self) -> bool {
-        self.voters.iter().all(|(_, kind)| matches!(kind, VoterKind::Local(model) if model.is_contrastive()))
+        self.voters.iter().all(|voter| matches!(&voter.kind, VoterKind::Local(model) if model.is_contrastive))
     }
 
     /// Asks each voter about the records that it has not answered before.
     pub fn collect_votes(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
-        let mut turns = Vec::from_iter(0..self.voters.len());
-        turns.sort_by_key(|&v| self.voters[v].1.turn());
-        let is_captioned = |record: &&Record| match &record.field {
-            Some(question) => question.is_enumeration(),
-            None => !inputs.choices(record).is_empty(),
-        };
         ensure!(
-            !self.is_contrastive() || records.iter().any(is_captioned),
+            !self.is_contrastive() || records.iter().any(|record| has_captions(inputs, record)),
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to \
              propose them"
         );
-        let mut all = vec![Ballots::new(); self.voters.len()];
+        let has_local_voter = self.voters.iter().any(|voter| matches!(voter.kind, VoterKind::Local(_)));
+        let earlier_runs = if has_local_voter { EarlierRun::open_all(inputs, !setup.trains)? } else { Vec::new() };
+
+        let mut order: Vec<usize> = (0..self.voters.len()).collect();
+        order.sort_by_key(|&index| self.voters[index].kind.polling_rank());
+
+        let mut ballots_by_voter = vec![Ballots::new(); self.voters.len()];
         let mut keys = vec![VoterKey::default(); self.voters.len()];
-        let has_models = self.voters.iter().any(|(_, kind)| matches!(kind, VoterKind::Local(_)));
-        let earlier = if has_models { recorded::Earlier::open_all(inputs, !setup.trains)? } else { Vec::new() };
-        for &index in &turns {
-            let (voter, kind) = &self.voters[index];
-            let began = Instant::now();
-            let ballots = match kind {
-                VoterKind::File => file::read_ballots(&voter.source, inputs),
-                VoterKind::Run => recorded::read_run(Path::new(&voter.source), inputs),
-                VoterKind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
-                VoterKind::Local(model) => {
-                    let is_followed = setup.trains || turns.last() != Some(&index);
-                    let turn = Turn { inputs, setup, index, is_followed, earlier: &earlier, others: &all };
-                    model.vote(&turn, records).map(|(ballots, key)| {
-                        keys[index] = key;
-                        ballots
-                    })
-                }
+        for &index in &order {
+            let voter = &self.voters[index];
+            let is_last = order.last() == Some(&index);
+            let turn = VoterTurn {
+                inputs,
+                setup,
+                index,
+                keeps_workers: setup.trains || !is_last,
+                earlier_runs: &earlier_runs,
+                ballots_so_far: &ballots_by_voter,
             };
-            let about = || format!("voter {}", voter.name);
-            all[index] = ballots.with_context(about)?;
-            notify(&format!(
-                "{} {}",
-                voter.name,
-                summarize_ballots(&all[index], inputs, records, began).with_context(about)?
-            ));
+            let context = || format!("voter {}", voter.name);
+            let began = Instant::now();
+            let (ballots, key) = voter.vote(&turn, records).with_context(context)?;
+            let summary = summarize_ballots(&ballots, inputs, records, began).with_context(context)?;
+            notify(&format!("{} {summary}", voter.name));
+            ballots_by_voter[index] = ballots;
+            keys[index] = key;
         }
-        quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
-        let teacher_answer = |record: &&Record| TeacherAnswer {
-            ballots: all.iter_mut().map(|ballots| take_ballot(ballots, record)).collect(),
-            ..TeacherAnswer::from_vote(vote::vote(&[], &inputs.config.vote))
-        };
-        Ok(Votes { answers: records.iter().map(teacher_answer).collect(), voter_keys: json_write(VOTER_KEYS, &keys)? })
+        check_for_slips(inputs, &ballots_by_voter)?;
+
+        let mut answers = Vec::with_capacity(records.len());
+        for record in records {
+            let ballots = ballots_by_voter.iter_mut().map(|ballots| take_ballot(ballots, record)).collect();
+            let empty_vote = vote::vote(&[], &inputs.config.vote);
+            answers.push(TeacherAnswer { ballots, ..TeacherAnswer::from_vote(empty_vote) });
+        }
+        Ok(Votes { answers, voter_keys: json_write(VOTER_KEYS, &keys)? })
+    }
+}
+
+/// Whether the row has answers that a contrastive model can choose among.
+fn has_captions(inputs: &RunInputs, record: &Record) -> bool {
+    match &record.field {
+        Some(question) => question.is_enumeration(),
+        None => !inputs.choices(record).is_empty(),
     }
 }

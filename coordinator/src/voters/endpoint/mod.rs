@@ -17,13 +17,13 @@ use quorum_data::{ImageBytes, Record};
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use request::Prompt;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::time::Duration;
-use stored::Replies;
+use stored::ReplyCache;
 
 /// Environment variable for the bearer token. Not `OPENAI_API_KEY`, which would leak to whatever URL is given.
-const KEY: &str = "QUORUM_VOTER_KEY";
+const KEY_VARIABLE: &str = "QUORUM_VOTER_KEY";
 
 pub(super) struct Endpoint {
     chat: Chat,
@@ -37,11 +37,12 @@ impl Endpoint {
             url.starts_with("https://") || is_loopback(url) || config.cluster.insecure,
             "--voter {url}: images and key would travel unencrypted; use https, or give --insecure"
         );
+
         let extra = extra_body(config).map_err(anyhow::Error::msg)?;
         let settings = ChatSettings {
             key_variable: find_key_variable(url, model, config)?,
             timeout: Duration::try_from_secs_f64(config.teacher.timeout_seconds)?,
-            fields: Fields::new(Some(request::default_limit(config)), extra),
+            fields: Fields::new(Some(request::default_token_limit(config)), extra),
             rate_remedy: "repeat the command with a lower teacher.requests",
             timeout_remedy: "raise teacher.timeout_seconds, or lower teacher.requests",
         };
@@ -50,19 +51,28 @@ impl Endpoint {
 
     /// Collects ballots, and asks only for replies that are not stored. They are stored in the cache directory, or in
     /// `work` if there is none.
-    pub fn ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+    pub fn collect_ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
         let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work) };
+
+        // With a schema, each record is one field of an image, and one request asks for all of the image's fields.
         let rows = BTreeSet::from_iter(records.iter().map(|cell| schema.image_row(cell.row)));
-        let images = Vec::from_iter(rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row)));
+        let images: Vec<_> = rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row)).collect();
         let by_image = self.ask(inputs, &images, work)?;
-        let split = |image: &&Record| Some(object::split(inputs, schema, image, by_image.get(&image.row)?));
-        Ok(images.iter().filter_map(split).flatten().collect())
+
+        let mut ballots = Ballots::new();
+        for image in images {
+            if let Some(whole) = by_image.get(&image.row) {
+                ballots.extend(object::split_by_field(inputs, schema, image, whole));
+            }
+        }
+        Ok(ballots)
     }
 
-    /// The same for rows of the input, of which each is one request.
+    /// Collects a ballot for each row of the input. Rows with the same content share one request.
     fn ask(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
         let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
-        let replies = Replies::open(&dir, self.chat.url(), &self.model)?;
+        let replies = ReplyCache::open(&dir, self.chat.url(), &self.model)?;
+
         let mut keys = Vec::new();
         let mut seen = HashSet::new();
         let mut questions = Vec::new();
@@ -75,33 +85,44 @@ impl Endpoint {
             }
             keys.push(key);
         }
+
         self.announce(&questions, &replies);
-        let by_key: HashMap<String, Ballot> =
-            EndpointJob::new(&self.chat, &self.model, questions, replies).run(inputs.config.teacher.requests)?;
-        Ok(records.iter().zip(keys).filter_map(|(record, key)| Some((record.row, by_key.get(&key)?.clone()))).collect())
+        let job = EndpointJob::new(&self.chat, &self.model, questions, replies);
+        let by_key = job.run(inputs.config.teacher.requests)?;
+
+        let mut ballots = Ballots::new();
+        for (record, key) in records.iter().zip(keys) {
+            if let Some(ballot) = by_key.get(&key) {
+                ballots.insert(record.row, ballot.clone());
+            }
+        }
+        Ok(ballots)
     }
 
     /// The ballot of a reply that has been paid for already.
-    fn find_stored(&self, replies: &Replies, key: &str, prompt: &Prompt) -> Option<Ballot> {
+    fn find_stored(&self, replies: &ReplyCache, key: &str, prompt: &Prompt) -> Option<Ballot> {
         if let Some(reply) = replies.get(key) {
             return Some(reply.to_ballot(prompt));
         }
         if replies.is_empty() || !self.chat.fields().extra().is_empty() {
             return None;
         }
-        let mut released = prompt.released_keys().filter_map(|key| replies.get(&key));
-        released.find(|reply| reply.is_still_usable(prompt)).map(|reply| reply.to_ballot(prompt))
+        let mut legacy_replies = prompt.legacy_keys().filter_map(|key| replies.get(&key));
+        let reply = legacy_replies.find(|reply| reply.is_still_usable(prompt))?;
+        Some(reply.to_ballot(prompt))
     }
 
     /// Says what will be sent where, before anything is.
-    fn announce(&self, questions: &[Question], replies: &Replies) {
-        let new = Vec::from_iter(questions.iter().filter(|question| question.stored.is_none()));
+    fn announce(&self, questions: &[Question], replies: &ReplyCache) {
+        let new: Vec<_> = questions.iter().filter(|question| question.stored.is_none()).collect();
         let images: HashSet<_> =
             new.iter().flat_map(|question| &question.prompt.record.images).map(ImageBytes::hash).collect();
+
         let url = self.chat.url();
-        let go = if is_loopback(url) { "will be sent, on this machine, to" } else { "will leave this machine for" };
+        let will_go_to =
+            if is_loopback(url) { "will be sent, on this machine, to" } else { "will leave this machine for" };
         notify(&format!(
-            "{} {go} {}, in {}; answers are stored in {} and never asked for again",
+            "{} {will_go_to} {}, in {}; answers are stored in {} and never asked for again",
             count(images.len() as u64, "image"),
             host(url),
             count(new.len() as u64, "request"),
@@ -112,14 +133,16 @@ impl Endpoint {
 
 /// The name of the environment variable that holds this voter's API key.
 fn find_key_variable(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<String> {
-    let all = Vec::from_iter(config.teacher.voters.iter().map(|voter| endpoint(voter)));
-    let numbered = format!("{KEY}_{}", all.iter().position(|&other| other == Some((url, model))).unwrap_or(0) + 1);
+    let endpoints: Vec<_> = config.teacher.voters.iter().map(|voter| endpoint(voter)).collect();
+    let position = endpoints.iter().position(|&other| other == Some((url, model))).unwrap_or(0);
+    let numbered = format!("{KEY_VARIABLE}_{}", position + 1);
+
     let is_set = |name: &str| std::env::var_os(name).is_some();
-    let one_host = all.iter().flatten().all(|(other, _)| host(other) == host(url));
+    let one_host = endpoints.iter().flatten().all(|(other, _)| host(other) == host(url));
     ensure!(
-        one_host || !is_set(KEY),
-        "the voters are at several hosts, and {KEY} would go to all of them: unset it, and put this one's key in \
-         {numbered}"
+        one_host || !is_set(KEY_VARIABLE),
+        "the voters are at several hosts, and {KEY_VARIABLE} would go to all of them: unset it, and put this one's \
+         key in {numbered}"
     );
-    Ok(if is_set(&numbered) || !one_host { numbered } else { KEY.to_owned() })
+    Ok(if is_set(&numbered) || !one_host { numbered } else { KEY_VARIABLE.to_owned() })
 }

@@ -6,7 +6,7 @@ use quorum_data::schema::Schema;
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::reply::{find_object, strip_markup};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// A ballot on the whole image, whose answer is the object without any keys that the schema lacks.
 pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
@@ -14,27 +14,36 @@ pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, re
         Ok(object) => object,
         Err(why) => return Ballot::abstention(why),
     };
-    let voting = schema.fields.iter().filter_map(|field| Some((field.name.clone(), field.find_in(&object)?.clone())));
-    let whole = Ballot { answers: vec![(Value::from_iter(voting).to_string(), 1.0)], ..Ballot::default() };
-    if split(inputs, schema, image, &whole).values().all(|ballot| ballot.answer().is_none()) {
-        return Ballot::abstention(format!(
-            "`{}` has no field of the schema's types",
-            printable(&strip_markup(reply), 80)
-        ));
+
+    let mut known_fields = Map::new();
+    for field in &schema.fields {
+        if let Some(value) = field.find_in(&object) {
+            known_fields.insert(field.name.clone(), value.clone());
+        }
+    }
+    let whole = Ballot { answers: vec![(Value::Object(known_fields).to_string(), 1.0)], ..Ballot::default() };
+
+    let by_field = split_by_field(inputs, schema, image, &whole);
+    if by_field.values().all(|ballot| ballot.answer().is_none()) {
+        let excerpt = printable(&strip_markup(reply), 80);
+        return Ballot::abstention(format!("`{excerpt}` has no field of the schema's types"));
     }
     whole
 }
 
 /// The ballots on an image's cells, from that on the whole image.
-pub(super) fn split(inputs: &RunInputs, schema: &Schema, image: &Record, whole: &Ballot) -> Ballots {
+pub(super) fn split_by_field(inputs: &RunInputs, schema: &Schema, image: &Record, whole: &Ballot) -> Ballots {
     let object: Value = whole.answer().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let mut ballots = Ballots::new();
     for (field, cells) in schema.by_field(inputs.train().cells_of(image.row)) {
-        let own = match object.get(&field.name) {
+        let field_ballots = match object.get(&field.name) {
             Some(value) => Ballot::from_value(inputs, field, cells, value, 1.0),
-            None => vec![Ballot::abstention(whole.error.as_deref().unwrap_or("it left the field out")); cells.len()],
+            None => {
+                let reason = whole.error.as_deref().unwrap_or("it left the field out");
+                vec![Ballot::abstention(reason); cells.len()]
+            }
         };
-        ballots.extend(cells.iter().map(|cell| cell.row).zip(own));
+        ballots.extend(cells.iter().map(|cell| cell.row).zip(field_ballots));
     }
     ballots
 }

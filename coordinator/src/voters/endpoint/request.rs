@@ -6,11 +6,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use image::codecs::jpeg::JpegEncoder;
 use quorum_chat::ChatRequest;
 use quorum_core::RunConfig;
-use quorum_core::spelling::names::natural;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::speller::NameStyle;
 use serde_json::{Map, Value, json};
+use std::collections::HashSet;
 
 /// Endpoints scale larger images down themselves, or refuse them.
 const LONGEST_EDGE: u32 = 2048;
@@ -21,7 +22,7 @@ const LEAST_TOKENS: u32 = 2048;
 const ANSWER_ALONE: &str = "\nReply with the answer alone, without a sentence or an explanation.";
 
 /// The output token limit, unless `teacher.extra_body` sets one.
-pub(super) fn default_limit(config: &RunConfig) -> u64 {
+pub(super) fn default_token_limit(config: &RunConfig) -> u64 {
     config.rollout.max_new_tokens.max(LEAST_TOKENS).into()
 }
 
@@ -40,9 +41,12 @@ impl Prompt<'_> {
     /// The request, with the images read and encoded.
     pub fn build_request(&self) -> anyhow::Result<ChatRequest> {
         let limits = Limits::from(&self.inputs.config.data);
-        let urls = self.record.images.iter().map(|image| encode_image(image, &limits));
-        let messages = self.messages(&self.instruction(), urls.collect::<anyhow::Result<_>>()?);
-        Ok(ChatRequest { messages, schema: self.schema() })
+        let mut image_urls = Vec::new();
+        for image in &self.record.images {
+            image_urls.push(encode_image(image, &limits)?);
+        }
+        let messages = self.build_messages(&self.instruction(), image_urls);
+        Ok(ChatRequest { messages, schema: self.build_reply_schema() })
     }
 
     /// The key of the reply. It leaves out the token limit, which has not shaped a reply that finished, and the fields
@@ -50,16 +54,20 @@ impl Prompt<'_> {
     pub fn key(&self, extra_fields: &Map<String, Value>) -> String {
         let mut fields = Value::from(extra_fields.clone());
         fields.sort_all_objects();
-        hash(&json!({"messages": self.messages(&self.instruction(), self.image_hashes()), "fields": fields}))
+        let messages = self.build_messages(&self.instruction(), self.image_hashes());
+        hash(&json!({"messages": messages, "fields": fields}))
     }
 
     /// The keys under which release c5e8fb0b may have stored a reply. They include the token limit, which may have
     /// changed since, so the usual limits are tried too.
-    pub fn released_keys(&self) -> impl Iterator<Item = String> {
-        let messages = self.messages("", self.image_hashes());
-        let usual = (0..5).flat_map(|doublings| [u64::from(LEAST_TOKENS) << doublings, 4000 << doublings]);
-        let limits = std::iter::once(default_limit(&self.inputs.config)).chain(usual);
-        limits.map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
+    pub fn legacy_keys(&self) -> impl Iterator<Item = String> {
+        let messages = self.build_messages("", self.image_hashes());
+        let mut limits = vec![default_token_limit(&self.inputs.config)];
+        for doublings in 0..5 {
+            limits.push(u64::from(LEAST_TOKENS) << doublings);
+            limits.push(4000 << doublings);
+        }
+        limits.into_iter().map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
     }
 
     /// The ballot that a reply gives.
@@ -84,55 +92,72 @@ impl Prompt<'_> {
 
     /// The names of each answer of `data.choices`. There are none for a row with options, which are in its question.
     fn listed_names(&self) -> Vec<Vec<String>> {
+        if !self.inputs.uses_list(self.record) {
+            return Vec::new();
+        }
         let data = &self.inputs.config.data;
-        let spell = |name: &String| if data.speaks_choices() { natural(name) } else { name.clone() };
-        let lines = data.choices.iter().filter(|_| self.inputs.uses_list(self.record));
-        lines.map(|names| names.iter().map(spell).collect()).collect()
+        let style = NameStyle::from_section(data);
+        data.choices.iter().map(|names| names.iter().map(|name| style.apply(name)).collect()).collect()
     }
 
     /// Holds the reply to the listed names. They are in the text as well, because some servers ignore a schema and
     /// others enforce it without showing it to the model.
-    fn schema(&self) -> Option<Value> {
+    fn build_reply_schema(&self) -> Option<Value> {
         if let Some(schema) = self.inputs.train().schema() {
             return Some(schema.to_strict_json());
         }
         let mut names = self.listed_names().concat();
-        let mut seen = std::collections::HashSet::new();
+        if !self.is_short() || names.is_empty() {
+            return None;
+        }
+
+        let mut seen = HashSet::new();
         names.retain(|name| seen.insert(name.clone()));
-        (self.is_short() && !names.is_empty()).then(|| {
-            let properties = json!({"answer": {"type": "string", "enum": names}});
-            json!({"type": "object", "properties": properties, "required": ["answer"], "additionalProperties": false})
-        })
+        let properties = json!({"answer": {"type": "string", "enum": names}});
+        Some(json!({"type": "object", "properties": properties, "required": ["answer"], "additionalProperties": false}))
     }
 
-    fn messages(&self, instruction: &str, image_urls: Vec<String>) -> Value {
-        let config = &self.inputs.config;
-        // A schema's question ends with the instruction already.
-        let question = self.record.question.as_str();
-        let bare = question.strip_suffix(instruction).filter(|_| self.inputs.schema().is_some());
-        let mut text = quorum_data::prompt(bare.unwrap_or(question), &config.data.suffix) + instruction;
-        let lines = Vec::from_iter(self.listed_names().iter().map(|names| names.join(" / ")));
-        if !lines.is_empty() {
-            text += &format!("\nThe answer is one of these names:\n{}", lines.join("\n"));
-        }
-        let mut parts = Vec::new();
-        let mut image_urls = image_urls.into_iter();
-        for piece in text.split(IMAGE_PLACEHOLDER) {
-            if !piece.trim().is_empty() {
-                parts.push(json!({"type": "text", "text": piece}));
-            }
-            if let Some(url) = image_urls.next() {
-                parts.push(json!({"type": "image_url", "image_url": {"url": url}}));
-            }
-        }
+    fn build_messages(&self, instruction: &str, image_urls: Vec<String>) -> Value {
         let mut messages = Vec::new();
-        let system = self.record.system.as_ref().unwrap_or(&config.template.system);
+        let system = self.record.system.as_ref().unwrap_or(&self.inputs.config.template.system);
         if !system.is_empty() {
             messages.push(json!({"role": "system", "content": system}));
         }
+        let parts = interleave_images(&self.build_user_text(instruction), image_urls);
         messages.push(json!({"role": "user", "content": parts}));
         messages.into()
     }
+
+    /// The question, followed by the instruction and any listed names.
+    fn build_user_text(&self, instruction: &str) -> String {
+        let mut question = self.record.question.as_str();
+        if self.inputs.schema().is_some() {
+            // A schema's question ends with the instruction already.
+            question = question.strip_suffix(instruction).unwrap_or(question);
+        }
+        let mut text = quorum_data::prompt(question, &self.inputs.config.data.suffix) + instruction;
+
+        let lines: Vec<_> = self.listed_names().iter().map(|names| names.join(" / ")).collect();
+        if !lines.is_empty() {
+            text += &format!("\nThe answer is one of these names:\n{}", lines.join("\n"));
+        }
+        text
+    }
+}
+
+/// Splits a text into the parts of a message, with an image in the place of each placeholder.
+fn interleave_images(text: &str, image_urls: Vec<String>) -> Vec<Value> {
+    let mut parts = Vec::new();
+    let mut image_urls = image_urls.into_iter();
+    for piece in text.split(IMAGE_PLACEHOLDER) {
+        if !piece.trim().is_empty() {
+            parts.push(json!({"type": "text", "text": piece}));
+        }
+        if let Some(url) = image_urls.next() {
+            parts.push(json!({"type": "image_url", "image_url": {"url": url}}));
+        }
+    }
+    parts
 }
 
 fn hash(value: &Value) -> String {
@@ -144,10 +169,10 @@ fn encode_image(image: &ImageBytes, limits: &Limits) -> anyhow::Result<String> {
     let mut pixels = quorum_data::decode(&image.load()?, limits)?;
     let longest = pixels.width().max(pixels.height());
     if longest > LONGEST_EDGE {
-        let [width, height] = [pixels.width(), pixels.height()]
-            .map(|side| (side as usize * LONGEST_EDGE as usize).div_ceil(longest as usize));
-        pixels = quorum_model::resize_bicubic(&pixels, width, height);
+        let shrink = |side: u32| (side as usize * LONGEST_EDGE as usize).div_ceil(longest as usize);
+        pixels = quorum_model::resize_bicubic(&pixels, shrink(pixels.width()), shrink(pixels.height()));
     }
+
     let mut jpeg = Vec::new();
     JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY)
         .encode_image(&pixels)

@@ -35,8 +35,8 @@ impl StoredReply {
         }
     }
 
-    /// Whether a reply that release c5e8fb0b stored makes a request needless. That release also stored empty replies,
-    /// stored cut-off ones as refusals, and did not ask for a short answer.
+    /// Whether a reply under a legacy key makes a request needless. Such a reply may be empty, may be a cut-off one
+    /// stored as a refusal, and was not asked to be short.
     pub fn is_still_usable(&self, prompt: &Prompt) -> bool {
         match self {
             Self::Response(_) if prompt.is_short() => self.to_ballot(prompt).answer().is_some(),
@@ -47,30 +47,35 @@ impl StoredReply {
 }
 
 /// The file of one model at one endpoint, locked while it is open.
-pub(super) struct Replies {
+pub(super) struct ReplyCache {
     pub path: PathBuf,
     file: File,
     /// By the hash of the request.
     known: HashMap<String, StoredReply>,
 }
 
-impl Replies {
+impl ReplyCache {
     pub fn open(dir: &Path, url: &str, model: &str) -> anyhow::Result<Self> {
-        let path = dir.join(format!("{}.jsonl", &blake3::hash(format!("{url}#{model}").as_bytes()).to_hex()[..16]));
+        let hash = blake3::hash(format!("{url}#{model}").as_bytes()).to_hex();
+        let path = dir.join(format!("{}.jsonl", &hash[..16]));
         let unusable = || format!("cannot keep its answers in {}; set cache.dir", path.display());
+
         // The directory is private, because replies reveal the content of the user's images.
         DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(unusable)?;
         let mut file = File::options().read(true).append(true).create(true).open(&path).with_context(unusable)?;
         if let Err(TryLockError::WouldBlock) = file.try_lock() {
             bail!("another command is asking it and holds {}; wait for that one", path.display());
         }
+
         let mut text = Vec::new();
         file.read_to_end(&mut text).with_context(unusable)?;
         // Terminate a line torn by a crash, so that it does not corrupt the next one.
         if text.last().is_some_and(|&byte| byte != b'\n') {
             file.write_all(b"\n").with_context(unusable)?;
         }
-        let known = text.split(|&byte| byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
+
+        let lines = text.split(|&byte| byte == b'\n');
+        let known = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
         Ok(Self { path, file, known })
     }
 

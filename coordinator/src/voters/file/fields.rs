@@ -1,7 +1,7 @@
 //! A voter's file with a column for each field of a schema, and perhaps a column of confidences beside it.
 
 use super::strays::describe_strays;
-use super::table::{is_no_number, parse_probability};
+use super::table::{is_missing_number, parse_probability};
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
@@ -23,28 +23,53 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
         let confidences = table.confidences(index);
         for (image, lines) in &table.matches.rows {
             let line = lines[0];
-            for &other in lines {
-                let [first, second] = [line, other].map(|line| table.name_line(line));
-                ensure!(column[other] == column[line], "{first} and {second} differ in `{}`; keep one", field.name);
-            }
-            let confidence = confidences.as_ref().map(|all| read_confidence(all[line])).transpose();
-            let confidence = confidence.with_context(|| table.name_line(line))?;
+            check_lines_agree(&table, lines, &column, &field.name)?;
+            let value = column[line];
+            let confidence = match &confidences {
+                Some(confidences) => read_confidence(confidences[line]).with_context(|| table.name_line(line))?,
+                None => Some(1.0),
+            };
             // Where a file has confidences, a blank without one is a failure, and not the vote "absent".
-            if column[line].is_null() && confidence == Some(None) {
+            if value.is_null() && confidence.is_none() {
                 continue;
             }
-            let cells = &inputs.train().cells_of(image.row)[questions[0].index..][..questions.len()];
-            let own = Ballot::from_value(inputs, field, cells, column[line], confidence.flatten().unwrap_or(1.0));
-            ballots.extend(cells.iter().map(|cell| cell.row).zip(own));
+
+            let first_cell = questions[0].index;
+            let cells = &inputs.train().cells_of(image.row)[first_cell..first_cell + questions.len()];
+            let field_ballots = Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0));
+            ballots.extend(cells.iter().map(|cell| cell.row).zip(field_ballots));
         }
     }
-    for note in notes.into_iter().chain(describe_strays(&table.matches)).chain(table.matches.warnings()) {
+
+    notes.extend(describe_strays(&table.matches));
+    notes.extend(table.matches.warnings());
+    for note in notes {
         notify(&format!("{}: {note}", shell::path(source.as_ref())));
     }
     Ok(ballots)
 }
 
+/// Fails if the `lines` about one image have different values in a field's column.
+fn check_lines_agree(table: &FieldTable, lines: &[usize], column: &[&Value], field: &str) -> anyhow::Result<()> {
+    let first = lines[0];
+    for &other in &lines[1..] {
+        ensure!(
+            column[other] == column[first],
+            "{} and {} differ in `{field}`; keep one",
+            table.name_line(first),
+            table.name_line(other)
+        );
+    }
+    Ok(())
+}
+
 fn read_confidence(cell: &Value) -> anyhow::Result<Option<f32>> {
-    let text = cell.as_str().map_or_else(|| cell.to_string(), str::to_owned);
-    (!is_no_number(&text)).then(|| parse_probability(&text)).transpose()
+    let text = match cell {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    if is_missing_number(&text) {
+        return Ok(None);
+    }
+    parse_probability(&text).map(Some)
 }

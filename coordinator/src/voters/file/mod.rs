@@ -17,7 +17,7 @@ use quorum_preflight::prepare::matching::{match_lines, read_keys};
 use std::collections::BTreeMap;
 use std::path::Path;
 use strays::describe_strays;
-use table::{Table, VoteLine};
+use table::{VoteLine, VoteTable};
 
 /// The answers of `FILE` or `FILE#COLUMN`.
 pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
@@ -26,22 +26,26 @@ pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<B
     }
     let file = file_of(source);
     let path = Path::new(file);
-    let table = Table::read(path, source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#')))?;
+    let named_column = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
+    let table = VoteTable::read(path, named_column)?;
     let keys = read_keys(path).map_err(anyhow::Error::msg)?;
     anyhow::ensure!(keys.len() == table.lines.len(), "it changed while it was read; repeat the command");
     let matches = match_lines(&keys, inputs.train(), Some(path)).require_any().map_err(anyhow::Error::msg)?;
-    let mut reader = Reader { inputs, column: &table.column, oddities: BTreeMap::new() };
+
+    let mut reader = BallotReader { inputs, column: &table.column, remarks: BTreeMap::new() };
     let mut ballots = Ballots::new();
-    for (record, own) in &matches.rows {
-        let lines = Vec::from_iter(own.iter().map(|&at| &table.lines[at]));
-        let ballot = reader.read_lines(record, &lines).with_context(|| printable(&keys[own[0]].name(), 200))?;
+    for (record, indices) in &matches.rows {
+        let lines: Vec<_> = indices.iter().map(|&index| &table.lines[index]).collect();
+        let first_key = &keys[indices[0]];
+        let ballot = reader.read_lines(record, &lines).with_context(|| printable(&first_key.name(), 200))?;
         ballots.insert(record.row, ballot);
     }
+
     let mut notes = vec![format!("the column `{}` votes, {}", table.column, matches.describe_keys())];
     notes.extend(describe_strays(&matches));
     notes.extend(matches.warnings());
-    for (oddity, lines) in &reader.oddities {
-        notes.push(format!("in {}, such as line {}, {oddity}", count(lines.len() as u64, "line"), lines[0]));
+    for (remark, lines) in &reader.remarks {
+        notes.push(format!("in {}, such as line {}, {remark}", count(lines.len() as u64, "line"), lines[0]));
     }
     for note in notes.iter().chain(&table.notes) {
         notify(&format!("{}: {note}", shell::path(path)));
@@ -49,27 +53,30 @@ pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<B
     Ok(ballots)
 }
 
-struct Reader<'a> {
+/// Turns the lines of a voter's file into ballots.
+struct BallotReader<'a> {
     inputs: &'a RunInputs,
     column: &'a str,
     /// What the user should know, with the lines that it is true of.
-    oddities: BTreeMap<&'static str, Vec<usize>>,
+    remarks: BTreeMap<&'static str, Vec<usize>>,
 }
 
-impl Reader<'_> {
-    fn note(&mut self, line: &VoteLine, oddity: &'static str) {
-        self.oddities.entry(oddity).or_default().push(line.number);
+impl BallotReader<'_> {
+    fn note(&mut self, line: &VoteLine, remark: &'static str) {
+        self.remarks.entry(remark).or_default().push(line.number);
     }
 
     /// Several lines about one row are its likeliest answers, if each has a confidence.
     fn read_lines(&mut self, record: &Record, lines: &[&VoteLine]) -> anyhow::Result<Ballot> {
-        let mut ballots = Vec::from_iter(lines.iter().map(|line| (*line, self.read_line(record, line))));
+        let mut ballots: Vec<_> = lines.iter().map(|line| (*line, self.read_line(record, line))).collect();
+        // The most confident line comes first, and lines without an answer last.
         let confidence = |ballot: &Ballot| ballot.answers.first().map_or(-1.0, |(_, p)| *p);
         ballots.sort_by(|(_, a), (_, b)| confidence(b).total_cmp(&confidence(a)));
+
         let (first_line, mut merged) = ballots.remove(0);
         let grader = self.inputs.grader(Some(record));
         for (line, ballot) in ballots {
-            let Some((answer, p)) = ballot.answers.into_iter().next() else { continue };
+            let Some((answer, probability)) = ballot.answers.into_iter().next() else { continue };
             if merged.answers.iter().any(|(known, _)| grader.same(known, &answer)) {
                 continue;
             }
@@ -84,12 +91,15 @@ impl Reader<'_> {
                 );
             }
             self.note(line, "an image has a further answer, which votes with its confidence");
-            merged.answers.push((answer, p));
+            merged.answers.push((answer, probability));
         }
+
         // A detector's or a tagger's confidences need not add up to 1.
         let total: f32 = merged.answers.iter().map(|(_, p)| p).sum();
         if lines.len() > 1 && total > 1.001 {
-            merged.answers.iter_mut().for_each(|(_, p)| *p /= total);
+            for (_, probability) in &mut merged.answers {
+                *probability /= total;
+            }
         }
         Ok(merged)
     }
@@ -98,42 +108,60 @@ impl Reader<'_> {
         if line.is_cut_off {
             return Ballot::cut_off();
         }
-        if let Some(text) = line.answer.text.as_ref().filter(|_| self.column.eq_ignore_ascii_case("response")) {
+        if self.column.eq_ignore_ascii_case("response")
+            && let Some(text) = &line.answer.text
+        {
             return Ballot::from_response(self.inputs, record, text);
         }
-        let mut scored = self.build_ballot(record, &line.scores);
-        let Some(text) = self.single_answer(record, line) else { return scored };
-        let confidence = line.confidence.filter(|_| line.scores.is_empty()).unwrap_or(1.0);
-        let single = self.build_ballot(record, &[(text.to_owned(), confidence)]);
-        let Some(best) = line.scores.iter().map(|(_, p)| *p).reduce(f32::max) else { return single };
-        let grader = self.inputs.grader(Some(record));
-        let Some(answer) = single.answer() else {
-            // The list may be shorter than the file's, or lack its ids.
-            let is_likeliest = line.scores.iter().any(|(name, p)| *p == best && grader.same(name, text));
-            return if is_likeliest || text.parse::<u32>().is_ok() { scored } else { single };
-        };
-        match scored.answers.iter().position(|(name, p)| *p == scored.answers[0].1 && grader.same(name, answer)) {
-            Some(at) => {
-                scored.answers.swap(0, at);
-                scored
-            }
-            None => {
-                self.note(line, "the answer is not the likeliest of its probabilities, so it votes without them");
-                single
-            }
+
+        let Some(text) = self.read_single_answer(record, line) else { return self.build_ballot(record, &line.scores) };
+        if line.scores.is_empty() {
+            let confidence = line.confidence.unwrap_or(1.0);
+            return self.build_ballot(record, &[(text.to_owned(), confidence)]);
         }
+        self.reconcile_with_scores(record, line, text)
+    }
+
+    /// Reads a line that has both an answer, `text`, and scores. The scores vote unless they contradict the answer.
+    fn reconcile_with_scores(&mut self, record: &Record, line: &VoteLine, text: &str) -> Ballot {
+        let mut from_scores = self.build_ballot(record, &line.scores);
+        let from_answer = self.build_ballot(record, &[(text.to_owned(), 1.0)]);
+        let grader = self.inputs.grader(Some(record));
+
+        let Some(answer) = from_answer.answer() else {
+            // The run's list may be shorter than the file's, or lack its ids.
+            let best_score = line.scores.iter().map(|(_, score)| *score).fold(f32::MIN, f32::max);
+            let is_likeliest = line.scores.iter().any(|(name, score)| *score == best_score && grader.same(name, text));
+            let is_id = text.parse::<u32>().is_ok();
+            return if is_likeliest || is_id { from_scores } else { from_answer };
+        };
+
+        let ranked = &mut from_scores.answers;
+        let best_score = ranked.first().map(|(_, score)| *score);
+        let position = ranked.iter().position(|(name, score)| Some(*score) == best_score && grader.same(name, answer));
+        let Some(position) = position else {
+            self.note(line, "the answer is not the likeliest of its probabilities, so it votes without them");
+            return from_answer;
+        };
+        // The answer breaks a tie for the best score.
+        ranked.swap(0, position);
+        from_scores
     }
 
     /// The answer in a line's cell, unless that holds scores.
-    fn single_answer<'l>(&mut self, record: &Record, line: &'l VoteLine) -> Option<&'l str> {
+    fn read_single_answer<'l>(&mut self, record: &Record, line: &'l VoteLine) -> Option<&'l str> {
         let text = line.answer.text.as_deref();
         let Some(first) = line.answer.items.first() else { return text };
         if first.score.is_some() {
             return None;
         }
+
         // Free text may well look like a list.
-        let is_whole = |text: &&str| self.inputs.choices(record).is_empty() || self.inputs.listed_name(text).is_some();
-        if let Some(text) = text.filter(|text| *text != first.text).filter(is_whole) {
+        let is_one_answer = |text| self.inputs.choices(record).is_empty() || self.inputs.listed_name(text).is_some();
+        if let Some(text) = text
+            && text != first.text
+            && is_one_answer(text)
+        {
             return Some(text);
         }
         if line.answer.items.len() > 1 {
@@ -144,12 +172,19 @@ impl Reader<'_> {
 
     fn build_ballot(&self, record: &Record, answers: &[(String, f32)]) -> Ballot {
         let uses_list = self.inputs.uses_list(record);
-        let named = answers.iter().map(|(text, p)| {
-            // transformers calls the classes `LABEL_0` and so on, if a model has no names for them.
-            let by_id = || self.inputs.listed_name_in("id", text.strip_prefix("LABEL_")?);
-            let name = self.inputs.listed_name_in(self.column, text).or_else(by_id).filter(|_| uses_list);
-            (name.unwrap_or(text).to_owned(), *p)
+        let named = answers.iter().map(|(text, probability)| {
+            let listed_name = if uses_list { self.find_listed_name(text) } else { None };
+            (listed_name.unwrap_or(text).to_owned(), *probability)
         });
         Ballot::from_answers(self.inputs, record, named)
+    }
+
+    fn find_listed_name(&self, text: &str) -> Option<&str> {
+        if let Some(name) = self.inputs.listed_name_in(self.column, text) {
+            return Some(name);
+        }
+        // transformers calls the classes `LABEL_0` and so on, if a model has no names for them.
+        let id = text.strip_prefix("LABEL_")?;
+        self.inputs.listed_name_in("id", id)
     }
 }

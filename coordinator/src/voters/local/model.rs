@@ -1,0 +1,127 @@
+//! Opens a local voter's model, and derives the settings of its run.
+
+use super::digest::digest;
+use crate::options::RunOptions;
+use crate::runs::scratch::make_eval_config;
+use crate::voters::captions;
+use anyhow::{Context, ensure};
+use quorum_core::fusion::voter::Voter;
+use quorum_core::{RunConfig, config};
+use quorum_hub::{self as hub, Part};
+use quorum_labels::speller::caption;
+use quorum_model::{Arithmetic, Checkpoint, Processor};
+use quorum_preflight::prepare::stored_run::ModelFiles;
+use std::path::Path;
+
+/// Minimum prompts per lease for a contrastive voter. They are fast, so smaller leases would leave cores idle.
+const MIN_IMAGES_PER_LEASE: u32 = 64;
+
+/// A model that is on this machine. Only its own run loads its weights.
+pub(in crate::voters) struct LocalVoter {
+    pub(super) voter: Voter,
+    pub(super) files: ModelFiles,
+    /// The most bytes that the captions of the list add to each prompt of a lease.
+    caption_bytes: usize,
+    has_fixed_image_size: bool,
+    /// Whether it can run on the devices of `--device`.
+    pub(super) supports_devices: bool,
+    /// Whether it matches images to captions instead of answering questions.
+    pub is_contrastive: bool,
+}
+
+impl LocalVoter {
+    /// Checks that the model can vote, and only then fetches its weights.
+    pub fn open(voter: &Voter, config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
+        let flag = || format!("--voter {}", voter.source);
+        let shapes_dir = hub::voter(&voter.source, Part::Shapes)?;
+        ensure!(shapes_dir.is_dir(), "{}: there is no such file or directory", flag());
+        let checkpoint = Checkpoint::open(&shapes_dir).with_context(flag)?;
+        let family = &checkpoint.config.family;
+        ensure!(
+            voter.is_start || family.arithmetic > Arithmetic::Library,
+            "{}: Quorum's own engine does not compute {} models; serve it with vLLM, and give --voter \
+             http://HOST:PORT/v1#MODEL",
+            flag(),
+            family.model_type
+        );
+
+        let processor = &checkpoint.processor;
+        let is_contrastive = processor.is_contrastive();
+        let mut caption_bytes = 0;
+        if is_contrastive {
+            for list in captions::collect_answer_lists(config) {
+                caption_bytes += count_caption_bytes(&list, &config.teacher.caption, processor).with_context(flag)?;
+                captions::announce(&voter.name, config, &list);
+            }
+        }
+
+        let weights_dir = std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?;
+        Ok(Self {
+            voter: voter.clone(),
+            files: ModelFiles::hash(&weights_dir, &checkpoint).with_context(flag)?,
+            caption_bytes,
+            has_fixed_image_size: processor.image_processor().is_some_and(|images| images.splits().is_some()),
+            supports_devices: family.arithmetic == Arithmetic::Everywhere || options.device.is_empty(),
+            is_contrastive,
+        })
+    }
+
+    /// The digest of those settings of the `parent` run that this voter's ballots depend on.
+    pub(super) fn digest_settings(&self, parent: &RunConfig) -> String {
+        let own_settings = config::digest(&self.make_config(parent, Path::new("")));
+        let keeps_responses = parent.imitates() && !parent.vote.extract.whole;
+        digest(&(own_settings, parent.teacher.samples, parent.data.taught_names(), keeps_responses))
+    }
+
+    /// The configuration of the voter's run in `dir`.
+    pub(super) fn make_config(&self, parent: &RunConfig, dir: &Path) -> RunConfig {
+        let mut config = make_eval_config(parent, dir);
+        // The run listens on the parent's addresses, so that the same workers and scrapers find it.
+        config.cluster = parent.cluster.clone();
+        config.cluster.colocate = false;
+        config.model.path = self.files.dir.display().to_string();
+        config.data.test.clear();
+        // A fixed seed lets runs of several seeds share the ballots.
+        config.run.seed = RunConfig::default().run.seed;
+
+        let teacher = &parent.teacher;
+        config.eval.questions = 0;
+        config.eval.samples = teacher.samples.max(1);
+        config.eval.temperature = teacher.temperature;
+        config.eval.scores = teacher.scores || self.is_contrastive;
+        config.eval.max_new_tokens = 0;
+        if teacher.max_new_tokens > 0 {
+            config.rollout.max_new_tokens = teacher.max_new_tokens;
+        }
+
+        if self.has_fixed_image_size {
+            config.data.min_pixels = 0;
+            config.data.max_pixels = 0;
+        }
+        if self.is_contrastive {
+            config.teacher.caption.clone_from(&teacher.caption);
+            config.rollout.max_new_tokens = 1;
+            config.vote.open_thought = false;
+            config.cluster.prompts_per_lease = self.choose_contrastive_lease_size(&config);
+        }
+        config
+    }
+
+    /// Each prompt carries all captions, and a lease must fit into one message.
+    fn choose_contrastive_lease_size(&self, config: &RunConfig) -> u32 {
+        let wanted = config.cluster.prompts_per_lease.max(MIN_IMAGES_PER_LEASE);
+        let prompts_per_message = config.cluster.max_message_bytes / self.caption_bytes.max(1);
+        let limit = u32::try_from(prompts_per_message).unwrap_or(u32::MAX);
+        wanted.min(limit).max(1)
+    }
+}
+
+/// The size of the tokens of a list's captions. Fails if a caption is too long for the model.
+fn count_caption_bytes(list: &[Vec<String>], template: &str, processor: &Processor) -> anyhow::Result<usize> {
+    let mut bytes = 0;
+    for name in list.iter().flatten() {
+        let tokens = caption(template, name, processor)?;
+        bytes += size_of_val(tokens.as_slice());
+    }
+    Ok(bytes)
+}
