@@ -7,20 +7,31 @@ use quorum_data::Record;
 use quorum_server::web::image_type;
 use std::sync::Arc;
 
-/// A media type and bytes.
-pub(crate) type TypedImage = (&'static str, Arc<[u8]>);
+pub(super) struct TypedImage {
+    /// Such as `image/png`.
+    pub media_type: &'static str,
+    pub bytes: Arc<[u8]>,
+}
+
+impl TypedImage {
+    fn to_data_url(&self) -> String {
+        format!("data:{};base64,{}", self.media_type, BASE64_STANDARD.encode(&self.bytes))
+    }
+}
 
 /// A row's images.
-pub(crate) fn load_images(record: &Record) -> anyhow::Result<Vec<TypedImage>> {
-    let typed = |bytes: Arc<[u8]>| (image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
-    let images: Result<_, _> = record.images.iter().map(|image| image.load().map(typed)).collect();
-    images.with_context(|| format!("cannot show row {}", record.row))
+pub(super) fn load_images(record: &Record) -> anyhow::Result<Vec<TypedImage>> {
+    let mut images = Vec::new();
+    for image in &record.images {
+        let bytes = image.load().with_context(|| format!("cannot show row {}", record.row))?;
+        let media_type = image_type(&bytes).unwrap_or("application/octet-stream");
+        images.push(TypedImage { media_type, bytes });
+    }
+    Ok(images)
 }
 
 /// A row's images as `data:` URLs.
 pub(crate) fn encode_image_urls(record: &Record) -> anyhow::Result<Vec<String>> {
-    Ok(load_images(record)?
-        .iter()
-        .map(|(kind, bytes)| format!("data:{kind};base64,{}", BASE64_STANDARD.encode(bytes)))
-        .collect())
+    let images = load_images(record)?;
+    Ok(images.iter().map(TypedImage::to_data_url).collect())
 }

@@ -1,7 +1,7 @@
 //! Deciding rows in a spreadsheet: a CSV file is written, filled in and read back, however the spreadsheet saved it.
 //! It is never overwritten.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use quorum_data::Record;
 use quorum_data::dataset::workbook_as_csv;
 use quorum_output::{Inputs, Output};
@@ -24,13 +24,22 @@ pub(crate) enum SheetFile {
 
 impl SheetFile {
     pub fn open(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
+        if !has_contents(path) {
             return Output::fresh(path, inputs).map(Self::New).context("--csv");
         }
         let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let converted = bytes.starts_with(ZIP).then(|| workbook_as_csv(path).ok()).flatten();
-        Ok(Self::Filled(converted.map_or(bytes, String::into_bytes)))
+        if bytes.starts_with(ZIP)
+            && let Ok(text) = workbook_as_csv(path)
+        {
+            return Ok(Self::Filled(text.into_bytes()));
+        }
+        Ok(Self::Filled(bytes))
     }
+}
+
+/// Whether there is a sheet to read at `path`. An empty file counts as none.
+pub(crate) fn has_contents(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.len() > 0)
 }
 
 pub(crate) fn write(output: &Output, columns: &[&str], rows: Vec<Vec<String>>) -> anyhow::Result<()> {
@@ -42,77 +51,103 @@ pub(crate) fn write(output: &Output, columns: &[&str], rows: Vec<Vec<String>>) -
 /// A row's cell of image paths. The images are copied to `dir`, because they may be embedded in the data file.
 pub(crate) fn copy_images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<String> {
     let mut files = Vec::new();
-    for (at, (kind, bytes)) in super::images::load_images(record)?.into_iter().enumerate() {
-        let file = dir.join(format!("{item}-{}.{}", at + 1, kind.strip_prefix("image/").unwrap_or("bin")));
-        let written = fs::create_dir_all(dir).and_then(|()| fs::write(&file, bytes));
+    for (index, image) in super::images::load_images(record)?.into_iter().enumerate() {
+        let extension = image.media_type.strip_prefix("image/").unwrap_or("bin");
+        let file = dir.join(format!("{item}-{}.{extension}", index + 1));
+        let written = fs::create_dir_all(dir).and_then(|()| fs::write(&file, image.bytes));
         written.with_context(|| format!("cannot write {}", file.display()))?;
         files.push(file.display().to_string());
     }
     Ok(files.join("; "))
 }
 
-/// A row's line number, counted from 1, and its cells.
-type Cells = (usize, Vec<String>);
+struct CsvRow {
+    /// Counted from 1.
+    line: usize,
+    cells: Vec<String>,
+}
+
+impl CsvRow {
+    /// The position of each column, if this row is a header that names them all.
+    fn locate_columns(&self, columns: &[&[&str]]) -> Option<Vec<usize>> {
+        let mut positions = Vec::new();
+        for names in columns {
+            let position = self.cells.iter().position(|cell| names.contains(&normalize_keyword(cell).as_str()))?;
+            positions.push(position);
+        }
+        Some(positions)
+    }
+}
 
 /// The line numbers and cells of the rows below the header.
 /// Each column has its name, then other spellings; the first column is [`ITEM`].
 pub(crate) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyhow::Result<Vec<(usize, [String; N])>> {
     ensure!(!bytes.starts_with(ZIP), "this workbook cannot be read; save it as CSV");
-    let text = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let table = b",;\t|".iter().find_map(|delimiter| below_header(rows(&text, *delimiter), &columns));
-    let (indices, rows) = table.with_context(|| {
+    let text = decode_text(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let Some((positions, rows)) = find_table(&text, &columns) else {
         let names = columns.map(|names| format!("`{}`", names[0])).join(" and ");
-        format!(
+        bail!(
             "no line names the columns {names}; restore the header, or name a file that does not exist to get a new one"
-        )
-    })?;
-    let pick =
-        |(line, cells): Cells| (line, std::array::from_fn(|i| cells.get(indices[i]).cloned().unwrap_or_default()));
-    Ok(rows
-        .into_iter()
-        .map(pick)
-        .filter(|(_, cells): &(_, [String; N])| normalize_keyword(&cells[0]) != ITEM)
-        .collect())
+        );
+    };
+
+    let mut lines = Vec::new();
+    for row in rows {
+        let cell_in = |column: usize| row.cells.get(positions[column]).cloned().unwrap_or_default();
+        let cells: [String; N] = std::array::from_fn(cell_in);
+        let is_repeated_header = normalize_keyword(&cells[0]) == ITEM;
+        if !is_repeated_header {
+            lines.push((row.line, cells));
+        }
+    }
+    Ok(lines)
 }
 
 /// A cell that holds a keyword, trimmed and in lower case.
 pub(crate) fn normalize_keyword(cell: &str) -> String {
-    cell.trim_matches(|c: char| !c.is_ascii_graphic() && !c.is_alphanumeric() || "'\".".contains(c)).to_lowercase()
+    let is_visible = |c: char| c.is_ascii_graphic() || c.is_alphanumeric();
+    cell.trim_matches(|c: char| !is_visible(c) || matches!(c, '\'' | '"' | '.')).to_lowercase()
 }
 
 /// Decodes UTF-16 (Excel's "Unicode Text") or, lossily, any ASCII-compatible encoding.
-fn decoded(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().map(|pair| unit(*pair))))
-    };
+fn decode_text(bytes: &[u8]) -> String {
+    // UTF-16 begins with a byte order mark, or with an ASCII character, of which one byte is zero.
     let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
+        [0xff, 0xfe, ..] | [_, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => decode_utf16(bytes, u16::from_be_bytes),
         _ => String::from_utf8_lossy(bytes).into_owned(),
     };
     text.replace('\u{feff}', "")
 }
 
-fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
-    let reader =
-        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let row = |record: csv::StringRecord| {
-        // A record's position is before the empty lines that precede it.
-        let (line, byte) = record.position().map_or((0, 0), |at| (at.line() as usize, at.byte() as usize));
-        let empty = text.bytes().skip(byte).take_while(|byte| *byte == b'\n').count();
-        (line + empty, record.iter().map(str::to_owned).collect())
-    };
-    // Flexible reading of valid UTF-8 from memory cannot fail.
-    reader.into_records().flatten().map(row).collect()
+fn decode_utf16(bytes: &[u8], read_unit: fn([u8; 2]) -> u16) -> String {
+    let (pairs, _) = bytes.as_chunks();
+    let units: Vec<u16> = pairs.iter().copied().map(read_unit).collect();
+    String::from_utf16_lossy(&units)
 }
 
-/// Returns the indices of the columns, and the rows below the header.
-fn below_header(mut rows: Vec<Cells>, columns: &[&[&str]]) -> Option<(Vec<usize>, Vec<Cells>)> {
-    let indices = |(at, (_, cells)): (usize, &Cells)| {
-        let index_of =
-            |names: &&[&str]| cells.iter().position(|cell| names.contains(&normalize_keyword(cell).as_str()));
-        Some((at, columns.iter().map(index_of).collect::<Option<_>>()?))
-    };
-    let (at, indices) = rows.iter().enumerate().find_map(indices)?;
-    Some((indices, rows.split_off(at + 1)))
+fn parse_rows(text: &str, delimiter: u8) -> Vec<CsvRow> {
+    let reader =
+        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let mut rows = Vec::new();
+    // Flexible reading of valid UTF-8 from memory cannot fail.
+    for record in reader.into_records().flatten() {
+        // A record's position is before the empty lines that precede it.
+        let line = record.position().map_or(0, csv::Position::line) as usize;
+        let offset = record.position().map_or(0, csv::Position::byte) as usize;
+        let empty_lines = text.bytes().skip(offset).take_while(|byte| *byte == b'\n').count();
+        rows.push(CsvRow { line: line + empty_lines, cells: record.iter().map(str::to_owned).collect() });
+    }
+    rows
+}
+
+/// Tries each usual delimiter until a row names all columns. Returns their positions, and the rows below that one.
+fn find_table(text: &str, columns: &[&[&str]]) -> Option<(Vec<usize>, Vec<CsvRow>)> {
+    for &delimiter in b",;\t|" {
+        let mut rows = parse_rows(text, delimiter).into_iter();
+        if let Some(positions) = rows.find_map(|row| row.locate_columns(columns)) {
+            return Some((positions, rows.collect()));
+        }
+    }
+    None
 }

@@ -23,7 +23,8 @@ pub(crate) enum Destination {
 impl Destination {
     pub fn new(path: &Path, inputs: &Inputs, links: bool) -> anyhow::Result<Self> {
         let ends_with_slash = path.as_os_str().as_encoded_bytes().ends_with(b"/");
-        let Some(extension) = path.extension().filter(|_| !ends_with_slash) else {
+        let extension = if ends_with_slash { None } else { path.extension() };
+        let Some(extension) = extension else {
             return ClassFolders::new(path, inputs, links).map(Self::Folders).context("--to");
         };
         ensure!(!links, "--links is for class folders; give a folder as --to, such as sorted/");
@@ -42,50 +43,58 @@ impl Destination {
         }
     }
 
-    pub fn write(&self, inputs: &RunInputs, lines: &LabelTable) -> anyhow::Result<()> {
+    pub fn write(&self, inputs: &RunInputs, table: &LabelTable) -> anyhow::Result<()> {
         match self {
-            Self::Table(file) => lines.write(file)?,
+            Self::Table(file) => table.write(file)?,
             Self::LabelStudio(tasks) => {
-                let instructions = tasks.write(inputs.train(), &lines.to_objects(), list_choices(inputs, lines))?;
-                instructions.lines().for_each(notify);
-            }
-            Self::Folders(folders) => {
-                let mut by_label = BTreeMap::<_, Vec<_>>::new();
-                for (row, label) in lines.labels() {
-                    let image = inputs.training_record(row).and_then(|record| record.images.first());
-                    by_label.entry(label).or_default().extend(image);
+                let instructions = tasks.write(inputs.train(), &table.to_objects(), list_choices(inputs, table))?;
+                for line in instructions.lines() {
+                    notify(line);
                 }
-                folders.write(&by_label)?;
             }
+            Self::Folders(folders) => write_class_folders(folders, inputs, table)?,
         }
-        if lines.count_unlabelled() > 0 {
+
+        let unlabelled = table.count_unlabelled();
+        if unlabelled > 0 {
             let advice = match self {
                 Self::Table(_) => "see the column `error`",
                 Self::LabelStudio(_) | Self::Folders(_) => "export a table to see why",
             };
-            notify(&format!("{} got no label ({advice})", count(lines.count_unlabelled(), lines.noun())));
+            notify(&format!("{} got no label ({advice})", count(unlabelled, table.noun())));
         }
         Ok(())
     }
 
     /// Says what has been written to `path`.
-    pub fn describe(&self, inputs: &RunInputs, lines: &LabelTable, path: &Path) -> String {
+    pub fn describe(&self, inputs: &RunInputs, table: &LabelTable, path: &Path) -> String {
         let written = match self {
-            Self::Table(_) => count(lines.count(), "row"),
+            Self::Table(_) => count(table.count(), "row"),
             Self::LabelStudio(_) => count(inputs.train().input_rows().records().len() as u64, "Label Studio task"),
-            Self::Folders(_) => count(lines.labels().count() as u64, "image"),
+            Self::Folders(_) => count(table.labels().count() as u64, "image"),
         };
-        format!("wrote {written} to {}, {}", path.display(), lines.credit)
+        format!("wrote {written} to {}, {}", path.display(), table.credit)
     }
 }
 
+fn write_class_folders(folders: &ClassFolders, inputs: &RunInputs, table: &LabelTable) -> anyhow::Result<()> {
+    let mut images_by_label = BTreeMap::<_, Vec<_>>::new();
+    for (row, label) in table.labels() {
+        let images = images_by_label.entry(label).or_default();
+        if let Some(image) = inputs.training_record(row).and_then(|record| record.images.first()) {
+            images.push(image);
+        }
+    }
+    folders.write(&images_by_label)
+}
+
 /// The listed answers and those that a person added. Without a list, there are none.
-fn list_choices(inputs: &RunInputs, lines: &LabelTable) -> Vec<String> {
-    let mut choices = Vec::from_iter(inputs.config.data.choices.iter().filter_map(|names| names.first().cloned()));
+fn list_choices(inputs: &RunInputs, table: &LabelTable) -> Vec<String> {
+    let mut choices: Vec<_> = inputs.config.data.choices.iter().filter_map(|names| names.first().cloned()).collect();
     if choices.is_empty() {
         return choices;
     }
-    for label in lines.labels().map(|(_, label)| label).chain([NONE_OF_THESE]) {
+    for label in table.labels().map(|(_, label)| label).chain([NONE_OF_THESE]) {
         if !choices.iter().any(|choice| choice == label) {
             choices.push(label.to_owned());
         }

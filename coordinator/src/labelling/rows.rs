@@ -2,10 +2,11 @@
 
 use crate::answers::rows::{Row, input_columns, list_input_rows};
 use anyhow::Context;
-use quorum_data::schema::{Schema, SchemaField, is_ambiguous};
+use quorum_data::schema::{Schema, is_ambiguous};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_output::table::{Column, TableFile, to_object};
 use quorum_preflight::prepare::labels_file::{Cells, NO_ANSWER_FITS, Revisions, field_columns, join_cells};
 use quorum_preflight::prepare::stored_run::RowKey;
@@ -21,6 +22,34 @@ struct LabelRow {
     ballots: Vec<Ballot>,
     /// The winner of the vote, if it is a number or a date that can be read in two ways.
     ambiguous: Option<String>,
+}
+
+impl LabelRow {
+    fn from_answer(input: Row, key: Option<RowKey>, answer: &TeacherAnswer, inputs: &RunInputs) -> Self {
+        Self {
+            input,
+            key,
+            cells: Cells::new(answer, &inputs.config.data),
+            runner_up: answer.runner_up().map(str::to_owned),
+            ballots: answer.ballots.clone(),
+            ambiguous: answer.answer().filter(|label| is_ambiguous(label)).map(str::to_owned),
+        }
+    }
+
+    fn without_answer(mut input: Row, key: Option<RowKey>) -> Self {
+        if input.error.is_none() {
+            input.error = Some("the voters were not asked about it".into());
+        }
+        Self { input, key, cells: Cells::default(), runner_up: None, ballots: Vec::new(), ambiguous: None }
+    }
+
+    fn voter_answer(&self, voter_index: usize) -> Option<String> {
+        self.ballots.get(voter_index)?.answer().map(str::to_owned)
+    }
+
+    fn image_hash(&self) -> Option<String> {
+        self.key.as_ref()?.image_hash.clone()
+    }
 }
 
 impl AsRef<Row> for LabelRow {
@@ -46,27 +75,21 @@ impl LabelTable {
         let fusion = labelled.fusion.as_ref().context("there are no voters")?;
         let answers: HashMap<_, _> = labelled.lessons.iter().map(|(row, answer)| (*row, answer)).collect();
         let mut keys: HashMap<_, _> = RowKey::list(inputs.train()).into_iter().map(|key| (key.row, key)).collect();
-        let line = |mut input: Row| {
-            let answer = answers.get(&input.row);
-            if answer.is_none() {
-                input.error.get_or_insert_with(|| "the voters were not asked about it".into());
-            }
-            LabelRow {
-                key: keys.remove(&input.row),
-                cells: answer.map(|answer| Cells::new(answer, &inputs.config.data)).unwrap_or_default(),
-                runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
-                ballots: answer.map(|answer| answer.ballots.clone()).unwrap_or_default(),
-                ambiguous: answer.and_then(|a| a.answer()).filter(|label| is_ambiguous(label)).map(str::to_owned),
-                input,
-            }
-        };
-        // Parquet needs plain column names; the number keeps them unique.
-        let plain = |(index, name): (usize, &String)| {
-            format!("voter{}_{}", index + 1, name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
-        };
+
+        let mut lines = Vec::new();
+        for input in list_input_rows(inputs.train()).into_values() {
+            let key = keys.remove(&input.row);
+            let line = match answers.get(&input.row) {
+                Some(answer) => LabelRow::from_answer(input, key, answer, inputs),
+                None => LabelRow::without_answer(input, key),
+            };
+            lines.push(line);
+        }
+
+        let voter_columns = fusion.voters.iter().enumerate().map(|(index, name)| name_voter_column(index, name));
         Ok(Self {
-            voter_columns: fusion.voters.iter().enumerate().map(plain).collect(),
-            lines: list_input_rows(inputs.train()).into_values().map(line).collect(),
+            lines,
+            voter_columns: voter_columns.collect(),
             voters: fusion.voters.clone(),
             has_ids: !inputs.config.data.choice_ids.is_empty(),
             schema: inputs.train().schema().cloned(),
@@ -76,7 +99,10 @@ impl LabelTable {
 
     /// The number of lines in the file.
     pub fn count(&self) -> u64 {
-        self.schema.as_ref().map_or(self.lines.len(), |schema| self.images(schema).count()) as u64
+        match &self.schema {
+            Some(schema) => self.group_by_image(schema).count() as u64,
+            None => self.lines.len() as u64,
+        }
     }
 
     /// What `count_unlabelled` counts.
@@ -88,7 +114,7 @@ impl LabelTable {
         self.lines.iter().filter(|line| line.cells.label.is_none()).count() as u64
     }
 
-    /// Adds them to the revisions of their file.
+    /// Adds these labels to the revisions of their file.
     pub fn record_in(&self, revisions: &mut Revisions) {
         let cells = self.lines.iter().filter_map(|line| Some((line.key.clone()?, line.cells.clone())));
         revisions.push(self.credit.clone(), cells.collect());
@@ -103,7 +129,7 @@ impl LabelTable {
     pub fn write(&self, output: &TableFile) -> anyhow::Result<()> {
         match &self.schema {
             Some(schema) => self.write_fields(schema, output),
-            None => output.write(&self.lines, &self.columns()),
+            None => output.write(&self.lines, &self.build_columns()),
         }
     }
 
@@ -112,11 +138,11 @@ impl LabelTable {
         if let Some(schema) = &self.schema {
             return self.join_fields(schema);
         }
-        let columns = self.columns();
+        let columns = self.build_columns();
         self.lines.iter().map(|line| to_object(line, &columns)).collect()
     }
 
-    fn columns(&self) -> Vec<(&str, Column<'_, LabelRow>)> {
+    fn build_columns(&self) -> Vec<(&str, Column<'_, LabelRow>)> {
         let mut columns = input_columns();
         columns.push(("label", Column::text(|line: &LabelRow| line.cells.label.clone())));
         if self.has_ids {
@@ -124,18 +150,17 @@ impl LabelTable {
         }
         columns.push(("confidence", Column::Real(|line| line.cells.confidence)));
         for (index, name) in self.voter_columns.iter().enumerate() {
-            columns
-                .push((name, Column::text(move |line: &LabelRow| Some(line.ballots.get(index)?.answer()?.to_owned()))));
+            columns.push((name, Column::text(move |line: &LabelRow| line.voter_answer(index))));
         }
         columns.push(("source", Column::text(|line: &LabelRow| line.cells.source(&self.credit).map(str::to_owned))));
-        columns.push(("error", Column::text(|line: &LabelRow| self.errors(line))));
-        columns.push(("image_hash", Column::text(|line: &LabelRow| line.key.as_ref()?.image_hash.clone())));
+        columns.push(("error", Column::text(|line: &LabelRow| self.join_errors(line))));
+        columns.push(("image_hash", Column::text(LabelRow::image_hash)));
         columns.push(("runner_up", Column::text(|line: &LabelRow| line.runner_up.clone())));
         columns
     }
 
     /// The cells of each image. One that cannot be read has a single line.
-    fn images(&self, schema: &Schema) -> impl Iterator<Item = &[LabelRow]> {
+    fn group_by_image(&self, schema: &Schema) -> impl Iterator<Item = &[LabelRow]> {
         self.lines.chunk_by(|a, b| schema.image_row(a.input.row) == schema.image_row(b.input.row))
     }
 
@@ -143,17 +168,21 @@ impl LabelTable {
     fn join_fields(&self, schema: &Schema) -> Vec<Value> {
         let columns = field_columns(schema);
         let mut images = Vec::new();
-        for lines in self.images(schema) {
+        for lines in self.group_by_image(schema) {
             let first = &lines[0];
-            let mut cells = Vec::from_iter(lines.iter().map(|line| line.cells.clone()));
+            let mut cells: Vec<_> = lines.iter().map(|line| line.cells.clone()).collect();
             cells.resize(schema.questions.len(), Cells::default());
+
             let mut image = join_cells(schema, &cells, &self.credit);
             image.insert("row".into(), schema.image_row(first.input.row).into());
             image.insert("id".into(), first.input.id.clone().into());
             image.insert("image".into(), first.input.image.clone().into());
-            image.insert("error".into(), first.input.error.clone().or_else(|| self.explain_gaps(schema, lines)).into());
-            image.insert("image_hash".into(), first.key.as_ref().and_then(|key| key.image_hash.clone()).into());
-            images.push(Value::from_iter(columns.iter().map(|column| (&column.name, image.remove(&column.name)))));
+            let error = first.input.error.clone().or_else(|| self.explain_gaps(schema, lines));
+            image.insert("error".into(), error.into());
+            image.insert("image_hash".into(), first.image_hash().into());
+
+            let in_column_order = columns.iter().map(|column| (&column.name, image.remove(&column.name)));
+            images.push(Value::from_iter(in_column_order));
         }
         images
     }
@@ -169,17 +198,40 @@ impl LabelTable {
 
     /// Why some of an image's fields have no label.
     fn explain_gaps(&self, schema: &Schema, lines: &[LabelRow]) -> Option<String> {
-        let explain = |(field, lines): (&SchemaField, &[LabelRow])| {
-            let line = lines.iter().find(|line| line.cells.label.is_none())?;
-            Some(format!("{}: {}", field.name, line.ambiguous.clone().or_else(|| self.errors(line))?))
-        };
-        schema.by_field(lines).filter_map(explain).reduce(|all, one| all + "; " + &one)
+        let mut reasons = Vec::new();
+        for (field, cells) in schema.by_field(lines) {
+            let Some(gap) = cells.iter().find(|line| line.cells.label.is_none()) else { continue };
+            if let Some(reason) = gap.ambiguous.clone().or_else(|| self.join_errors(gap)) {
+                reasons.push(format!("{}: {reason}", field.name));
+            }
+        }
+        join_if_any(&reasons)
     }
 
-    fn errors(&self, line: &LabelRow) -> Option<String> {
-        let ballots = line.ballots.iter().zip(&self.voters);
-        let of_voters = ballots.filter_map(|(ballot, name)| Some(format!("{name}: {}", ballot.error.as_ref()?)));
-        let unfit = line.cells.fits_nothing.then(|| NO_ANSWER_FITS.to_owned());
-        line.input.error.clone().into_iter().chain(unfit).chain(of_voters).reduce(|all, error| all + "; " + &error)
+    /// The cell `error`: what is wrong with the row, and why any voter abstained.
+    fn join_errors(&self, line: &LabelRow) -> Option<String> {
+        let mut errors = Vec::new();
+        if let Some(error) = &line.input.error {
+            errors.push(error.clone());
+        }
+        if line.cells.fits_nothing {
+            errors.push(NO_ANSWER_FITS.to_owned());
+        }
+        for (ballot, voter) in line.ballots.iter().zip(&self.voters) {
+            if let Some(error) = &ballot.error {
+                errors.push(format!("{voter}: {error}"));
+            }
+        }
+        join_if_any(&errors)
     }
+}
+
+/// Parquet needs plain column names; the number keeps them unique.
+fn name_voter_column(index: usize, voter: &str) -> String {
+    let plain_name = voter.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("voter{}_{plain_name}", index + 1)
+}
+
+fn join_if_any(messages: &[String]) -> Option<String> {
+    if messages.is_empty() { None } else { Some(messages.join("; ")) }
 }

@@ -8,6 +8,18 @@ pub(crate) const MARKER_FILE: &str = "label.lock";
 
 /// The run of `label` that this path is, or is the output of.
 pub(crate) fn find_labelling(path: &Path) -> Option<PathBuf> {
-    // Class folders have their run beside them, as a table has.
-    find_run(path).or_else(|| find_run(&run_beside(path))).filter(|dir| dir.join(MARKER_FILE).exists())
+    find_any_run(path).filter(|dir| has_marker(dir))
+}
+
+/// The run of `train` or `label` that this path is, or is the output of.
+pub(crate) fn find_any_run(path: &Path) -> Option<PathBuf> {
+    if let Some(dir) = find_run(path) {
+        return Some(dir);
+    }
+    // Class folders have their run beside them, as a table has. Only `label` writes them.
+    find_run(&run_beside(path)).filter(|dir| has_marker(dir))
+}
+
+fn has_marker(dir: &Path) -> bool {
+    dir.join(MARKER_FILE).exists()
 }

@@ -3,6 +3,8 @@
 use super::rows::LabelTable;
 use super::rules::warn_of_older_rules;
 use quorum_cluster::logging::notify;
+use quorum_labels::known::KnownLabel;
+use quorum_labels::pool::Labelled;
 use quorum_output::Inputs;
 use quorum_output::table::TableFile;
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
@@ -18,29 +20,41 @@ pub(crate) enum UpdateWhen {
 /// Reads the corrections in the run's labels' file, and writes the labels that follow from all decisions into it.
 pub(crate) fn update_file(opened: &mut Reopened, when: UpdateWhen) -> anyhow::Result<()> {
     let Some(mut file) = LabelsFile::open(&opened.run)? else {
-        return opened
-            .run
-            .labels_file()
-            .filter(|_| when == UpdateWhen::Always)
-            .map_or(Ok(()), |path| write_anew(opened, &path));
+        if when == UpdateWhen::Always
+            && let Some(path) = opened.run.labels_file()
+        {
+            write_missing_file(opened, &path)?;
+        }
+        return Ok(());
     };
+
     let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels)?;
     file.take_up(&edits, &opened.inputs.known_labels)?;
-    edits.notes.iter().for_each(|note| notify(note));
+    for note in &edits.notes {
+        notify(note);
+    }
     if when == UpdateWhen::IfEdited && edits.labels.is_empty() {
         return Ok(());
     }
+
+    // The labels are read again, because they now include the edits.
     let labels = read_current_labels(opened)?.labels;
-    let labelled = opened.relabel(&labels)?;
-    warn_of_older_rules(&opened.run.config, &labelled);
+    let labelled = relabel_and_warn(opened, &labels)?;
     Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
+}
+
+/// Computes every row's label from a person's `labels`, and warns if the run's older rules can do harm with them.
+pub(crate) fn relabel_and_warn(opened: &mut Reopened, labels: &[KnownLabel]) -> anyhow::Result<Labelled> {
+    let labelled = opened.relabel(labels)?;
+    warn_of_older_rules(&opened.run.config, &labelled);
+    Ok(labelled)
 }
 
 pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing> {
     Ok(Standing::read(&opened.run.dir, &opened.inputs, &opened.rows)?)
 }
 
-fn write_anew(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+fn write_missing_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let output = TableFile::new(path, &Inputs::from_config(&opened.inputs.config))?;
     let labelled = opened.relabel(&read_current_labels(opened)?.labels)?;
     let lines = LabelTable::new(&opened.inputs, &labelled)?;
