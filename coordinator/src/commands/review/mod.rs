@@ -1,25 +1,28 @@
 //! `quorum review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in
 //! [`quorum_labels::known`].
 
-mod desk;
+mod grid;
 mod page;
+mod row;
 mod sheet;
 mod source;
+mod state;
 mod status;
 mod typed;
 
 use crate::forms::page::Page;
+use crate::forms::sheet::has_contents;
+use crate::labelling::run_dir::find_any_run;
 use crate::options::RunOptions;
 use crate::runs::work_dir;
 use anyhow::Context;
 use clap::{Args, value_parser};
-use desk::Desk;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_output::{Inputs, print};
-use quorum_preflight::prepare::labels_file::find_run;
 use quorum_store::rundir::reviewed::REVIEW;
 use source::RunOnDisk;
+use state::ReviewState;
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, Args)]
@@ -28,7 +31,7 @@ pub struct ReviewOptions {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Share of the images that is drawn at random, to estimate the errors left. The others are the most doubtful.
-    #[arg(long, value_name = "SHARE", default_value_t = 0.25, value_parser = share)]
+    #[arg(long, value_name = "SHARE", default_value_t = 0.25, value_parser = parse_share)]
     pub random: f64,
     /// Loopback address of the page. Default: 127.0.0.1:7079.
     #[arg(long, value_name = "ADDR", conflicts_with = "csv")]
@@ -41,36 +44,42 @@ pub struct ReviewOptions {
     pub rows: u16,
 }
 
-fn share(text: &str) -> Result<f64, &'static str> {
-    text.parse().ok().filter(|share| (0.0..=1.0).contains(share)).ok_or("give a share from 0 to 1, such as 0.25")
+fn parse_share(text: &str) -> Result<f64, &'static str> {
+    match text.parse() {
+        Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
+        _ => Err("give a share from 0 to 1, such as 0.25"),
+    }
 }
 
 pub(super) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
-    let dir = &find_run(&options.run)
-        .or_else(|| crate::labelling::run_dir::find_labelling(&options.run))
-        .unwrap_or_else(|| options.run.clone());
+    let dir = &find_any_run(&options.run).unwrap_or_else(|| options.run.clone());
     let (mut on_disk, mut opened) = RunOnDisk::open(dir, run.data.as_deref())?;
     let protected = Inputs::from_config(&opened.inputs.config).run(dir);
     let _lock = work_dir::lock(&dir.join(REVIEW), "lock")
         .with_context(|| format!("cannot write to {}; review a writable copy of the run", dir.display()))?
         .with_context(|| format!("another `quorum review` is using {}; finish or stop it first", dir.display()))?;
+
     opened.run.keep_recovered_rows()?;
-    opened.changes().iter().for_each(|note| notify(note));
+    for note in &opened.changes() {
+        notify(note);
+    }
     on_disk.read_edits(&mut opened);
-    let mut desk = Desk::open(on_disk, opened, options.random)?;
+    let mut state = ReviewState::open(on_disk, opened, options.random)?;
+
     let summary = match &options.csv {
         Some(path) => {
-            let is_filled = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
-            sheet::exchange(&mut desk, path, &protected, options.rows.into())?;
+            let is_filled = has_contents(path);
+            sheet::exchange(&mut state, path, &protected, options.rows.into())?;
             if is_filled {
-                desk.finish()?;
+                state.finish()?;
             }
-            desk.summary()
+            state.summarize()
         }
         None => {
-            let task = format!("review {}", count(desk.review.guesses().count() as u64, desk.noun()));
-            Page::bind(options.http.as_deref())?.serve(desk, &task, |desk| desk.summary())?
+            let task = format!("review {}", count(state.review.guesses().count() as u64, state.noun()));
+            Page::bind(options.http.as_deref())?.serve(state, &task, |state| state.summarize())?
         }
     };
-    print::show(&String::from_iter(summary.into_iter().map(|line| line + "\n")))
+    let text: String = summary.into_iter().map(|line| line + "\n").collect();
+    print::show(&text)
 }

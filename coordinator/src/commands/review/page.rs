@@ -1,35 +1,24 @@
-//! The review page's requests: the row that is due, the decisions, and each answer's images.
+//! The requests that the review page sends, and the state that it gets back.
 
-use super::desk::Desk;
-use crate::forms::images::encode_image_urls;
+use super::grid::{AnswerGroupKey, TILES_PER_PAGE};
+use super::state::ReviewState;
 use crate::forms::page::Session;
-use anyhow::Context;
-use quorum_core::text::one_line;
+use anyhow::{Context, ensure};
+use quorum_data::Record;
 use quorum_data::schema::ABSENT;
-use quorum_data::{Record, without_images};
-use quorum_labels::known::{Guess, KnownLabel, Origin};
+use quorum_labels::known::{KnownLabel, Origin};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-
-/// The answers on number keys: all of a list of at most `KEYS`, or else the `LIKELIEST`.
-const KEYS: usize = 9;
-const LIKELIEST: usize = 6;
-/// Images on a page of the grid.
-const TILES: usize = 24;
-/// The most answers that the grid and the type-ahead offer beside the list.
-const MOST_ANSWERS: usize = 2000;
-
-/// The rows of one pool that have one answer.
-type Group = (usize, Option<usize>);
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-pub(super) enum Action {
-    /// Without an answer, none fits. `picked`: the row comes from the grid.
+pub(super) enum ReviewAction {
+    /// Gives one row an answer.
     Label {
         item: String,
+        /// `None` says that no answer fits.
         answer: Option<String>,
+        /// The person picked the row from the grid.
         #[serde(default)]
         picked: bool,
         /// The person was asked about a new answer, and means it.
@@ -46,7 +35,7 @@ pub(super) enum Action {
     },
     Undo,
     Finish,
-    /// The rest change nothing.
+    /// Asks for a row to show. This action and those below change nothing.
     Row {
         item: String,
     },
@@ -55,17 +44,19 @@ pub(super) enum Action {
         item: String,
         answer: String,
     },
+    /// Asks for the answers that the type-ahead offers on a row.
     Answers {
         item: String,
     },
+    /// Asks for a page of the rows that have one answer.
     Grid {
-        group: Option<Group>,
+        group: Option<AnswerGroupKey>,
         page: usize,
     },
 }
 
-impl Session for Desk {
-    type Action = Action;
+impl Session for ReviewState {
+    type Action = ReviewAction;
     const COMMAND: &str = "review";
     const DECISION: &str = "decision";
     const API: &str = "/api/review";
@@ -81,177 +72,100 @@ impl Session for Desk {
         self.is_finished
     }
 
-    fn act(&mut self, action: Option<Action>) -> anyhow::Result<Value> {
-        let record = |item: &str| self.require_record(item);
-        // A stale action from a second tab or a repeated request is ignored.
-        let if_due = |item: &str| self.due().filter(|(due, _)| due.content() == item);
-        let decision = match action.filter(|_| !self.is_finished) {
-            Some(Action::Label { item, answer, picked, confirmed }) => {
-                let target = if picked { Some((record(&item)?, Origin::Picked)) } else { if_due(&item) };
-                target.map(|(record, origin)| self.decision(record, answer, origin, confirmed)).transpose()?
-            }
-            Some(Action::Skip { item }) => if_due(&item)
-                .map(|(record, origin)| KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) }),
-            Some(Action::LabelMany { items, answer }) => self.label_many(&items, answer).map(|()| None)?,
-            Some(Action::Undo) => self.undo().map(|()| None)?,
-            Some(Action::Finish) => self.finish().map(|()| None)?,
-            Some(Action::Check { item, answer }) => return Ok(self.check_answer(record(&item)?, &answer)),
-            Some(Action::Row { item }) => return Ok(self.row(record(&item)?)),
-            Some(Action::Answers { item }) => return Ok(self.answers(record(&item)?)),
-            Some(Action::Grid { group, page }) => return Ok(self.grid(group, page)),
-            None => None,
-        };
-        decision.map_or(Ok(()), |decision| self.record(vec![decision]))?;
-        let estimate = self.review.estimate();
-        Ok(json!({
-            "decisions": self.decisions.len(),
-            "progress": self.progress(),
-            "estimate": estimate,
-            "accuracy": estimate.map(|estimate| estimate.accuracy()),
-            "latest": self.latest(),
-            "checked": self.describe_checked(),
-            "last": self.describe_last(),
-            "advice": self.advise(estimate),
-            "random": self.random,
-            "row": self.due().filter(|_| !self.is_finished).map(|(record, _)| self.row(record)),
-            "next_step": self.is_finished.then(|| self.on_disk.next_step()),
-            "written": self.on_disk.written_file(),
-        }))
+    fn act(&mut self, action: Option<ReviewAction>) -> anyhow::Result<Value> {
+        match action {
+            Some(action) if !self.is_finished => self.apply(action),
+            _ => Ok(self.describe_state()),
+        }
     }
 }
 
-impl Desk {
+impl ReviewState {
+    /// Answers a query, or makes a change and returns the new state.
+    fn apply(&mut self, action: ReviewAction) -> anyhow::Result<Value> {
+        match action {
+            ReviewAction::Check { item, answer } => return Ok(self.check_answer(self.require_record(&item)?, &answer)),
+            ReviewAction::Row { item } => return Ok(self.describe_row(self.require_record(&item)?)),
+            ReviewAction::Answers { item } => return Ok(json!(self.list_completions(self.require_record(&item)?))),
+            ReviewAction::Grid { group, page } => return Ok(self.describe_grid(group, page)),
+
+            ReviewAction::Label { item, answer, picked, confirmed } => self.label(&item, answer, picked, confirmed)?,
+            ReviewAction::LabelMany { items, answer } => self.label_many(&items, answer)?,
+            ReviewAction::Skip { item } => self.skip(&item)?,
+            ReviewAction::Undo => self.undo()?,
+            ReviewAction::Finish => self.finish()?,
+        }
+        Ok(self.describe_state())
+    }
+
+    fn describe_state(&self) -> Value {
+        let estimate = self.review.estimate();
+        let next_row = if self.is_finished { None } else { self.next_row() };
+        json!({
+            "decisions": self.decisions.len(),
+            "progress": self.describe_progress(),
+            "estimate": estimate,
+            "accuracy": estimate.map(|estimate| estimate.accuracy()),
+            "latest": self.describe_latest(),
+            "checked": self.describe_checked(),
+            "last": self.describe_last(),
+            "advice": self.advise(estimate),
+            "random": self.random_share,
+            "row": next_row.map(|(record, _)| self.describe_row(record)),
+            "next_step": self.is_finished.then(|| self.on_disk.describe_next_step()),
+            "written": self.on_disk.written_file(),
+        })
+    }
+
     fn require_record(&self, item: &str) -> anyhow::Result<&Record> {
-        self.record_of(item).context("this run has no such row; reload the page")
+        self.find_record(item).context("this run has no such row; reload the page")
+    }
+
+    /// The next row, if it is `item`. Otherwise the action is stale: it comes from a second tab or a repeated request.
+    fn match_next_row(&self, item: &str) -> Option<(&Record, Origin)> {
+        self.next_row().filter(|(record, _)| record.content() == item)
+    }
+
+    fn label(&mut self, item: &str, answer: Option<String>, picked: bool, confirmed: bool) -> anyhow::Result<()> {
+        let decision = if picked {
+            self.make_decision(self.require_record(item)?, answer, Origin::Picked, confirmed)?
+        } else {
+            let Some((record, origin)) = self.match_next_row(item) else { return Ok(()) };
+            self.make_decision(record, answer, origin, confirmed)?
+        };
+        self.save_decisions(vec![decision])
     }
 
     /// Saves all of these decisions or none.
     fn label_many(&mut self, items: &[String], answer: Option<String>) -> anyhow::Result<()> {
-        anyhow::ensure!((1..=TILES).contains(&items.len()), "select 1 to {TILES} images");
-        let decide = |item: &String| self.decision(self.require_record(item)?, answer.clone(), Origin::Picked, false);
-        let decisions = items.iter().map(decide).collect::<anyhow::Result<_>>()?;
-        self.record_together(decisions)
+        ensure!((1..=TILES_PER_PAGE).contains(&items.len()), "select 1 to {TILES_PER_PAGE} images");
+        let mut decisions = Vec::new();
+        for item in items {
+            let record = self.require_record(item)?;
+            decisions.push(self.make_decision(record, answer.clone(), Origin::Picked, false)?);
+        }
+        self.save_batch(decisions)
     }
 
-    fn decision(
+    fn skip(&mut self, item: &str) -> anyhow::Result<()> {
+        let Some((record, origin)) = self.match_next_row(item) else { return Ok(()) };
+        let decision = KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) };
+        self.save_decisions(vec![decision])
+    }
+
+    fn make_decision(
         &self,
         record: &Record,
         text: Option<String>,
         origin: Origin,
         confirmed: bool,
     ) -> anyhow::Result<KnownLabel> {
-        let text = text.or_else(|| record.field.as_ref().map(|_| ABSENT.to_owned()));
-        let answer = text.map(|text| self.read_answer(record, &text, confirmed)).transpose()?.flatten();
-        Ok(KnownLabel { shown: self.answer(record), ..KnownLabel::new(record, answer, origin) })
-    }
-
-    fn row(&self, record: &Record) -> Value {
-        let listed = self.inputs.choices(record).synonyms();
-        let mut options = self.review.likeliest(record.row);
-        let is_short = !listed.is_empty() && listed.len() <= KEYS;
-        for names in listed.iter().filter(|_| is_short) {
-            let grader = self.inputs.grader(Some(record));
-            options
-                .extend(options.iter().all(|(answer, _)| !grader.same(answer, &names[0])).then_some((&*names[0], 0.0)));
-        }
-        let option = |&(answer, confidence): &(&str, f32)| json!({"answer": answer, "text": self.spelled_out(record, answer), "confidence": confidence});
-        let images = encode_image_urls(record);
-        let guess = self.review.guess(record.row);
-        json!({
-            "item": record.content(),
-            "name": record.id.clone().unwrap_or_else(|| format!("row {}", record.row)),
-            "question": without_images(&record.question),
-            "fields": self.fields_beside(record),
-            // One image that has gone must not block the review.
-            "error": images.as_ref().err().map(|error| one_line(error.as_ref())),
-            "images": images.unwrap_or_default(),
-            "options": Vec::from_iter(options.iter().take(if is_short { KEYS } else { LIKELIEST }).map(option)),
-            "label": guess.filter(|guess| guess.by_person).map(|guess| self.spelled_out(record, guess.answer.unwrap_or("none of these"))),
-            "answer": guess.and_then(|guess| guess.answer),
-            "has_choices": !listed.is_empty(),
-            // Rows with the same value share their type-ahead. A row with options of its own has none.
-            "answers_of": (self.inputs.uses_list(record) || listed.is_empty()).then(|| guess.map(|guess| guess.pool)),
-        })
-    }
-
-    /// With a schema: all cells of this cell's image, the most doubtful first.
-    fn fields_beside(&self, record: &Record) -> Option<Vec<Value>> {
-        let data = self.inputs.train();
-        let cells = data.cells_of(data.schema()?.image_row(record.row));
-        let mut guessed = Vec::from_iter(cells.iter().filter_map(|cell| Some((cell, self.review.guess(cell.row)?))));
-        guessed.sort_by(|(_, a), (_, b)| a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence)));
-        let describe = |(cell, guess): (&Record, Guess)| {
-            json!({
-                "item": cell.content(),
-                "name": cell.field.as_ref().map(|question| question.name()),
-                "question": cell.field.as_ref().filter(|one| one.tag.is_none()).map(|one| &one.field.question),
-                "text": guess.answer.map(|answer| self.spelled_out(cell, answer)),
-                "confidence": guess.confidence,
-                "by_person": guess.by_person,
-            })
+        let answer = match text {
+            Some(text) => self.read_answer(record, &text, confirmed)?,
+            // A field that no answer fits is absent from the image.
+            None if record.field.is_some() => self.read_answer(record, ABSENT, confirmed)?,
+            None => None,
         };
-        Some(guessed.into_iter().map(describe).collect())
-    }
-
-    /// Each group's number of rows and one of them, the largest group first.
-    fn groups(&self) -> Vec<(Group, (usize, Guess<'_>))> {
-        let mut groups = BTreeMap::new();
-        self.review
-            .guesses()
-            .for_each(|guess| groups.entry((guess.pool, guess.answer_id)).or_insert((0, guess)).0 += 1);
-        let mut groups = Vec::from_iter(groups);
-        groups.sort_by_key(|((pool, _), (rows, _))| (*pool, std::cmp::Reverse(*rows)));
-        groups
-    }
-
-    /// For the type-ahead: the row's choices with their synonyms, then the other answers that its pool has.
-    fn answers(&self, record: &Record) -> Value {
-        let mut all = self.inputs.choices(record).synonyms();
-        let grader = self.inputs.grader(Some(record));
-        if all.is_empty() || self.inputs.uses_list(record) {
-            let pool = self.review.guess(record.row).map(|guess| guess.pool);
-            let given = self
-                .groups()
-                .into_iter()
-                .filter(|((of, _), _)| Some(*of) == pool)
-                .filter_map(|(_, (_, guess))| guess.answer);
-            all.extend(
-                given
-                    .take(MOST_ANSWERS)
-                    .filter(|answer| grader.choice(answer).is_none())
-                    .map(|answer| vec![answer.to_owned()]),
-            );
-        }
-        json!(all)
-    }
-
-    /// A page of one group's rows, the least sure first.
-    fn grid(&self, wanted: Option<Group>, page: usize) -> Value {
-        let groups = self.groups();
-        let group = wanted
-            .filter(|wanted| groups.iter().any(|(group, _)| group == wanted))
-            .or(groups.first().map(|(group, _)| *group));
-        let mut rows =
-            Vec::from_iter(self.review.guesses().filter(|guess| Some((guess.pool, guess.answer_id)) == group));
-        rows.sort_by(|a, b| a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence)));
-        let pages = rows.len().div_ceil(TILES);
-        let several = groups.iter().any(|((pool, _), _)| *pool > 0);
-        let page = page.min(pages.saturating_sub(1));
-        let named = |(group, (rows, guess)): &(Group, (usize, Guess))| {
-            let question =
-                self.inputs.training_record(guess.row).filter(|_| several).map(|r| without_images(&r.question));
-            json!({"group": group, "answer": guess.answer, "rows": rows, "question": question})
-        };
-        let tile = |guess: &Guess| {
-            let item = self.inputs.training_record(guess.row).map(Record::content);
-            json!({"item": item, "confidence": guess.confidence, "by_person": guess.by_person})
-        };
-        json!({
-            "groups": Vec::from_iter(groups.iter().take(MOST_ANSWERS).map(named)),
-            "group": group,
-            "page": page,
-            "pages": pages,
-            "tiles": Vec::from_iter(rows.iter().skip(page * TILES).take(TILES).map(tile)),
-        })
+        Ok(KnownLabel { shown: self.current_answer(record), ..KnownLabel::new(record, answer, origin) })
     }
 }

@@ -13,16 +13,24 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Changes whenever a file is saved.
-type Stamp = [i64; 4];
+#[derive(PartialEq)]
+struct FileStamp {
+    inode: u64,
+    bytes: u64,
+    changed_seconds: i64,
+    changed_nanos: i64,
+}
 
 pub(super) struct RunOnDisk {
     pub dir: PathBuf,
-    /// `--data`.
+    /// The value of `--data`, which says where the images have moved.
     data: Option<PathBuf>,
-    is_of_label: bool,
+    /// Whether `label` made the run, rather than `train`.
+    is_label_run: bool,
+    /// The labels' file, if the run has one.
     file: Option<PathBuf>,
-    /// Of the labels' file, before it was last read.
-    stamp: Option<Stamp>,
+    /// That file's stamp just before it was last read.
+    stamp: Option<FileStamp>,
     /// Whether that file has all decisions.
     pub is_written: bool,
 }
@@ -33,7 +41,7 @@ impl RunOnDisk {
         let run = Self {
             dir: dir.into(),
             data: data.map(Path::to_owned),
-            is_of_label: opened.run.history.meta.contains_key(SAMPLE_ONLY),
+            is_label_run: opened.run.history.meta.contains_key(SAMPLE_ONLY),
             file: opened.run.labels_file(),
             stamp: None,
             is_written: false,
@@ -41,14 +49,19 @@ impl RunOnDisk {
         Ok((run, opened))
     }
 
-    fn present_stamp(&self) -> Option<Stamp> {
+    fn read_stamp(&self) -> Option<FileStamp> {
         let file = self.file.as_ref()?.metadata().ok()?;
-        Some([file.ino().cast_signed(), file.len().cast_signed(), file.ctime(), file.ctime_nsec()])
+        Some(FileStamp {
+            inode: file.ino(),
+            bytes: file.len(),
+            changed_seconds: file.ctime(),
+            changed_nanos: file.ctime_nsec(),
+        })
     }
 
     /// Takes up what a person has changed in the labels' file. A fault in it only keeps the file from being updated.
     pub fn read_edits(&mut self, opened: &mut Reopened) {
-        self.stamp = self.present_stamp();
+        self.stamp = self.read_stamp();
         if let Err(error) = update_file(opened, UpdateWhen::IfEdited) {
             notify(&format!("warning: {error:#}"));
         }
@@ -56,7 +69,7 @@ impl RunOnDisk {
 
     /// As `read_edits`, if the file has been saved since.
     pub fn read_new_edits(&mut self) {
-        if self.stamp != self.present_stamp()
+        if self.stamp != self.read_stamp()
             && let Ok(mut opened) = reopen_labels(&self.dir, self.data.as_deref())
         {
             self.read_edits(&mut opened);
@@ -75,22 +88,22 @@ impl RunOnDisk {
 
     /// The labels' file, once it has all decisions.
     pub fn written_file(&self) -> Option<String> {
-        self.file.as_deref().filter(|_| self.is_written).map(shell::path)
+        if self.is_written { self.file.as_deref().map(shell::path) } else { None }
     }
 
     /// How to use the decisions.
-    pub fn next_step(&self) -> String {
+    pub fn describe_next_step(&self) -> String {
         let run = shell::path(&self.dir);
         match self.file.as_deref().map(shell::path) {
             Some(file) if self.is_written => {
                 format!("to use your labels for other images or in training, give --known-labels {file}")
             }
             Some(file) => format!("to write the new labels into {file}, press Finish in: quorum review {run}"),
-            None if self.is_of_label => {
+            None if self.is_label_run => {
                 let config = shell::path(&self.dir.join(CONFIG));
                 format!(
                     "write the new labels with: quorum label --config {config} --known-labels {run} --to {}",
-                    free_name()
+                    find_free_name()
                 )
             }
             None => format!(
@@ -102,8 +115,12 @@ impl RunOnDisk {
 }
 
 /// A name for an output that neither a file nor a run has.
-fn free_name() -> String {
-    let mut names =
-        std::iter::once("reviewed.csv".to_owned()).chain((2..u32::MAX).map(|n| format!("reviewed-{n}.csv")));
-    names.find(|name| !Path::new(name).exists() && !run_beside(name.as_ref()).exists()).unwrap_or_default()
+fn find_free_name() -> String {
+    let mut name = "reviewed.csv".to_owned();
+    let mut number = 1;
+    while Path::new(&name).exists() || run_beside(name.as_ref()).exists() {
+        number += 1;
+        name = format!("reviewed-{number}.csv");
+    }
+    name
 }

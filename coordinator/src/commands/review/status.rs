@@ -1,8 +1,9 @@
 //! The sentences that tell a person how the review is going, and whether to go on.
 
-use super::desk::Desk;
+use super::state::{ReviewState, name_row};
 use quorum_core::text::count;
 use quorum_labels::known::{Estimate, NONE_OF_THESE, Origin};
+use quorum_preflight::prepare::known::new_answers;
 
 /// Number of the latest doubtful rows whose corrections are counted.
 const LATEST: usize = 20;
@@ -17,12 +18,12 @@ struct ReviewCounts {
 }
 
 /// How the latest doubtful rows turned out.
-struct Latest {
+struct RecentDecisions {
     seen: usize,
     corrected: usize,
 }
 
-impl Desk {
+impl ReviewState {
     /// What the person is looking at.
     pub(super) fn noun(&self) -> &'static str {
         match self.inputs.train().records().first() {
@@ -32,22 +33,24 @@ impl Desk {
         }
     }
 
-    fn tally(&self) -> ReviewCounts {
-        let mut tally = ReviewCounts::default();
+    fn count_rows(&self) -> ReviewCounts {
+        let mut counts = ReviewCounts::default();
         for guess in self.review.guesses() {
-            tally.rows += 1;
+            counts.rows += 1;
             if guess.by_person {
-                tally.checked += 1;
-                tally.corrected += u64::from(guess.changed);
+                counts.checked += 1;
+                if guess.changed {
+                    counts.corrected += 1;
+                }
             } else if guess.changed {
-                tally.followed += 1;
+                counts.followed += 1;
             }
         }
-        tally
+        counts
     }
 
     pub(super) fn describe_checked(&self) -> String {
-        let ReviewCounts { rows, checked, corrected, followed } = self.tally();
+        let ReviewCounts { rows, checked, corrected, followed } = self.count_rows();
         let own = format!("{checked} of {} checked, {corrected} corrected", count(rows, self.noun()));
         match followed {
             0 => own,
@@ -56,53 +59,83 @@ impl Desk {
     }
 
     /// The same counts in the wording of the JSON field `progress`, which scripts may parse.
-    pub(super) fn progress(&self) -> String {
-        let ReviewCounts { rows, checked, corrected, followed } = self.tally();
+    pub(super) fn describe_progress(&self) -> String {
+        let ReviewCounts { rows, checked, corrected, followed } = self.count_rows();
         let rows = count(rows, self.inputs.train().row_noun());
         format!("{checked} of {rows} labelled, {corrected} corrected, {} changed", count(followed, "other"))
     }
 
+    /// Says what an undo would take back.
     pub(super) fn describe_last(&self) -> Option<String> {
         let step = self.last_step();
         let last = step.last()?;
-        let record = self.record_of(&last.item)?;
-        let name = record.id.clone().unwrap_or_else(|| format!("row {}", record.row));
-        let subject = match &record.field {
-            _ if step.len() > 1 => count(step.len() as u64, self.noun()),
-            Some(field) => format!("{} of {name}", field.name()),
-            None => name,
+        let record = self.find_record(&last.item)?;
+        let subject = if step.len() > 1 {
+            count(step.len() as u64, self.noun())
+        } else if let Some(field) = &record.field {
+            format!("{} of {}", field.name(), name_row(record))
+        } else {
+            name_row(record)
         };
-        let answer = self.spelled_out(record, last.answer.as_deref().unwrap_or(NONE_OF_THESE));
+        if last.skipped {
+            return Some(format!("Skipped {subject}"));
+        }
+
+        let answer = self.display_answer(record, last.answer.as_deref().unwrap_or(NONE_OF_THESE));
+        if last.shown == last.answer {
+            return Some(format!("Confirmed {subject} as “{answer}”"));
+        }
         Some(match &last.shown {
-            _ if last.skipped => format!("Skipped {subject}"),
-            shown if *shown == last.answer => format!("Confirmed {subject} as “{answer}”"),
-            Some(shown) => format!("Changed {subject} from “{}” to “{answer}”", self.spelled_out(record, shown)),
+            Some(shown) => format!("Changed {subject} from “{}” to “{answer}”", self.display_answer(record, shown)),
             None => format!("Labelled {subject} as “{answer}”"),
         })
     }
 
-    fn count_latest(&self, origin: Origin) -> Latest {
+    fn count_latest(&self, origin: Origin) -> RecentDecisions {
         let decided = self.decisions.iter().rev().filter(|label| label.origin == origin && !label.skipped);
-        let latest = Vec::from_iter(decided.take(LATEST));
-        Latest { seen: latest.len(), corrected: latest.iter().filter(|label| label.answer != label.shown).count() }
+        let latest: Vec<_> = decided.take(LATEST).collect();
+        RecentDecisions {
+            seen: latest.len(),
+            corrected: latest.iter().filter(|label| label.answer != label.shown).count(),
+        }
     }
 
     /// How often the latest doubtful rows needed a correction.
-    pub(super) fn latest(&self) -> Option<String> {
-        let Latest { seen, corrected } = self.count_latest(Origin::Doubtful);
+    pub(super) fn describe_latest(&self) -> Option<String> {
+        let RecentDecisions { seen, corrected } = self.count_latest(Origin::Doubtful);
         (seen > 1).then(|| format!("you corrected {corrected} of the last {seen} doubtful rows"))
     }
 
     pub(super) fn advise(&self, estimate: Option<Estimate>) -> String {
         // With --random 1, no row is shown for being doubtful.
-        let origin = if self.random < 1.0 { Origin::Doubtful } else { Origin::Random };
-        choose_advice(&self.count_latest(origin), estimate.map_or(0, |estimate| estimate.interval[0]), self.noun())
+        let origin = if self.random_share < 1.0 { Origin::Doubtful } else { Origin::Random };
+        let fewest_left = estimate.map_or(0, |estimate| estimate.interval[0]);
+        choose_advice(&self.count_latest(origin), fewest_left, self.noun())
+    }
+
+    /// Closing lines for the terminal; none before the first decision.
+    pub(super) fn summarize(&self) -> Vec<String> {
+        if self.decisions.is_empty() {
+            return Vec::new();
+        }
+        let mut lines = vec![self.describe_checked()];
+        if let Some(estimate) = self.review.estimate() {
+            lines.push(estimate.line());
+        }
+        if let Some(note) = new_answers(&self.inputs, &self.decisions) {
+            lines.push(note);
+        }
+        if let Some(file) = self.on_disk.written_file() {
+            lines.push(format!("updated {file}"));
+        }
+        lines.push(self.on_disk.describe_next_step());
+        lines
     }
 }
 
 /// The most doubtful rows come first, so a long run of right ones means that the next will be right too. But models
 /// can be sure and wrong, which only the random rows show: `fewest_left` is the lower end of their estimate.
-fn choose_advice(latest: &Latest, fewest_left: usize, noun: &str) -> String {
+fn choose_advice(latest: &RecentDecisions, fewest_left: usize, noun: &str) -> String {
     let seen = count(latest.seen as u64, &format!("doubtful {noun}"));
     if latest.seen > 1 && latest.corrected > 0 {
         format!("Keep going: you corrected {} of the last {seen}.", latest.corrected)
@@ -121,7 +154,8 @@ mod tests {
 
     #[test]
     fn a_person_may_stop_only_after_a_long_run_of_right_labels() {
-        let advise = |seen, corrected, fewest_left| choose_advice(&Latest { seen, corrected }, fewest_left, "image");
+        let advise =
+            |seen, corrected, fewest_left| choose_advice(&RecentDecisions { seen, corrected }, fewest_left, "image");
         assert!(advise(19, 0, 0).contains("too early"));
         assert_eq!(advise(20, 1, 0), "Keep going: you corrected 1 of the last 20 doubtful images.");
         assert!(advise(20, 0, 3).starts_with("Keep going in the grid"));

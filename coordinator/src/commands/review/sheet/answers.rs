@@ -1,8 +1,8 @@
 //! What the cells of one line say: a confirmation, an answer or nothing.
 
-use super::cells::{AT_RANDOM, CONFIRMATIONS, is_answer, label_cell};
-use super::history::Entry;
-use crate::commands::review::desk::Desk;
+use super::cells::{AT_RANDOM, CONFIRMATIONS, format_label_cell, is_answer};
+use super::history::LineHistory;
+use crate::commands::review::state::ReviewState;
 use crate::forms::sheet::normalize_keyword;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
@@ -10,28 +10,30 @@ use quorum_data::Record;
 use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling};
 use quorum_preflight::prepare::labels_file::may_become;
 
+const MISTYPED_OK: [&str; 8] = ["ko", "okk", "ook", "oki", "0k", "oj", "ol", "pk"];
+
 /// A line of a filled-in sheet.
 pub(super) struct SheetLine {
     pub number: usize,
     pub pseudo_label: String,
     pub answer: String,
     pub chosen: String,
-    pub entry: Entry,
+    pub entry: LineHistory,
 }
 
 /// A cell without the apostrophe that keeps a spreadsheet from computing it.
-pub(super) fn unguard(cell: &str) -> String {
+pub(super) fn strip_text_marker(cell: &str) -> String {
     cell.trim().trim_start_matches('\'').to_owned()
 }
 
 /// A line together with its row.
-pub(super) struct Filled<'a> {
-    pub desk: &'a Desk,
+pub(super) struct MatchedLine<'a> {
+    pub state: &'a ReviewState,
     pub record: &'a Record,
     pub line: &'a SheetLine,
 }
 
-impl Filled<'_> {
+impl MatchedLine<'_> {
     /// The word that the person was told to confirm with.
     pub fn confirmation(&self) -> &str {
         self.line.entry.written.as_ref().map_or(CONFIRMATIONS[0], |written| &written.confirmation)
@@ -39,22 +41,25 @@ impl Filled<'_> {
 
     /// Whether a person seems to have changed the cell `pseudo_label`.
     pub fn is_typed_over(&self) -> bool {
-        let label = self
-            .line
-            .entry
-            .written
-            .as_ref()
-            .map_or_else(|| self.desk.answer(self.record), |written| written.label.answer.clone());
-        let written = unguard(&label_cell(self.desk, self.record, label.as_deref()));
-        let now = &self.line.pseudo_label;
-        !now.is_empty() && !is_same_spelling(&written, now) && !may_become(&written, now)
+        let answer = match &self.line.entry.written {
+            Some(written) => written.label.answer.clone(),
+            None => self.state.current_answer(self.record),
+        };
+        let original = self.format_cell(answer.as_deref());
+        let present = &self.line.pseudo_label;
+        !present.is_empty() && !is_same_spelling(&original, present) && !may_become(&original, present)
     }
 
-    /// Whether it was changed to another answer of the run, which no spreadsheet does.
+    /// How the cell `pseudo_label` reads if it was written with this answer and not touched.
+    fn format_cell(&self, answer: Option<&str>) -> String {
+        strip_text_marker(&format_label_cell(self.state, self.record, answer))
+    }
+
+    /// Whether `pseudo_label` was changed to another answer of the run, which no spreadsheet does.
     fn has_other_answer(&self) -> bool {
         self.line.entry.written.is_some()
             && self.is_typed_over()
-            && is_answer(self.desk, self.record, &self.line.pseudo_label)
+            && is_answer(self.state, self.record, &self.line.pseudo_label)
     }
 
     /// The cell that the person filled in.
@@ -63,20 +68,27 @@ impl Filled<'_> {
     }
 
     /// The label that the line was written with. Without a record of that, the cell must still be one of the run's.
-    fn shown(&self) -> Option<KnownLabel> {
+    fn find_shown_label(&self) -> Option<KnownLabel> {
         if let Some(written) = &self.line.entry.written {
             return Some(KnownLabel::new(self.record, written.label.answer.clone(), written.label.origin));
         }
-        let cell = &self.line.pseudo_label;
-        let present = self.desk.answer(self.record);
-        let listed = self.desk.inputs.choices(self.record).synonyms();
-        let likeliest = self.desk.review.likeliest(self.record.row).into_iter().map(|(answer, _)| answer);
-        let others = likeliest.chain(listed.iter().map(|names| names[0].as_str())).map(Some);
-        let candidates = Vec::from_iter([present.as_deref(), None].into_iter().chain(others));
-        let written = |answer: &Option<&str>| unguard(&label_cell(self.desk, self.record, *answer));
-        let exact = candidates.iter().find(|answer| written(answer) == *cell);
-        let answer = exact.or_else(|| candidates.iter().find(|answer| is_same_spelling(&written(answer), cell)));
-        let answer = answer.copied().or_else(|| self.desk.inputs.answers_in_use().has(cell).then_some(Some(cell)))?;
+
+        let current = self.state.current_answer(self.record);
+        let likeliest = self.state.review.likeliest(self.record.row);
+        let listed = self.state.inputs.choices(self.record).synonyms();
+        // `None` stands for "none of these".
+        let mut candidates = vec![current.as_deref(), None];
+        candidates.extend(likeliest.iter().map(|&(answer, _)| Some(answer)));
+        candidates.extend(listed.iter().map(|names| Some(names[0].as_str())));
+
+        let cell = self.line.pseudo_label.as_str();
+        let exact = candidates.iter().find(|&&answer| self.format_cell(answer) == cell);
+        let find_respelled = || candidates.iter().find(|&&answer| is_same_spelling(&self.format_cell(answer), cell));
+        let answer = match exact.or_else(find_respelled) {
+            Some(&answer) => answer,
+            None if self.state.inputs.answers_in_use().has(cell) => Some(cell),
+            None => return None,
+        };
         Some(KnownLabel::new(self.record, answer.map(str::to_owned), self.origin()))
     }
 
@@ -93,16 +105,18 @@ impl Filled<'_> {
         if cell.is_empty() {
             return Ok(None);
         }
-        let shown = self.shown();
+        let shown = self.find_shown_label();
         let shown_answer = shown.as_ref().and_then(|label| label.answer.clone());
         let word = normalize_keyword(cell);
-        let label = if CONFIRMATIONS.contains(&word.as_str()) && !is_answer(self.desk, self.record, &word) {
+        let is_confirmation = CONFIRMATIONS.contains(&word.as_str()) && !is_answer(self.state, self.record, &word);
+
+        let label = if is_confirmation {
             Some(self.confirm(shown)?)
         } else if shown_answer.as_deref() == Some(cell) {
             shown
         } else {
-            let is_shown =
-                shown_answer.as_ref().is_some_and(|shown| self.desk.inputs.grader(Some(self.record)).same(shown, cell));
+            let grader = self.state.inputs.grader(Some(self.record));
+            let is_shown = shown_answer.as_ref().is_some_and(|shown| grader.same(shown, cell));
             ensure!(
                 word != self.confirmation() || is_shown,
                 "`{word}` is also an answer; write `as shown` if the pseudo-label is right, or `new: {word}` to \
@@ -127,13 +141,14 @@ impl Filled<'_> {
     fn read_answer(&self, cell: &str, in_use: &AnswersInUse) -> anyhow::Result<Option<KnownLabel>> {
         ensure!(!cell.contains(char::REPLACEMENT_CHARACTER), "its letters cannot be read; save the file as CSV UTF-8");
         let word = self.confirmation();
-        let read = self.desk.inputs.known_label_among(in_use, self.record, cell, Origin::Given);
+        let read = self.state.inputs.known_label_among(in_use, self.record, cell, Origin::Given);
         let label = read.map_err(|why| anyhow!("{why}. To confirm the pseudo-label, write `{word}`"))?;
+
         let is_new = label.as_ref().is_some_and(|label| label.answer.as_deref() == Some(cell))
             && !in_use.has(cell)
-            && !is_answer(self.desk, self.record, cell);
+            && !is_answer(self.state, self.record, cell);
         let is_tick = matches!(cell, "0" | "1") && !self.line.pseudo_label.contains(char::is_numeric);
-        let is_mistyped = matches!(&*normalize_keyword(cell), "ko" | "okk" | "ook" | "oki" | "0k" | "oj" | "ol" | "pk");
+        let is_mistyped = MISTYPED_OK.contains(&normalize_keyword(cell).as_str());
         ensure!(
             !(is_new && (is_tick || is_mistyped)),
             "`{cell}` looks like a mark, not an answer; did you mean `{word}`? If it is an answer of its own, write \

@@ -13,19 +13,19 @@ use std::time::SystemTime;
 
 /// One line of one sheet.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Entry {
-    /// Empty for sheets without the column `sheet`.
+pub(super) struct LineHistory {
+    /// The sheet's id. Empty for sheets without the column `sheet`.
     pub sheet: String,
-    /// In the sheet's letters.
+    /// The row's item, spelled in letters as on the sheet.
     pub item: String,
     /// `None` if the run has no record of writing the line.
-    pub written: Option<Written>,
+    pub written: Option<WrittenLine>,
     /// Each different cell that was read, oldest first.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<CellReading>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Written {
+pub(super) struct WrittenLine {
     /// The decision that a confirmation stands for.
     pub label: KnownLabel,
     pub image_hash: Option<String>,
@@ -35,7 +35,7 @@ pub(super) struct Written {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Reading {
+pub(super) struct CellReading {
     pub cell: String,
     pub file: SavedFile,
     /// The number of decisions on the row, once the cell had been read.
@@ -56,10 +56,10 @@ impl SavedFile {
     }
 }
 
-impl Entry {
+impl LineHistory {
     pub fn new(sheet: &str, record: &Record, label: KnownLabel, confirmation: &str) -> Self {
         let item = item_as_letters(&label.item);
-        let written = Written {
+        let written = WrittenLine {
             label,
             image_hash: record.image_hash(),
             question: record.question.clone(),
@@ -72,17 +72,18 @@ impl Entry {
     pub fn is_outdated(&self, cell: &str, file: &SavedFile) -> bool {
         let Some(last) = self.readings.last() else { return false };
         let was_read = cell.is_empty() || self.readings.iter().any(|reading| reading.cell == cell);
-        was_read && (file.path != last.file.path || file.modified < last.file.modified)
+        let is_other_copy = file.path != last.file.path || file.modified < last.file.modified;
+        was_read && is_other_copy
     }
 }
 
-pub(super) struct History {
+pub(super) struct SheetHistory {
     path: PathBuf,
     /// By item, with the oldest sheet first.
-    entries: BTreeMap<String, Vec<Entry>>,
+    entries: BTreeMap<String, Vec<LineHistory>>,
 }
 
-impl History {
+impl SheetHistory {
     pub fn load(run: &Path) -> anyhow::Result<Self> {
         let mut history = Self { path: run.join(REVIEW).join("sheets.jsonl"), entries: BTreeMap::new() };
         if history.path.is_file() {
@@ -97,7 +98,7 @@ impl History {
         Ok(write_lines(&self.path, self.entries.values().flatten())?)
     }
 
-    pub fn put(&mut self, entry: Entry) {
+    pub fn put(&mut self, entry: LineHistory) {
         let entries = self.entries.entry(entry.item.clone()).or_default();
         match entries.iter_mut().find(|known| known.sheet == entry.sheet) {
             Some(known) => *known = entry,
@@ -106,10 +107,16 @@ impl History {
     }
 
     /// A line that has lost its `sheet` still has its entry, if only one sheet had the item.
-    pub fn entry(&self, sheet: &str, item: &str) -> Entry {
+    pub fn look_up(&self, sheet: &str, item: &str) -> LineHistory {
         let entries = self.entries.get(item).map_or(&[][..], Vec::as_slice);
-        let only = entries.first().filter(|_| sheet.is_empty() && entries.len() == 1);
-        let found = entries.iter().find(|entry| entry.sheet == sheet).or(only);
-        found.cloned().unwrap_or_else(|| Entry { sheet: sheet.into(), item: item.into(), ..Entry::default() })
+        let found = match entries {
+            [only] if sheet.is_empty() => Some(only),
+            _ => entries.iter().find(|entry| entry.sheet == sheet),
+        };
+        found.cloned().unwrap_or_else(|| LineHistory {
+            sheet: sheet.into(),
+            item: item.into(),
+            ..LineHistory::default()
+        })
     }
 }

@@ -1,11 +1,11 @@
 //! Reads a filled-in sheet. Only cells that are new since it was last read count, so that no later decision is undone.
 
-use super::answers::{Filled, SheetLine, unguard};
+use super::answers::{MatchedLine, SheetLine, strip_text_marker};
 use super::cells::{CONFIRMATIONS, images_dir};
-use super::history::{History, Reading, SavedFile};
-use crate::commands::review::desk::Desk;
+use super::history::{CellReading, SavedFile, SheetHistory};
+use crate::commands::review::state::ReviewState;
 use crate::forms::sheet::{self, ITEM, normalize_keyword};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_data::Record;
@@ -18,7 +18,7 @@ use std::path::Path;
 
 /// What the user should know about a line.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Remark {
+enum ImportRemark {
     Blank,
     Gone,
     Superseded,
@@ -27,7 +27,7 @@ enum Remark {
     ChangedToOk,
 }
 
-impl Remark {
+impl ImportRemark {
     fn describe(&self, lines: &[usize]) -> String {
         let rows = count(lines.len() as u64, "row");
         let first = format!("first on line {}", lines[0]);
@@ -52,35 +52,37 @@ impl Remark {
     }
 }
 
-struct Import {
-    history: History,
+struct SheetImport {
+    history: SheetHistory,
     file: SavedFile,
     /// Whether a decision was made or undone after the file was saved.
     is_older_than_journal: bool,
     /// The number of decisions on each item.
     decisions: HashMap<String, usize>,
     in_use: AnswersInUse,
-    new: Vec<KnownLabel>,
+    new_labels: Vec<KnownLabel>,
     respellings: Respellings,
-    remarks: BTreeMap<Remark, Vec<usize>>,
+    remarks: BTreeMap<ImportRemark, Vec<usize>>,
 }
 
 /// Saves all of the file's new answers, or none.
-pub(super) fn import(desk: &mut Desk, bytes: &[u8], path: &Path) -> anyhow::Result<()> {
-    let history = History::load(&desk.dir)?;
+pub(super) fn import(state: &mut ReviewState, bytes: &[u8], path: &Path) -> anyhow::Result<()> {
+    let history = SheetHistory::load(&state.dir)?;
     let lines = read_lines(bytes, &history)?;
-    let mut import = Import::new(desk, history, &lines, path)?;
-    let rows = import.find_rows(desk, &lines)?;
-    for filled in &rows {
-        import.take(filled).with_context(|| format!("nothing was saved; line {}", filled.line.number))?;
+    let mut import = SheetImport::new(state, history, &lines, path)?;
+    let rows = import.find_rows(state, &lines)?;
+    for row in &rows {
+        import.read_row(row).with_context(|| format!("nothing was saved; line {}", row.line.number))?;
     }
     import.check_ok_is_meant(&rows)?;
-    let number = count(import.new.len() as u64, "new label");
+
+    let number = count(import.new_labels.len() as u64, "new label");
     // The decisions come first: after a kill between the two, reading the sheet again finds nothing to change.
-    if !import.new.is_empty() {
-        desk.record(import.new)?;
+    if !import.new_labels.is_empty() {
+        state.save_decisions(import.new_labels)?;
     }
     import.history.save()?;
+
     notify(&format!("read {number} from {}", path.display()));
     if let Some(note) = import.respellings.describe() {
         notify(&note);
@@ -91,34 +93,64 @@ pub(super) fn import(desk: &mut Desk, bytes: &[u8], path: &Path) -> anyhow::Resu
     Ok(())
 }
 
-fn read_lines(bytes: &[u8], history: &History) -> anyhow::Result<Vec<SheetLine>> {
+fn read_lines(bytes: &[u8], history: &SheetHistory) -> anyhow::Result<Vec<SheetLine>> {
     let rows =
         sheet::read(bytes, [&[ITEM], &["pseudo_label", "pseudo label", "pseudo-label"], &["answer"], &["chosen"]])?;
+    // The column `sheet` may be missing, so it is read on its own.
     let ids = HashMap::<_, _>::from_iter(sheet::read(bytes, [&[ITEM], &["sheet"]]).unwrap_or_default());
-    let line = |(number, [item, pseudo_label, answer, chosen]): (usize, [String; 4])| {
-        let id = ids.get(&number).map(|[_, id]| normalize_keyword(id)).unwrap_or_default();
-        let entry = history.entry(&id, &normalize_keyword(&item));
-        SheetLine { number, pseudo_label: unguard(&pseudo_label), answer: unguard(&answer), chosen, entry }
-    };
-    Ok(rows.into_iter().map(line).collect())
+
+    let mut lines = Vec::new();
+    for (number, [item, pseudo_label, answer, chosen]) in rows {
+        let sheet_id = ids.get(&number).map(|[_, id]| normalize_keyword(id)).unwrap_or_default();
+        let entry = history.look_up(&sheet_id, &normalize_keyword(&item));
+        lines.push(SheetLine {
+            number,
+            pseudo_label: strip_text_marker(&pseudo_label),
+            answer: strip_text_marker(&answer),
+            chosen,
+            entry,
+        });
+    }
+    Ok(lines)
 }
 
 /// The items that any sheet of the run has had, by the copies of their images.
-fn items_with_images(desk: &Desk) -> HashSet<String> {
-    let files = std::fs::read_dir(images_dir(desk)).into_iter().flatten().flatten();
-    files.filter_map(|file| Some(file.file_name().to_str()?.split_once('-')?.0.to_owned())).collect()
+fn list_items_with_images(state: &ReviewState) -> HashSet<String> {
+    let mut items = HashSet::new();
+    let Ok(files) = std::fs::read_dir(images_dir(state)) else { return items };
+    for file in files.flatten() {
+        // A copy is named `ITEM-NUMBER.EXTENSION`.
+        if let Some(name) = file.file_name().to_str()
+            && let Some((item, _)) = name.split_once('-')
+        {
+            items.insert(item.to_owned());
+        }
+    }
+    items
 }
 
-impl Import {
-    fn new(desk: &Desk, history: History, lines: &[SheetLine], path: &Path) -> anyhow::Result<Self> {
+/// What a line's row can be recognised by.
+fn make_row_keys(line: &SheetLine) -> RowKeys {
+    let mut keys = RowKeys { item: Some(line.entry.item.clone()), ..RowKeys::default() };
+    if let Some(written) = &line.entry.written {
+        keys.image_hash = written.image_hash.clone();
+        keys.question = Some(written.question.clone());
+    }
+    keys
+}
+
+impl SheetImport {
+    fn new(state: &ReviewState, history: SheetHistory, lines: &[SheetLine], path: &Path) -> anyhow::Result<Self> {
         let file = SavedFile::inspect(path)?;
         let is_older_than_journal =
-            SavedFile::inspect(&desk.dir.join(JOURNAL)).is_ok_and(|journal| journal.modified > file.modified);
+            SavedFile::inspect(&state.dir.join(JOURNAL)).is_ok_and(|journal| journal.modified > file.modified);
+
         let mut decisions = HashMap::new();
-        for label in desk.decisions.iter().filter(|label| !label.skipped) {
+        for label in state.decisions.iter().filter(|label| !label.skipped) {
             *decisions.entry(label.item.clone()).or_default() += 1;
         }
-        let mut in_use = desk.inputs.answers_in_use().clone();
+
+        let mut in_use = state.inputs.answers_in_use().clone();
         for answer in lines.iter().filter_map(|line| strip_new_marker(&line.answer)) {
             in_use.allow(answer);
         }
@@ -128,27 +160,31 @@ impl Import {
             is_older_than_journal,
             decisions,
             in_use,
-            new: Vec::new(),
+            new_labels: Vec::new(),
             respellings: Respellings::default(),
             remarks: BTreeMap::new(),
         })
     }
 
-    fn remark(&mut self, remark: Remark, line: &SheetLine) {
+    fn remark(&mut self, remark: ImportRemark, line: &SheetLine) {
         self.remarks.entry(remark).or_default().push(line.number);
     }
 
     /// One line for each row, in the sheet's order.
-    fn find_rows<'a>(&mut self, desk: &'a Desk, lines: &'a [SheetLine]) -> anyhow::Result<Vec<Filled<'a>>> {
-        let keys = |line: &SheetLine| RowKeys {
-            item: Some(line.entry.item.clone()),
-            image_hash: line.entry.written.as_ref().and_then(|written| written.image_hash.clone()),
-            question: line.entry.written.as_ref().map(|written| written.question.clone()),
-            ..RowKeys::default()
-        };
-        let matches = match_lines(&Vec::from_iter(lines.iter().map(keys)), desk.inputs.train(), None);
-        let former_items = items_with_images(desk);
-        for line in matches.strays.iter().map(|stray| &lines[stray.line]).filter(|line| !line.answer.is_empty()) {
+    fn find_rows<'a>(
+        &mut self,
+        state: &'a ReviewState,
+        lines: &'a [SheetLine],
+    ) -> anyhow::Result<Vec<MatchedLine<'a>>> {
+        let keys: Vec<_> = lines.iter().map(make_row_keys).collect();
+        let matches = match_lines(&keys, state.inputs.train(), None);
+
+        let former_items = list_items_with_images(state);
+        for stray in &matches.strays {
+            let line = &lines[stray.line];
+            if line.answer.is_empty() {
+                continue;
+            }
             ensure!(
                 line.entry.written.is_some() || former_items.contains(&line.entry.item),
                 "line {}: item {:?} is not of this run; restore the cell, or give the run that the file was written \
@@ -156,12 +192,14 @@ impl Import {
                 line.number,
                 line.entry.item
             );
-            self.remark(Remark::Gone, line);
+            self.remark(ImportRemark::Gone, line);
         }
+
         let mut rows = BTreeMap::new();
-        for (record, own) in &matches.rows {
-            let filled = self.choose_line(desk, record, &Vec::from_iter(own.iter().map(|&at| &lines[at])))?;
-            rows.entry(filled.line.number).or_insert(filled);
+        for (record, indices) in &matches.rows {
+            let own_lines: Vec<_> = indices.iter().map(|&index| &lines[index]).collect();
+            let row = self.choose_line(state, record, &own_lines)?;
+            rows.entry(row.line.number).or_insert(row);
         }
         Ok(rows.into_values().collect())
     }
@@ -169,72 +207,94 @@ impl Import {
     /// The first of a row's lines that is filled in. The others must agree with it.
     fn choose_line<'a>(
         &self,
-        desk: &'a Desk,
+        state: &'a ReviewState,
         record: &'a Record,
         lines: &[&'a SheetLine],
-    ) -> anyhow::Result<Filled<'a>> {
-        let mut filled = lines.iter().map(|line| Filled { desk, record, line }).filter(|line| !line.cell().is_empty());
-        let Some(first) = filled.next() else { return Ok(Filled { desk, record, line: lines[0] }) };
-        let answer = |line: &Filled| line.read(line.cell(), &self.in_use).ok().flatten().map(|label| label.answer);
-        match filled.find(|other| answer(other) != answer(&first)) {
-            Some(other) => bail!(
+    ) -> anyhow::Result<MatchedLine<'a>> {
+        let rows = lines.iter().map(|line| MatchedLine { state, record, line });
+        let mut answered = rows.filter(|row| !row.cell().is_empty());
+        let Some(first) = answered.next() else { return Ok(MatchedLine { state, record, line: lines[0] }) };
+        for other in answered {
+            ensure!(
+                self.try_read_answer(&other, other.cell()) == self.try_read_answer(&first, first.cell()),
                 "lines {} and {} label the same item differently; remove one",
                 first.line.number,
                 other.line.number
-            ),
-            None => Ok(first),
+            );
         }
+        Ok(first)
     }
 
-    fn take(&mut self, filled: &Filled) -> anyhow::Result<()> {
-        let line = filled.line;
-        let cell = filled.cell();
-        if cell.is_empty() {
-            self.remark(Remark::Blank, line);
+    /// Returns `None` for a blank or faulty cell, and `Some(None)` for one that says that no answer fits.
+    fn try_read_answer(&self, row: &MatchedLine, cell: &str) -> Option<Option<String>> {
+        let label = row.read(cell, &self.in_use).ok().flatten()?;
+        Some(label.answer)
+    }
+
+    /// Takes a row's decision if its cell is new, and notes in the history that the cell has been read.
+    fn read_row(&mut self, row: &MatchedLine) -> anyhow::Result<()> {
+        let line = row.line;
+        let cell = row.cell();
+        let is_blank = cell.is_empty();
+        if is_blank {
+            self.remark(ImportRemark::Blank, line);
         }
-        if (cell.is_empty() || normalize_keyword(cell) == filled.confirmation()) && filled.is_typed_over() {
-            self.remark(Remark::TypedOver, line);
+        let keeps_pseudo_label = is_blank || normalize_keyword(cell) == row.confirmation();
+        if keeps_pseudo_label && row.is_typed_over() {
+            self.remark(ImportRemark::TypedOver, line);
         }
-        if line.entry.is_outdated(cell, &self.file) || !cell.is_empty() && self.was_read(filled) {
+        if line.entry.is_outdated(cell, &self.file) || (!is_blank && self.was_read(row)) {
             return Ok(());
         }
-        let mut decisions = self.decisions.get(&filled.record.content()).copied().unwrap_or(0);
-        let decided = filled.desk.review.guess(filled.record.row).filter(|guess| guess.by_person);
-        match filled.read(cell, &self.in_use)? {
-            None if cell.is_empty() => {}
-            None => self.remark(Remark::Blank, line),
-            Some(label) if decided.is_some_and(|decided| decided.answer == label.answer.as_deref()) => {}
-            Some(_) if decided.is_some() && !self.is_latest(filled, decisions) => self.remark(Remark::Superseded, line),
-            Some(label) => {
-                if line.answer.is_empty() {
-                    self.remark(Remark::TakenFromPseudoLabel, line);
-                } else if normalize_keyword(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
-                    self.remark(Remark::ChangedToOk, line);
+
+        let mut decisions = self.decisions.get(&row.record.content()).copied().unwrap_or(0);
+        if let Some(label) = row.read(cell, &self.in_use)? {
+            let decided = row.state.review.guess(row.record.row).filter(|guess| guess.by_person);
+            match decided {
+                Some(decided) if decided.answer == label.answer.as_deref() => {}
+                Some(_) if !self.is_latest(row, decisions) => self.remark(ImportRemark::Superseded, line),
+                _ => {
+                    self.accept_label(row, cell, label);
+                    decisions += 1;
                 }
-                self.respellings.observe(&filled.desk.inputs, filled.record, cell, &label);
-                decisions += 1;
-                self.new.push(label);
             }
+        } else if !is_blank {
+            // The cell holds a word for a missing label.
+            self.remark(ImportRemark::Blank, line);
         }
+
         let mut entry = line.entry.clone();
         entry.readings.retain(|reading| reading.cell != cell);
-        entry.readings.push(Reading { cell: cell.to_owned(), file: self.file.clone(), decisions });
+        entry.readings.push(CellReading { cell: cell.to_owned(), file: self.file.clone(), decisions });
         self.history.put(entry);
         Ok(())
     }
 
+    fn accept_label(&mut self, row: &MatchedLine, cell: &str, label: KnownLabel) {
+        if row.line.answer.is_empty() {
+            self.remark(ImportRemark::TakenFromPseudoLabel, row.line);
+        } else if normalize_keyword(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
+            self.remark(ImportRemark::ChangedToOk, row.line);
+        }
+        self.respellings.observe(&row.state.inputs, row.record, cell, &label);
+        self.new_labels.push(label);
+    }
+
     /// Refuses a sheet that has the listed answer `ok` throughout, whatever the rows showed. It was most likely meant
     /// to confirm them.
-    fn check_ok_is_meant(&self, rows: &[Filled]) -> anyhow::Result<()> {
+    fn check_ok_is_meant(&self, rows: &[MatchedLine]) -> anyhow::Result<()> {
         let [ok, confirm, _] = CONFIRMATIONS;
-        let Some(changed @ [first, _, ..]) = self.remarks.get(&Remark::ChangedToOk).map(Vec::as_slice) else {
+        let Some(changed) = self.remarks.get(&ImportRemark::ChangedToOk) else { return Ok(()) };
+        if changed.len() < 2 {
             return Ok(());
-        };
-        let mut filled = rows.iter().filter(|row| !row.cell().is_empty());
+        }
+
+        let first = changed[0];
+        let mut answered = rows.iter().filter(|row| !row.cell().is_empty());
         let is_throughout =
-            filled.all(|row| normalize_keyword(row.cell()) == ok && row.desk.inputs.listed_name(ok).is_some());
+            answered.all(|row| normalize_keyword(row.cell()) == ok && row.state.inputs.listed_name(ok).is_some());
         ensure!(
-            !is_throughout || changed.len() == self.new.len(),
+            !is_throughout || changed.len() == self.new_labels.len(),
             "nothing was saved; `{ok}` is a listed answer and would replace the pseudo-label of {}, first on line \
              {first}. Write `{confirm}` where the pseudo-label is right, or `new: {ok}` to change it",
             count(changed.len() as u64, "row")
@@ -243,22 +303,29 @@ impl Import {
     }
 
     /// Whether the cell says what it said when the line was last read.
-    fn was_read(&self, filled: &Filled) -> bool {
-        let Some(last) = filled.line.entry.readings.last() else { return false };
-        let cell = filled.cell();
-        let answer = |cell: &str| filled.read(cell, &self.in_use).ok().flatten().map(|label| label.answer);
-        let is_respelled =
-            || strip_new_marker(cell).is_none() && answer(cell).is_some_and(|now| Some(now) == answer(&last.cell));
-        may_become(&last.cell, cell) || is_respelled()
+    fn was_read(&self, row: &MatchedLine) -> bool {
+        let Some(last) = row.line.entry.readings.last() else { return false };
+        let cell = row.cell();
+        if may_become(&last.cell, cell) {
+            return true;
+        }
+        // Adding `new:` is how a person insists on an answer that was read before.
+        if strip_new_marker(cell).is_some() {
+            return false;
+        }
+        let answer = self.try_read_answer(row, cell);
+        answer.is_some() && answer == self.try_read_answer(row, &last.cell)
     }
 
     /// Whether a new cell is known to be later than the last of the row's `decisions`. A sheet is written with
     /// undecided rows only, so at its first reading the decision counts as the later one.
-    fn is_latest(&self, filled: &Filled, decisions: usize) -> bool {
-        let entry = &filled.line.entry;
+    fn is_latest(&self, row: &MatchedLine, decisions: usize) -> bool {
+        let entry = &row.line.entry;
         let Some(last) = entry.readings.last() else { return false };
         let is_same_sheet = !entry.sheet.is_empty() || last.file.path == self.file.path;
         let is_edit = !last.cell.is_empty() && !self.is_older_than_journal;
-        is_same_sheet && self.file.modified >= last.file.modified && (last.decisions == decisions || is_edit)
+        let is_current_copy = is_same_sheet && self.file.modified >= last.file.modified;
+        let has_no_decision_since = last.decisions == decisions;
+        is_current_copy && (has_no_decision_since || is_edit)
     }
 }

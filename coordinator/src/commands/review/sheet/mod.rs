@@ -5,11 +5,11 @@ mod cells;
 mod history;
 mod import;
 
-use super::desk::Desk;
+use super::state::ReviewState;
 use crate::forms::sheet::{self, ITEM};
 use anyhow::{Context, ensure};
-use cells::{AT_RANDOM, CONFIRMATIONS, images_dir, is_answer, label_cell};
-use history::{Entry, History};
+use cells::{AT_RANDOM, CONFIRMATIONS, format_label_cell, images_dir, is_answer};
+use history::{LineHistory, SheetHistory};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_data::{Record, without_images};
@@ -24,36 +24,40 @@ const COLUMNS: [&str; 9] =
 const ALTERNATIVES: usize = 3;
 
 /// Writes the next `rows` to a new file, or imports the answers of a filled-in one.
-pub(super) fn exchange(desk: &mut Desk, path: &Path, inputs: &Inputs, rows: usize) -> anyhow::Result<()> {
+pub(super) fn exchange(state: &mut ReviewState, path: &Path, inputs: &Inputs, rows: usize) -> anyhow::Result<()> {
     match sheet::SheetFile::open(path, inputs)? {
-        sheet::SheetFile::New(output) => write(desk, &output, path, rows),
+        sheet::SheetFile::New(output) => write_sheet(state, &output, path, rows),
         sheet::SheetFile::Filled(bytes) => {
-            import::import(desk, &bytes, path).with_context(|| format!("--csv {}", path.display()))
+            import::import(state, &bytes, path).with_context(|| format!("--csv {}", path.display()))
         }
     }
 }
 
-fn write(desk: &mut Desk, output: &Output, path: &Path, most: usize) -> anyhow::Result<()> {
-    let mut history = History::load(&desk.dir)?;
-    let id = new_id();
+fn write_sheet(state: &mut ReviewState, output: &Output, path: &Path, max_rows: usize) -> anyhow::Result<()> {
+    let mut history = SheetHistory::load(&state.dir)?;
+    let id = generate_sheet_id();
+
     let mut rows = Vec::new();
-    let mut supposed = Vec::new();
-    while let Some((record, origin)) = desk.due().filter(|_| rows.len() < most) {
-        let label = KnownLabel::new(record, desk.answer(record), origin);
-        rows.push(cells(desk, record, &label, &id)?);
-        // Supposing that it is right keeps its look-alikes off the sheet.
-        supposed.push(label);
-        desk.suppose(&supposed);
+    let mut pseudo_labels = Vec::new();
+    while rows.len() < max_rows
+        && let Some((record, origin)) = state.next_row()
+    {
+        let label = KnownLabel::new(record, state.current_answer(record), origin);
+        rows.push(build_line(state, record, &label, &id)?);
+        // Assuming that the pseudo-label is right keeps the row's look-alikes off the sheet.
+        pseudo_labels.push(label);
+        state.update_guesses(&pseudo_labels);
     }
-    desk.suppose(&[]);
+    state.update_guesses(&[]);
     ensure!(!rows.is_empty(), "every row has been reviewed, so {} is not written", path.display());
-    let records = Vec::from_iter(supposed.iter().filter_map(|label| desk.record_of(&label.item)));
-    let is_free = |word: &&str| !records.iter().any(|record| is_answer(desk, record, word));
-    let word = CONFIRMATIONS.into_iter().find(is_free).unwrap_or(CONFIRMATIONS[0]);
-    for (record, label) in records.iter().zip(supposed) {
-        history.put(Entry::new(&id, record, label, word));
+
+    let records: Vec<_> = pseudo_labels.iter().filter_map(|label| state.find_record(&label.item)).collect();
+    let word = choose_confirmation(state, &records);
+    for (record, label) in records.iter().zip(pseudo_labels) {
+        history.put(LineHistory::new(&id, record, label, word));
     }
     history.save()?;
+
     let number = count(rows.len() as u64, "row");
     sheet::write(output, &COLUMNS, rows)?;
     notify(&format!(
@@ -67,26 +71,35 @@ fn write(desk: &mut Desk, output: &Output, path: &Path, most: usize) -> anyhow::
     Ok(())
 }
 
-/// Tells a sheet from all others, whatever its file is called.
-fn new_id() -> String {
+/// Chooses the first word of confirmation that is not also an answer to one of the rows.
+fn choose_confirmation(state: &ReviewState, records: &[&Record]) -> &'static str {
+    let is_taken = |word| records.iter().any(|record| is_answer(state, record, word));
+    CONFIRMATIONS.into_iter().find(|&word| !is_taken(word)).unwrap_or(CONFIRMATIONS[0])
+}
+
+/// The id tells a sheet from all others, whatever its file is called.
+fn generate_sheet_id() -> String {
     let moment = format!("{:?} {}", std::time::SystemTime::now(), std::process::id());
     item_as_letters(&blake3::hash(moment.as_bytes()).to_hex()[..8])
 }
 
-fn cells(desk: &Desk, record: &Record, label: &KnownLabel, id: &str) -> anyhow::Result<Vec<String>> {
+/// Copies a row's images, and returns its cells in the order of [`COLUMNS`].
+fn build_line(state: &ReviewState, record: &Record, label: &KnownLabel, id: &str) -> anyhow::Result<Vec<String>> {
     let item = item_as_letters(&label.item);
-    let image = sheet::copy_images(record, &item, &std::path::absolute(images_dir(desk))?)?;
-    let likeliest = desk.review.likeliest(record.row).into_iter().map(|(answer, _)| answer);
-    let others = likeliest.filter(|answer| Some(*answer) != label.answer.as_deref()).take(ALTERNATIVES);
-    let others = Vec::from_iter(others.map(|answer| desk.spelled_out(record, answer)));
+    let image = sheet::copy_images(record, &item, &std::path::absolute(images_dir(state))?)?;
+
+    let likeliest = state.review.likeliest(record.row).into_iter().map(|(answer, _)| answer);
+    let alternatives = likeliest.filter(|answer| Some(*answer) != label.answer.as_deref()).take(ALTERNATIVES);
+    let alternatives: Vec<_> = alternatives.map(|answer| state.display_answer(record, answer)).collect();
+
     let chosen = if label.origin == Origin::Random { AT_RANDOM } else { "as doubtful" };
-    let file_name = joined(names(record, desk.inputs.train().path()).into_iter().flatten());
+    let file_name = joined(names(record, state.inputs.train().path()).into_iter().flatten());
     Ok(vec![
         item,
         image,
         without_images(&record.question),
-        label_cell(desk, record, label.answer.as_deref()),
-        others.join("; "),
+        format_label_cell(state, record, label.answer.as_deref()),
+        alternatives.join("; "),
         String::new(),
         chosen.into(),
         id.into(),

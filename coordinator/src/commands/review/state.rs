@@ -5,15 +5,15 @@ use anyhow::Context;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{KnownLabel, Origin, Review};
-use quorum_preflight::prepare::known::new_answers;
+use quorum_labels::known::{Guess, KnownLabel, Origin, Review};
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::stored_run::RowIndex;
 use quorum_store::rundir::reviewed;
+use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::path::PathBuf;
 
-pub(super) struct Desk {
+pub(super) struct ReviewState {
     pub dir: PathBuf,
     pub inputs: RunInputs,
     pub review: Review,
@@ -25,14 +25,14 @@ pub(super) struct Desk {
     /// The times at which several rows were decided in one step, which one undo takes back.
     batches: HashSet<u64>,
     /// The share of rows that is drawn at random.
-    pub random: f64,
+    pub random_share: f64,
     pub on_disk: RunOnDisk,
     pub is_finished: bool,
 }
 
-impl Desk {
-    pub fn open(on_disk: RunOnDisk, opened: Reopened, random: f64) -> anyhow::Result<Self> {
-        let mut desk = Self {
+impl ReviewState {
+    pub fn open(on_disk: RunOnDisk, opened: Reopened, random_share: f64) -> anyhow::Result<Self> {
+        let mut state = Self {
             dir: on_disk.dir.clone(),
             review: opened.review()?,
             inputs: opened.inputs,
@@ -40,30 +40,33 @@ impl Desk {
             labels: Vec::new(),
             decisions: Vec::new(),
             batches: HashSet::new(),
-            random,
+            random_share,
             on_disk,
             is_finished: false,
         };
-        desk.reload()?;
-        desk.inputs.set_answers_in_use(desk.review.guesses().filter_map(|guess| guess.answer));
-        Ok(desk)
+        state.reload()?;
+        state.inputs.set_answers_in_use(state.review.guesses().filter_map(|guess| guess.answer));
+        Ok(state)
     }
 
-    /// Updates the guesses as if `more` had been decided after the saved decisions.
-    pub fn suppose(&mut self, more: &[KnownLabel]) {
-        self.review.decide(&[&self.labels, more].concat());
+    /// Updates the guesses from the saved labels, followed by `unsaved` ones that count only until the next update.
+    pub fn update_guesses(&mut self, unsaved: &[KnownLabel]) {
+        self.review.decide(&[&self.labels, unsaved].concat());
     }
 
-    pub fn record(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
+    pub fn save_decisions(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
         // What was changed in the labels' file until now is older than these decisions.
         self.on_disk.read_new_edits();
         reviewed::append(&self.dir, &self.inputs.known_labels, new).context("the decision is not saved")?;
         self.reload()
     }
 
-    pub fn record_together(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
-        self.record(new)?;
-        self.batches.extend(self.decisions.last().and_then(|last| last.decided));
+    /// Saves decisions that one undo takes back together.
+    pub fn save_batch(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
+        self.save_decisions(new)?;
+        if let Some(time) = self.decisions.last().and_then(|last| last.decided) {
+            self.batches.insert(time);
+        }
         Ok(())
     }
 
@@ -78,12 +81,13 @@ impl Desk {
     /// Takes back the last step, among the rows that the person can see.
     pub fn undo(&mut self) -> anyhow::Result<()> {
         for _ in self.last_step() {
-            reviewed::undo(&self.dir, |label| self.record_of(&label.item).is_some())
+            reviewed::undo(&self.dir, |label| self.find_record(&label.item).is_some())
                 .context("the decision still stands")?;
         }
         self.reload()
     }
 
+    /// Writes the decisions into the labels' file. If that fails, the review stays open.
     pub fn finish(&mut self) -> anyhow::Result<()> {
         let written = self.on_disk.write_labels();
         self.reload()?;
@@ -95,42 +99,51 @@ impl Desk {
         let standing = Standing::read(&self.dir, &self.inputs, &self.rows)?;
         self.labels = standing.labels;
         self.decisions = standing.decisions;
-        self.suppose(&[]);
+        self.update_guesses(&[]);
         Ok(())
     }
 
     /// The row under review that has this content, or had it before its question was reworded.
-    pub fn record_of(&self, item: &str) -> Option<&Record> {
-        self.inputs.training_record(self.review.row_of(&self.rows.by_item(item)?.item)?)
+    pub fn find_record(&self, item: &str) -> Option<&Record> {
+        let key = self.rows.by_item(item)?;
+        let row = self.review.row_of(&key.item)?;
+        self.inputs.training_record(row)
     }
 
     /// The row to show next.
-    pub fn due(&self) -> Option<(&Record, Origin)> {
-        let (row, origin) = self.review.next(self.random)?;
+    pub fn next_row(&self) -> Option<(&Record, Origin)> {
+        let (row, origin) = self.review.next(self.random_share)?;
         Some((self.inputs.training_record(row)?, origin))
     }
 
     /// A row's present label.
-    pub fn answer(&self, record: &Record) -> Option<String> {
+    pub fn current_answer(&self, record: &Record) -> Option<String> {
         Some(self.review.guess(record.row)?.answer?.to_owned())
     }
 
     /// An answer as a person should see it: an option's letter comes with its text.
-    pub fn spelled_out(&self, record: &Record, answer: &str) -> String {
+    pub fn display_answer(&self, record: &Record, answer: &str) -> String {
         if record.field.is_some() {
             return if answer == ABSENT { "absent" } else { answer }.to_owned();
         }
-        let options = if self.inputs.uses_list(record) { Vec::new() } else { self.inputs.choices(record).synonyms() };
-        let text = options.iter().find(|names| names[0] == answer).and_then(|names| names.get(1));
-        text.map_or_else(|| answer.to_owned(), |text| format!("{answer}. {text}"))
+        if self.inputs.uses_list(record) {
+            return answer.to_owned();
+        }
+        let options = self.inputs.choices(record).synonyms();
+        let option = options.iter().find(|names| names[0] == answer);
+        match option.and_then(|names| names.get(1)) {
+            Some(text) => format!("{answer}. {text}"),
+            None => answer.to_owned(),
+        }
     }
+}
 
-    /// Closing lines for the terminal; none before the first decision.
-    pub fn summary(&self) -> Vec<String> {
-        let estimate = self.review.estimate().map(|estimate| estimate.line());
-        let written = self.on_disk.written_file().map(|file| format!("updated {file}"));
-        let new = new_answers(&self.inputs, &self.decisions);
-        let lines = [Some(self.describe_checked()), estimate, new, written, Some(self.on_disk.next_step())];
-        lines.into_iter().flatten().filter(|_| !self.decisions.is_empty()).collect()
-    }
+/// A row's id, or else its number.
+pub(super) fn name_row(record: &Record) -> String {
+    record.id.clone().unwrap_or_else(|| format!("row {}", record.row))
+}
+
+/// Sorts the least confident guesses first, and a person's own labels last.
+pub(super) fn compare_by_doubt(a: &Guess, b: &Guess) -> Ordering {
+    a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence))
 }
