@@ -1,4 +1,4 @@
-//! The files around a model's answers: the questions that it reads, the names of cached answers, and cleaning up.
+//! The files around a model's answers: the questions that it reads, and the names of cached answers.
 
 use crate::runs::scratch::make_rendered_data_section;
 use quorum_core::config::DataSection;
@@ -21,11 +21,4 @@ pub(crate) fn digest_text(text: &str) -> String {
 /// [`digest_text`] of the compact JSON of `parts`.
 pub(crate) fn digest_json(parts: &serde_json::Value) -> String {
     digest_text(&parts.to_string())
-}
-
-/// Removes a work directory. A failure is only a warning.
-pub(crate) fn remove_work(work: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(work) {
-        tracing::warn!("cannot remove {}: {error}", work.display());
-    }
 }

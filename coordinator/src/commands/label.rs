@@ -266,7 +266,7 @@ fn build_config(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow
         && let Ok(interrupted_runs) = std::fs::read_dir(work)
     {
         for interrupted in interrupted_runs.flatten() {
-            file.keep_for(&interrupted.path(), &mut request);
+            file.reuse_stored_choices(&interrupted.path(), &mut request);
         }
     }
 

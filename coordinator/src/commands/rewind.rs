@@ -1,5 +1,6 @@
 //! `quorum rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
 
+use crate::runs::runtime::start_single_threaded_runtime;
 use crate::runs::stored::read_run;
 use anyhow::anyhow;
 use quorum_cluster::logging;
@@ -10,7 +11,7 @@ use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
 
 pub(super) fn run(dir: &Path, older: bool) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = start_single_threaded_runtime()?;
     let (retained, discarded) = runtime.block_on(take_back(dir, older))?;
     drop(runtime);
 

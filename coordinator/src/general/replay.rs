@@ -2,9 +2,9 @@
 //! They enter the ledger before the first step, so a resumed run trains on the same rows.
 
 use super::ask::{ask, make_short_answer_config};
-use crate::answers::files::remove_work;
 use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
+use crate::runs::work_dir::remove_work;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;

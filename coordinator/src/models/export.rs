@@ -124,7 +124,7 @@ fn make_documents(config: &RunConfig, facts: &Facts) -> Vec<(&'static str, Strin
 
 /// Warns if the model was measured as worse than the start model, on its task or on other questions.
 fn warn_of_regressions(facts: &Facts) {
-    if let Some(worse) = facts.worse() {
+    if let Some(worse) = facts.find_worse_outcome() {
         notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
     }
     if let Some(result) = &facts.forgetting

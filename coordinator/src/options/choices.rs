@@ -24,7 +24,7 @@ impl ChoiceFile {
 
     /// Makes the request use the choices of the run in `dir`, if this file still gives them under that run's rules.
     /// The current rules may read the same file differently.
-    pub(crate) fn keep_for(&self, dir: &Path, request: &mut RunRequest) {
+    pub(crate) fn reuse_stored_choices(&self, dir: &Path, request: &mut RunRequest) {
         let Ok(stored) = load_resolved(&dir.join(CONFIG), &[]) else { return };
         let list = if stored.data.speaks_choices() {
             ChoiceList::read_with_decorations(&self.path)

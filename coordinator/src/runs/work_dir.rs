@@ -37,7 +37,14 @@ pub(crate) fn release(lock: File, work: &Path, resumable: bool) {
     drop(lock);
     if resumable {
         notify(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
-    } else if let Err(error) = fs::remove_dir_all(work) {
+    } else {
+        remove_work(work);
+    }
+}
+
+/// Removes a work directory. A failure is only a warning.
+pub(crate) fn remove_work(work: &Path) {
+    if let Err(error) = fs::remove_dir_all(work) {
         tracing::warn!("cannot remove {}: {error}", work.display());
     }
 }

@@ -2,9 +2,9 @@
 //! the pseudo-labels.
 
 use super::files::list_oldest_first;
-use crate::answers::files::remove_work;
 use crate::answers::rows::Row;
 use crate::runs::json::read_json;
+use crate::runs::work_dir::remove_work;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::vote::VoteRule;

@@ -2,8 +2,7 @@
 
 use crate::labelling::destination::Destination;
 use crate::labelling::rows::LabelTable;
-use crate::labelling::rules::warn_of_older_rules;
-use crate::labelling::update::read_current_labels;
+use crate::labelling::update::{read_current_labels, relabel_and_warn};
 use crate::runs::stored;
 use crate::show::print;
 use quorum_cluster::logging::notify;
@@ -35,8 +34,7 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
         notify(note);
     }
 
-    let labelled = stored_run.relabel(&labels)?;
-    warn_of_older_rules(&stored_run.run.config, &labelled);
+    let labelled = relabel_and_warn(&mut stored_run, &labels)?;
     let table = LabelTable::new(&stored_run.inputs, &labelled)?;
     destination.write(&stored_run.inputs, &table)?;
     print(&destination.describe(&stored_run.inputs, &table, to));

@@ -1,5 +1,6 @@
 //! How `quorum status` queries a coordinator: over HTTP on this machine, or over gRPC from anywhere.
 
+use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::member::{Credentials, Link};
@@ -53,7 +54,7 @@ pub(super) fn fetch_status(options: &StatusOptions) -> anyhow::Result<Value> {
 }
 
 fn fetch_over_grpc(url: &str, options: &StatusOptions) -> anyhow::Result<Value> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = start_single_threaded_runtime()?;
     let reply = runtime.block_on(async {
         let link = Link::new(&options.credentials.link(url.to_owned()))?;
         link.call("Status", TIMEOUT, link.cluster().status(StatusRequest {})).await

@@ -37,7 +37,7 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
     if let Some(choices) = &options.choices
         && let Some(dir) = request.resume.clone()
     {
-        choices.keep_for(&dir, &mut request);
+        choices.reuse_stored_choices(&dir, &mut request);
     }
     Ok(request)
 }

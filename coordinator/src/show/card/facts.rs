@@ -76,7 +76,7 @@ impl Facts {
     }
 
     /// The newest measurement that found these weights worse than the start.
-    pub(crate) fn worse(&self) -> Option<Outcome> {
+    pub(crate) fn find_worse_outcome(&self) -> Option<Outcome> {
         let mut newest_first = self.compared.iter().rev().cloned().chain([self.evaluation_outcome()]);
         newest_first.find(|outcome| outcome.level == Level::Worse)
     }
