@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Rules a compiler does not check: no large files, no build output, no absolute paths of a developer's machine, no registry host names.
+# Rules that a compiler does not check. Those that need Rust's syntax are in xtask/tests/style.rs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail=0
@@ -18,6 +18,16 @@ hosts='crates\.io/|pypi\.org|registry\.npmjs|deb\.debian\.org|static\.rust-lang\
 if git grep -nIE "$hosts" -- . ':!Cargo.lock' ':!xtask/check-repository.sh'; then say "names a package registry's host"; fi
 if git grep -nIE '/(root|home/[a-z]+|work)/[a-z.]' -- . ':!xtask/check-repository.sh' ':!deploy'; then say "holds an absolute path of a developer's machine"; fi
 if git ls-files | grep -E '(^|/)(target|node_modules|__pycache__)/'; then say "build output is committed"; fi
+# Generated code, fixtures and the scripts in .ci/lint-exempt stay as they are.
+mapfile -t unwrapped < <(sed -n 's/^[^#]/:!&/p' .ci/lint-exempt)
+unwrapped+=(':!*.md' ':!*.css' ':!*/generated/*' ':!tests/fixtures' ':!tests/frozen' ':!assets/model*')
+wide_comment='^(?=.{121})(?!.*https?://)(\s*(//|/\*|# |""")|.*[;,{] +// )'
+if LC_ALL=C.UTF-8 git grep -nIP "$wide_comment" -- . "${unwrapped[@]}"; then say "wrap comments at 120 columns"; fi
+compares_version='\brules( *([<>]=?|[=!]=) *|\.(min|max)\()[0-9]|[0-9] *([<>]=?|[=!]=) *[a-z_.]*\brules\b'
+if git grep -nE "$compares_version" -- '*.rs' ':!core/src/rules'; then
+  say "compares a version of the rules with a number; name the behaviour in core/src/rules"
+fi
+if git grep -nE '\bfn of[(<]' -- '*.rs' ':!*/deprecated.rs'; then say "name a function with a verb, 'new' or 'from_…'"; fi
 # Sources that documents and lists name must be there.
 while IFS= read -r path; do
   [[ $path == */NAME.rs || -e $path ]] || say "$path is named somewhere and is not there"
