@@ -1,6 +1,6 @@
 //! Help, warnings, and the position of shared options.
 
-use super::{Cli, commands, example, parse};
+use super::{Cli, commands, example, parse, parse_with};
 use clap::CommandFactory;
 
 #[test]
@@ -48,6 +48,7 @@ fn help_shows_only_the_options_of_its_command() {
 #[test]
 fn every_shared_option_means_the_same_before_and_after_every_command() {
     let examples: Vec<String> = commands().iter().map(|(_, command)| example(command)).collect();
+    let mut parser = Cli::command();
     for arg in Cli::command().get_arguments().filter(|arg| !arg.is_hide_set()) {
         let flag = format!("--{}", arg.get_long().unwrap());
         assert!(arg.get_help_heading().is_some(), "{flag} is in no group");
@@ -55,7 +56,8 @@ fn every_shared_option_means_the_same_before_and_after_every_command() {
         let option = if arg.get_action().takes_values() { format!("{flag} {value}") } else { flag.clone() };
         for example in examples.iter().filter(|example| !example.contains(&flag)) {
             let rest = example.trim_start_matches("quorum ").split(" > ").next().unwrap();
-            let read = |line: String| format!("{:?}", parse(&line).unwrap_or_else(|e| panic!("{line}: {e}")));
+            let mut read =
+                |line: String| format!("{:?}", parse_with(&mut parser, &line).unwrap_or_else(|e| panic!("{line}: {e}")));
             assert_eq!(read(format!("quorum {option} {rest}")), read(format!("quorum {rest} {option}")));
         }
     }

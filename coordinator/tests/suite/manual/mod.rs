@@ -4,7 +4,7 @@ mod help;
 mod pages;
 mod reference;
 
-use clap::{Command, CommandFactory, Parser};
+use clap::{Command, CommandFactory, FromArgMatches};
 use quorum_coordinator::commands::Cli;
 use std::path::Path;
 
@@ -14,12 +14,18 @@ fn repository() -> &'static Path {
 
 /// Parses a shell line up to its first operator.
 fn parse(line: &str) -> Result<Cli, clap::Error> {
+    parse_with(&mut Cli::command(), line)
+}
+
+/// Like [`parse`], for many lines: building the parser takes far longer than parsing one.
+fn parse_with(parser: &mut Command, line: &str) -> Result<Cli, clap::Error> {
     let mut args = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
     // The parser reads this file.
     if let Some(file) = args.iter_mut().skip_while(|word| *word != "--choices").nth(1) {
         *file = repository().join("tests/fixtures/choices.txt").display().to_string();
     }
-    Cli::try_parse_from(args.into_iter().take_while(|word| !["|", ">", "<", "&", "&&"].contains(&word.as_str())))
+    let words = args.into_iter().take_while(|word| !["|", ">", "<", "&", "&&"].contains(&word.as_str()));
+    Cli::from_arg_matches(&parser.try_get_matches_from_mut(words)?)
 }
 
 /// All visible sub-commands, nested ones included, with names such as `ledger find`.
