@@ -14,7 +14,7 @@ options=("${@:2}")
 files=(--workspace -f 'core/src/**' -f 'learner/src/**' -f 'rollout-worker/src/**' -f 'coordinator/scheduler/src/**'
   -e 'learner/src/broadcast.rs' -e 'rollout-worker/src/follow.rs' -e 'learner/src/collective/nccl/**' -e 'learner/src/collective/mpi*' -e 'learner/src/collective/mpi/**'
   -e 'learner/src/backend/torch/**' -e 'rollout-worker/src/sampler/transfer.rs' -E 'die_with_mpirun|Self::Nccl in Transport::new_id|replace forming |WeightStore::following'
-  -E '(!adapters with \w+|delete !) in Model::samplers')
+  -E '(!adapters with \w+|delete !) in Model::start_servers')
 out=$PWD/target/mutants/$seed
 mkdir -p "$out"
 

@@ -78,7 +78,7 @@ def expectations(source):
     yield "/collective_rpc", {"POST", "method", "kwargs"}, routes.get("/collective_rpc", set())
     yield "/update_weight_version", {"POST", "new_version"}, routes.get("/update_weight_version", set())
 
-    request = between(OURS["vllm"], "let mut body", "fn responses")
+    request = between(OURS["vllm"], "let mut body", "fn parse_responses")
     sampling = keys(between(request, '"sampling_params": {', "},"))
     yield "sampling parameters", sampling, source.fields("sampling_params.py", "SamplingParams")
     generate = "entrypoints/scale_out/token_in_token_out/"

@@ -32,14 +32,14 @@ fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repe
     if n == 0 {
         return Vec::new();
     }
-    let walk = Epochs { seed, per_step, n, apart: !repeats && per_step <= n };
+    let epochs = Epochs { seed, per_step, n, apart: !repeats && per_step <= n };
     let mut current: Option<(u64, Vec<usize>)> = None;
     let mut out = Vec::new();
     for position in positions {
         let epoch = (position / n as u128) as u64;
         let offset = (position % n as u128) as usize;
         if current.as_ref().is_none_or(|(e, _)| *e != epoch) {
-            current = Some((epoch, walk.epoch(epoch)));
+            current = Some((epoch, epochs.epoch(epoch)));
         }
         out.extend(current.iter().filter_map(|(_, p)| p.get(offset)));
     }

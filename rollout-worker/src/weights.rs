@@ -120,9 +120,9 @@ impl WeightStore {
         self.evicted.retain(|_, weights| weights.strong_count() > 0);
         let max_held = if self.elements > LARGE_PARAMS { 1 } else { VERSIONS };
         while self.held.len() >= max_held
-            && let Some((oldest, weights)) = self.held.pop_first()
+            && let Some((evicted_key, weights)) = self.held.pop_first()
         {
-            self.evicted.insert(oldest, Arc::downgrade(&weights));
+            self.evicted.insert(evicted_key, Arc::downgrade(&weights));
         }
         None
     }

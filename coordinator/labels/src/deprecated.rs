@@ -68,7 +68,7 @@ pub mod evaluate {
 
 pub mod forgetting {
     #[deprecated = "renamed to `ForgettingLevel`"]
-    pub type Level = crate::forgetting::ForgettingLevel;
+    pub use crate::forgetting::ForgettingLevel as Level;
 }
 
 impl Evaluation {

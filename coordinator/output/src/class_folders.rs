@@ -6,6 +6,7 @@ use image::ImageFormat;
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
 use quorum_core::durable;
+use quorum_core::parallel::parallel;
 use quorum_data::{Dataset, ImageBytes};
 use quorum_preflight::prepare::known::MODEL_LABELLED;
 use std::collections::{BTreeMap, HashSet};
@@ -101,22 +102,8 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
             files.push(entry.path());
         }
     }
-    sync_files(&files)?;
+    parallel(SYNC_THREADS, files.len(), io::Error::other, |index| File::open(&files[index])?.sync_all())?;
     durable::sync_directory(folder)
-}
-
-fn sync_files(files: &[PathBuf]) -> io::Result<()> {
-    let files_per_thread = files.len().div_ceil(SYNC_THREADS).max(1);
-    std::thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for share in files.chunks(files_per_thread) {
-            threads.push(scope.spawn(move || share.iter().try_for_each(|file| File::open(file)?.sync_all())));
-        }
-        for thread in threads {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        }
-        Ok(())
-    })
 }
 
 /// Other tools know an image by its extension, so one that has none gets that of its format.

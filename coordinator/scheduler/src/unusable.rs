@@ -12,6 +12,10 @@ use quorum_core::{Task, TaskKind};
 const ATTEMPTS_TO_BAR: usize = 3;
 /// Number of invalid groups for one prompt, from any workers, after which the run fails.
 const MAX_ATTEMPTS: usize = 16;
+/// With fewer unfinished tasks, failures on all of them are blamed on the prompts rather than on the worker.
+const MIN_TASKS_TO_SUSPECT: usize = 3;
+/// A suspect worker is tried on at most this many tasks.
+const MAX_SUSPECT_TASKS: usize = 16;
 /// Advice for the most common cause of invalid groups.
 pub const ONE_BUILD: &str = "Run one build with the same model files everywhere";
 
@@ -125,13 +129,13 @@ impl RunState {
     /// nothing yet.
     pub(super) fn is_suspect(&self, id: &str) -> bool {
         let unproven = self.members.get(id).is_some_and(|member| member.delivered == 0);
-        unproven && self.is_single_worker() && self.board.unfinished_count() >= ATTEMPTS_TO_BAR
+        unproven && self.is_single_worker() && self.board.unfinished_count() >= MIN_TASKS_TO_SUSPECT
     }
 
     /// Counts a failure of a worker for which `is_suspect` holds.
-    /// After two failures per unfinished task (at most `2 * MAX_ATTEMPTS`), bars it and returns a message to log.
+    /// After two failures per unfinished task (at most `2 * MAX_SUSPECT_TASKS`), bars it and returns a message to log.
     pub(super) fn count_suspect_failure(&mut self, now: Seconds, id: &str, reason: &str) -> Option<String> {
-        let limit = 2 * self.board.unfinished_count().min(MAX_ATTEMPTS);
+        let limit = 2 * self.board.unfinished_count().min(MAX_SUSPECT_TASKS);
         let member = self.members.get_mut(id)?;
         member.doubts += 1;
         let failures = member.doubts;

@@ -80,7 +80,7 @@ async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     run_dir.write(CONFIG, &new_text)?;
 
     let previous_steps = match ledger_config.run.extended_from.last() {
-        Some(&steps) if is_ledger_extended => steps,
+        Some(&previous) if is_ledger_extended => previous,
         _ => ledger_config.run.steps,
     };
     rename_final_evaluation(dir, previous_steps)?;

@@ -16,7 +16,7 @@ pub(crate) fn find_any_run(path: &Path) -> Option<PathBuf> {
     if let Some(dir) = find_run(path) {
         return Some(dir);
     }
-    // Class folders have their run beside them, as a table has. Only `label` writes them.
+    // Class folders have their run beside them, as a table has. Only `label` puts a run there.
     find_run(&run_beside(path)).filter(|dir| has_marker(dir))
 }
 

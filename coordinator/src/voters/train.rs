@@ -3,6 +3,7 @@
 use super::setup::VotingSetup;
 use super::voting::Voters;
 use crate::options::RunOptions;
+use crate::runs::work_dir::remove_work;
 use quorum_cluster::logging::notify;
 use quorum_core::{Task, TaskKind};
 use quorum_labels::inputs::RunInputs;
@@ -67,10 +68,8 @@ pub(crate) async fn collect_ballots(
     writes.push(Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() });
     prepared.ledger.commit(writes).await?;
 
-    if let Err(error) = std::fs::remove_dir_all(&work)
-        && work.exists()
-    {
-        tracing::warn!("cannot remove {}: {error}", work.display());
+    if work.exists() {
+        remove_work(&work);
     }
     Ok(prepared.reopened()?)
 }

@@ -1,4 +1,5 @@
-//! `MANIFEST.json`, which lists the size and digest of every file of a checkpoint. The ledger holds its own digest.
+//! `MANIFEST.json`, which lists the size and digest of every file of a checkpoint.
+//! The ledger holds the manifest's digest.
 
 use super::{MANIFEST, damage_error, io_error};
 use crate::error::CheckpointError;

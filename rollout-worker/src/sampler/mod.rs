@@ -45,10 +45,10 @@ pub enum Sampler {
 }
 
 /// A prompt and the samples requested for it.
-pub struct SampleRequest<'sample> {
-    pub request: GenRequest<'sample>,
+pub struct SampleRequest<'a> {
+    pub request: GenRequest<'a>,
     /// The images as the model sees them, for samplers that encode images themselves.
-    pub images: &'sample [RgbImage],
+    pub images: &'a [RgbImage],
 }
 
 /// The samples of one prompt, or why it has none.

@@ -43,7 +43,7 @@ impl Server {
         self.dialect.supports_partial_rollouts() && !self.adapters
     }
 
-    /// As [`Dialect::fused`].
+    /// As [`Dialect::fused_projections`].
     pub(super) fn fused_projections(&self) -> &'static [&'static [&'static str]] {
         self.dialect.fused_projections()
     }

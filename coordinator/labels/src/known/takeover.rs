@@ -115,7 +115,7 @@ impl VoterComparison<'_> {
         let looks_random = confirmed >= 0.5 * agreement;
 
         let scores = Vec::from_iter(labels.iter().map(|label| f64::from(self.is_voter_right(label))));
-        let accuracy = scores.iter().sum::<f64>() / scores.len() as f64;
+        let accuracy = crate::evaluate::average(&scores);
         let least_accuracy = if looks_random { accuracy } else { interval(&scores, SCORE)[0] - SAFETY };
         least_accuracy > agreement.sqrt()
     }

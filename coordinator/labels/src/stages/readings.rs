@@ -50,7 +50,7 @@ fn find_medoid(readings: &[WeightedText]) -> Option<usize> {
     let mut centralities = vec![0.0; readings.len()];
     for (i, reading) in readings.iter().enumerate() {
         for (j, other) in readings.iter().enumerate() {
-            // An absent value is like no text, however that is spelled.
+            // An absent value resembles only itself.
             let likeness = if reading.key == ABSENT || other.key == ABSENT {
                 f64::from(i == j)
             } else {

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn read_groups_that_teach_nothing_count_apart() {
+    fn groups_that_teach_nothing_count_apart() {
         let mut tally = Tally::default();
         tally.add(0, Use::Teaches, &[1.0, 0.0], 2, Some(true));
         tally.add(2, Use::Teaches, &[1.0, 0.0], 2, Some(false));

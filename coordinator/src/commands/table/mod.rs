@@ -186,10 +186,10 @@ struct TableOutputs {
 
 impl TableOutputs {
     fn new(dir: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        let markdown = Output::new(&dir.join("table.md"), inputs);
-        let csv = Output::new(&dir.join("table.csv"), inputs);
-        let svg = Output::new(&dir.join("table.svg"), inputs);
-        Ok(Self { markdown: markdown?, csv: csv?, svg: svg? })
+        let markdown = Output::new(&dir.join("table.md"), inputs)?;
+        let csv = Output::new(&dir.join("table.csv"), inputs)?;
+        let svg = Output::new(&dir.join("table.svg"), inputs)?;
+        Ok(Self { markdown, csv, svg })
     }
 }
 

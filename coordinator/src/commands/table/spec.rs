@@ -90,7 +90,7 @@ pub(super) struct Tuning {
     pub validation: Data,
 }
 
-/// A named data set, with the settings that their layout needs.
+/// A named data set, with the settings that its layout needs.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Data {

@@ -1,6 +1,7 @@
 //! Caches an endpoint's replies so that no request is billed twice: one JSON line each, synced to disk on arrival.
 
 use super::request::Prompt;
+use crate::answers::files::digest_text;
 use anyhow::{Context, bail};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::reply::strip_markup;
@@ -56,8 +57,7 @@ pub(super) struct ReplyCache {
 
 impl ReplyCache {
     pub fn open(dir: &Path, url: &str, model: &str) -> anyhow::Result<Self> {
-        let hash = blake3::hash(format!("{url}#{model}").as_bytes()).to_hex();
-        let path = dir.join(format!("{}.jsonl", &hash[..16]));
+        let path = dir.join(digest_text(&format!("{url}#{model}")) + ".jsonl");
         let unusable = || format!("cannot keep its answers in {}; set cache.dir", path.display());
 
         // The directory is private, because replies reveal the content of the user's images.

@@ -56,8 +56,9 @@ fn every_shared_option_means_the_same_before_and_after_every_command() {
         let option = if arg.get_action().takes_values() { format!("{flag} {value}") } else { flag.clone() };
         for example in examples.iter().filter(|example| !example.contains(&flag)) {
             let rest = example.trim_start_matches("quorum ").split(" > ").next().unwrap();
-            let mut read =
-                |line: String| format!("{:?}", parse_with(&mut parser, &line).unwrap_or_else(|e| panic!("{line}: {e}")));
+            let mut read = |line: String| {
+                format!("{:?}", parse_with(&mut parser, &line).unwrap_or_else(|e| panic!("{line}: {e}")))
+            };
             assert_eq!(read(format!("quorum {option} {rest}")), read(format!("quorum {rest} {option}")));
         }
     }

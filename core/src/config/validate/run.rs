@@ -13,16 +13,9 @@ pub(super) fn check_run(config: &RunConfig, need: &mut Need) {
         (0.0..=1e6).contains(&config.run.epochs),
         "run.epochs must be between 0 and 1,000,000; 0 leaves the length to run.steps",
     );
+    let lengths = config.run.extended_from.iter().chain([&config.run.steps]);
     need(
-        config.run.extended_from.first() != Some(&0)
-            && config
-                .run
-                .extended_from
-                .iter()
-                .chain([&config.run.steps])
-                .collect::<Vec<_>>()
-                .windows(2)
-                .all(|w| w[0] < w[1]),
+        config.run.extended_from.first() != Some(&0) && lengths.is_sorted_by(|a, b| a < b),
         "run.extended_from must rise and end below run.steps; `quorum extend RUN_DIR --steps N` writes it",
     );
 }

@@ -6,9 +6,7 @@ use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{Device, Devices, Engine, EngineError, GenRequest, Loader, Pack, PackScores, PolicyDist, Sample};
-use quorum_model::{
-    AlphaMode, Checkpoint, EncodedPrompt, FeatureCache, Layout, Partition, RawTensor, SaveDtype, to_rgb,
-};
+use quorum_model::{AlphaMode, Checkpoint, EncodedPrompt, FeatureCache, Partition, RawTensor, SaveDtype, to_rgb};
 use std::path::PathBuf;
 
 pub struct Model {
