@@ -8,29 +8,32 @@ use syn::visit::Visit;
 /// Aliases of released names, and types that replace others of their name under another processor or feature.
 const REPEATS_NAMES: [&str; 4] = ["deprecated.rs", "resize/no_wide.rs", "micro/neon.rs", "mirror/upload.rs"];
 
-fn find_sources(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.ends_with(".rs") {
-            found.push(entry.path());
-        } else if name != "generated" {
-            find_sources(&entry.path(), found);
+fn find_sources(dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for path in list_entries(dir) {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            found.push(path);
+        } else if !path.ends_with("generated") {
+            found.extend(find_sources(&path));
         }
     }
+    found
+}
+
+fn list_entries(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
+    entries.flatten().map(|entry| entry.path()).collect()
 }
 
 /// The Rust files of each library, executable and folder of tests.
 fn list_crates() -> Vec<Vec<PathBuf>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut crates = Vec::new();
-    for parent in [root.join("coordinator"), root] {
-        let folders = std::fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path());
-        for package in folders.filter(|folder| folder.join("Cargo.toml").is_file()) {
-            for part in ["src", "tests", "bin", "examples"] {
-                let mut files = Vec::new();
-                find_sources(&package.join(part), &mut files);
-                crates.push(files);
-            }
+    let folders = [list_entries(&root), list_entries(&root.join("coordinator"))].concat();
+    for package in folders.iter().filter(|folder| folder.join("Cargo.toml").is_file()) {
+        crates.extend(["src", "tests", "bin"].map(|part| find_sources(&package.join(part))));
+        for example in list_entries(&package.join("examples")) {
+            crates.push(if example.is_dir() { find_sources(&example) } else { vec![example] });
         }
     }
     assert!(crates.iter().flatten().count() > 1000, "the sources were not found");

@@ -16,7 +16,6 @@ const ADMIN_HINT: &str =
 
 /// The fields that we use of SGLang's reply for one sample.
 #[derive(Deserialize)]
-#[serde(expecting = "struct Answer")]
 struct SglangReply {
     output_ids: Option<Vec<u32>>,
     prompt_token_ids: Option<Vec<u32>>,
@@ -39,7 +38,6 @@ struct Reason {
 
 /// SGLang sends this as an array.
 #[derive(Deserialize)]
-#[serde(expecting = "a tuple of size 3")]
 struct TokenLogprob {
     /// `None` if it is not finite.
     logprob: Option<f32>,

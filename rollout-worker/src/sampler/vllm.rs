@@ -22,7 +22,6 @@ const H100_SEQUENCES: usize = 1024;
 
 /// The fields that we use of vLLM's reply.
 #[derive(Deserialize)]
-#[serde(expecting = "struct Answer")]
 struct VllmReply {
     choices: Vec<Choice>,
     prompt_token_ids: Option<Vec<u32>>,

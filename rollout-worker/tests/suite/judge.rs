@@ -61,12 +61,14 @@ fn a_judgement_depends_on_its_response_alone() {
     let given: Vec<f32> = together.iter().flat_map(judged).flatten().collect();
     assert!(!given.is_empty() && given.iter().all(|j| (0.0..=1.0).contains(j)), "{given:?}");
     assert_eq!(groups(v1::Purpose::Train, &[8], &[])[0], together[1], "whatever else is in the batch");
-    let once = groups(v1::Purpose::Train, &[3], &["judge.samples=1"]);
+    // Few single judgements of this model hold a number, so it takes many rows to get some.
+    let rows = Vec::from_iter(3..35);
+    let once = groups(v1::Purpose::Train, &rows, &["judge.samples=1"]);
     let texts = |g: &v1::GroupMsg| g.completions.iter().map(|c| c.text.clone()).collect::<Vec<_>>();
     assert_eq!(texts(&once[0]), texts(&together[0]), "judging changes no response");
-    let harsh = groups(v1::Purpose::Train, &[3], &["judge.points=36", "judge.samples=1"]);
-    assert!(judged(&once[0]).iter().any(Option::is_some));
-    for (of_18, of_36) in judged(&once[0]).into_iter().zip_eq(judged(&harsh[0])) {
+    let harsh = groups(v1::Purpose::Train, &rows, &["judge.points=36", "judge.samples=1"]);
+    assert!(once.iter().flat_map(judged).any(|points| points > Some(0.0)));
+    for (of_18, of_36) in once.iter().flat_map(judged).zip_eq(harsh.iter().flat_map(judged)) {
         assert!(of_18.is_none_or(|points| of_36 == Some(points / 2.0)), "{of_18:?}, {of_36:?}");
     }
 }

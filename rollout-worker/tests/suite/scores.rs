@@ -47,7 +47,7 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
         assert_eq!(group.completions.len(), usize::from(group.scores.is_empty()), "what is scored is not sampled");
         let image = quorum_data::decode(&leased.images[0], &Default::default()).unwrap();
         let prompt = model.processor.encode_prompt(QUESTION, &[image]).unwrap();
-        for (tokens, score) in candidates.iter().zip_eq(&group.scores) {
+        for (tokens, score) in candidates.iter().zip(&group.scores) {
             let mut longer = prompt.clone();
             let mut want = 0.0;
             for &token in tokens {

@@ -11,7 +11,8 @@ fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
     // newer has been fetched. Little is trained, so that the next version is there by then.
     let slow = ["rollout.group_size=128", "rollout.train_size=2", "rollout.max_new_tokens=48"];
     let mixed = ["cluster.prompts_per_lease=4", "rollout.temperature=1.5", "rollout.max_lag=2", "rollout.partial=true"];
-    let set = tiny(&[&slow[..], &mixed, &["run.steps=12", "eval.every=6"]].concat());
+    // The tiny model would finish its responses too soon.
+    let set = tiny(&[&slow[..], &mixed, &["model.path=assets/model", "run.steps=12", "eval.every=6"]].concat());
     let report = Cluster::killed_three_ways(&dir, &set, Duration::from_secs(120));
     assert_eq!((&report["steps"], &report["samples"]), (&12.into(), &(12 * 10 * 128).into()));
     let mut spans = 0;

@@ -27,11 +27,12 @@ fn succeeds(mut cluster: Cluster) -> String {
 fn student_digest(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
     let answers = dir.with_extension("answers");
     let set = tiny(&[&IMITATES[..], set].concat());
+    let use_model = |path: &Path| format!("--set=model.path={}", path.display());
     let output =
-        succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg("--model").arg(teacher).arg("--answers-only")));
+        succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg(use_model(teacher)).arg("--answers-only")));
     let from = format!("teacher.run={}", answers.display());
     assert!(output.contains(&from) || answers.join("report.json").exists(), "{output}");
-    succeeds(Cluster::spawn(dir, small(dir, 1, &set).arg("--model").arg(model).args(["--set", &from])));
+    succeeds(Cluster::spawn(dir, small(dir, 1, &set).arg(use_model(model)).args(["--set", &from])));
     digest(dir)
 }
 
