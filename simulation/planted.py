@@ -30,13 +30,9 @@ def planted(bugs):
 
 
 def build(sources):
-    names = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=ROOT, text=True)
-    for name in filter(lambda name: (ROOT / name).is_file(), names.split("\0")):
-        content, copy = sources[name].encode() if name in sources else (ROOT / name).read_bytes(), TREE / name
-        # Cargo goes by dates.
-        if not copy.exists() or copy.read_bytes() != content:
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            copy.write_bytes(content)
+    subprocess.run(["bash", ROOT / "tests/copy-tree.sh"], check=True)
+    for name, text in sources.items():
+        (TREE / name).write_text(text)
     subprocess.run(["cargo", "build", "--profile", "mutants", "-p", "quorum-simulation", "--target-dir", "target"], cwd=TREE, check=True)
 
 

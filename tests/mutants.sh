@@ -17,6 +17,7 @@ files=(--workspace -f 'core/src/**' -f 'learner/src/**' -f 'rollout-worker/src/*
   -E '(!adapters with \w+|delete !) in Model::start_servers')
 out=$PWD/target/mutants/$seed
 mkdir -p "$out"
+[[ $* == *--resume* ]] || bash tests/copy-tree.sh
 
 cargo mutants --list --json "${files[@]}" >"$out/list.json"
 # Not `cargo run`, whose variables would make the builds that follow compile dependencies again.
