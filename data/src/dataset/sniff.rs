@@ -61,31 +61,44 @@ pub(super) fn image_columns(
     candidates: &[&str],
     loader: &Loader,
 ) -> Result<ImageColumns, DataError> {
-    let mut samples = Vec::from_iter(candidates.iter().map(|name| (*name, 0, Vec::new())));
+    let mut samples = Vec::from_iter(candidates.iter().map(|name| ColumnSample { name, cells: 0, signs: Vec::new() }));
     table.scan(&Vec::from_iter(candidates.iter().map(|name| (*name, SAMPLED))), &mut |row| {
         let row = row.cells.unwrap_or_default();
-        for (name, seen, signs) in
-            samples.iter_mut().filter(|(name, seen, _)| *seen < SAMPLE && !row.column(name).is_missing())
-        {
-            *seen += 1;
-            signs.extend(sign(row.column(name), loader));
+        for sample in &mut samples {
+            let cell = row.column(sample.name);
+            if sample.cells < SAMPLE && !cell.is_missing() {
+                sample.cells += 1;
+                sample.signs.extend(sign(cell, loader));
+            }
         }
-        let done = samples.iter().all(|(_, seen, _)| *seen == SAMPLE)
-            || samples.iter().any(|(.., signs)| signs.len() == SAMPLE);
+        let done = samples.iter().all(|sample| sample.cells == SAMPLE)
+            || samples.iter().any(|sample| sample.signs.len() == SAMPLE);
         if done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
-    let best = |signs: &[(Sign, blake3::Hash)]| signs.iter().map(|(sign, _)| *sign).max();
-    samples.retain(|(_, seen, signs)| 2 * signs.len() > *seen || best(signs) > Some(Sign::Stem));
-    let most = samples.iter().filter_map(|(.., signs)| best(signs)).max();
-    samples.retain(|(.., signs)| best(signs) == most);
+    samples.retain(|sample| 2 * sample.signs.len() > sample.cells || sample.best_sign() > Some(Sign::Stem));
+    let best = samples.iter().filter_map(ColumnSample::best_sign).max();
+    samples.retain(|sample| sample.best_sign() == best);
     let series = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
     // Two columns may name the same images.
-    samples.dedup_by(|a, b| a.2 == b.2 && series(a.0) != series(b.0));
-    let mut names = Vec::from_iter(samples.iter().map(|(name, ..)| (*name).to_owned()));
+    samples.dedup_by(|a, b| a.signs == b.signs && series(a.name) != series(b.name));
+    let mut names = Vec::from_iter(samples.iter().map(|sample| sample.name.to_owned()));
     if names.iter().any(|name| series(name) != series(&names[0])) {
         return Err(DataError::SeveralImageColumns { path: path.to_path_buf(), columns: quoted(&names.join("+")) });
     }
     names.sort_by_key(|name| (name.len(), name.clone()));
-    let any_exists = samples.iter().flat_map(|(.., signs)| signs).any(|(sign, _)| *sign > Sign::Name);
+    let any_exists = samples.iter().any(|sample| sample.best_sign() > Some(Sign::Name));
     Ok(ImageColumns { columns: names, any_exists })
+}
+
+/// The signs of images in the first cells of a column that are not empty.
+struct ColumnSample<'a> {
+    name: &'a str,
+    cells: usize,
+    signs: Vec<(Sign, blake3::Hash)>,
+}
+
+impl ColumnSample<'_> {
+    fn best_sign(&self) -> Option<Sign> {
+        self.signs.iter().map(|(sign, _)| *sign).max()
+    }
 }

@@ -1,7 +1,7 @@
 //! What people bring: layouts of published data sets, files of other trainers, files of spreadsheets
 //! (`tests/fixtures/data_cases`).
 
-use super::layouts::{preset, questions};
+use super::layouts::{ReadRow, preset, questions};
 use super::*;
 
 fn case(name: &str) -> PathBuf {
@@ -24,18 +24,18 @@ pub(super) fn file(name: &str, text: impl AsRef<[u8]>) -> Result<Dataset, String
     open(&dir.path().join(name)).map_err(|e| e.to_string())
 }
 
-pub(super) fn first(data: &Dataset) -> (&str, usize, Option<&str>) {
+pub(super) fn first(data: &Dataset) -> ReadRow<'_> {
     questions(data)[0]
 }
 
 #[test]
 fn mathverse_is_read_by_file() {
     let data = open_with_preset("mathverse", &split(&case("mathverse"), "testmini"), &[]).unwrap();
-    assert_eq!((data.len(), first(&data)), (2, ("<image>c", 1, Some("A"))));
+    assert_eq!((data.len(), first(&data)), (2, ReadRow::new("<image>c", 1, Some("A"))));
     let plain = open(&split(&case("mathverse"), "testmini")).unwrap();
     assert_eq!((plain.len(), plain.skipped_count()), (1, 1), "the question of one is in its image");
     let text = open_with_preset("mathverse", &split(&case("mathverse"), "testmini_text_only"), &[]).unwrap();
-    assert_eq!(first(&text).1, 0);
+    assert_eq!(first(&text).images, 0);
     for refused in
         [open(&case("mathverse")).map_err(|e| e.to_string()), open_with_preset("mathverse", &case("mathverse"), &[])]
     {
@@ -48,19 +48,19 @@ fn mathverse_is_read_by_file() {
 fn mathvision_has_its_images_decoded() {
     let path = split(&case("mathvision"), "testmini");
     let data = open(&path).unwrap();
-    assert_eq!((data.skipped_count(), first(&data)), (0, ("How many? <image>", 1, Some("3"))));
+    assert_eq!((data.skipped_count(), first(&data)), (0, ReadRow::new("How many? <image>", 1, Some("3"))));
     let shown = open_with_preset("mathvision", &path, &[]).unwrap();
     // One image holds all that the question names; its choices are in it, too.
-    assert_eq!(questions(&shown)[1].0, "<image>Which of <image1> <image2>?");
+    assert_eq!(questions(&shown)[1].question, "<image>Which of <image1> <image2>?");
 }
 
 #[test]
 fn we_math_has_columns_with_spaces() {
     let path = case("wemath");
     let data = open_with_preset("wemath", &path, &[]).unwrap();
-    assert_eq!(first(&data), ("<image>q1\nA. 1; B. 2; C. 3", 1, Some("A")));
+    assert_eq!(first(&data), ReadRow::new("<image>q1\nA. 1; B. 2; C. 3", 1, Some("A")));
     let numbered = open_with_preset("wemath", &path, &["data.template={question} {question number}"]).unwrap();
-    assert_eq!(first(&numbered).0, "<image>q1 1");
+    assert_eq!(first(&numbered).question, "<image>q1 1");
     let unknown = open_with_preset("wemath", &path, &["data.template={question} {question numbers}"]).unwrap_err();
     assert!(
         unknown.contains("no column `question numbers` for the template")
@@ -74,8 +74,8 @@ fn we_math_has_columns_with_spaces() {
 fn emma_has_an_image_a_column() {
     let data = open_with_preset("emma", &case("emma/Math"), &[]).unwrap();
     let shown = questions(&data);
-    assert_eq!(shown[0], ("<image> comes after <image>?\n(A) yes\n(B) no", 2, Some("A")));
-    assert_eq!(shown[1], ("<image>Look.\nHow many?", 1, Some("3")));
+    assert_eq!(shown[0], ReadRow::new("<image> comes after <image>?\n(A) yes\n(B) no", 2, Some("A")));
+    assert_eq!(shown[1], ReadRow::new("<image>Look.\nHow many?", 1, Some("3")));
     assert_eq!(data.records()[0].id.as_deref(), Some("math_1"));
     assert_eq!(open(&case("emma/Math")).unwrap().records()[0].images.len(), 2, "without the preset, too");
     assert_eq!(open(&case("emma")).unwrap().len(), 2);
@@ -84,25 +84,31 @@ fn emma_has_an_image_a_column() {
 #[test]
 fn prompts_of_other_trainers() {
     for (path, preset) in [("chats/verl.parquet", ""), ("chats/verl.parquet", "verl")] {
-        assert_eq!(first(&open_with_preset(preset, &case(path), &[]).unwrap()), ("<image>q", 1, Some("3")));
+        assert_eq!(first(&open_with_preset(preset, &case(path), &[]).unwrap()), ReadRow::new("<image>q", 1, Some("3")));
     }
     let inner = ["data.question_column=prompt[0].content", "data.answer_column=reward_model.ground_truth"];
-    assert_eq!(first(&open_with_preset("", &case("chats/verl.parquet"), &inner).unwrap()), ("<image>q", 1, Some("3")));
+    assert_eq!(
+        first(&open_with_preset("", &case("chats/verl.parquet"), &inner).unwrap()),
+        ReadRow::new("<image>q", 1, Some("3"))
+    );
     assert_eq!(
         first(
             &open_with_preset("", &case("chats/verl.parquet"), &["data.question_column=extra_info.question"]).unwrap()
         )
-        .0,
+        .question,
         "<image>q"
     );
-    assert_eq!(first(&open(&case("chats/msg.jsonl")).unwrap()), ("<image>q", 1, None));
-    assert_eq!(first(&open(&case("chats/trl.jsonl")).unwrap()), ("<image>q", 1, None));
+    assert_eq!(first(&open(&case("chats/msg.jsonl")).unwrap()), ReadRow::new("<image>q", 1, None));
+    assert_eq!(first(&open(&case("chats/trl.jsonl")).unwrap()), ReadRow::new("<image>q", 1, None));
     let llava = open(&case("chats/llava.jsonl")).unwrap();
-    assert_eq!((first(&llava), llava.records()[0].response.as_deref()), (("<image>\nq", 1, None), Some("a")));
+    assert_eq!(
+        (first(&llava), llava.records()[0].response.as_deref()),
+        (ReadRow::new("<image>\nq", 1, None), Some("a"))
+    );
     let answered = open_with_preset("", &case("chats/llava.jsonl"), &["data.answer_column=conversations"]).unwrap();
-    assert_eq!(first(&answered).2, Some("a"));
+    assert_eq!(first(&answered).answer, Some("a"));
     let parts = open(&case("parts.parquet")).unwrap();
-    assert_eq!((first(&parts).0, parts.records()[0].response.as_deref()), ("<image>Why?", Some("So.")));
+    assert_eq!((first(&parts).question, parts.records()[0].response.as_deref()), ("<image>Why?", Some("So.")));
 }
 
 #[test]
@@ -116,7 +122,7 @@ fn fields_of_structs_have_dotted_names() {
     ];
     assert_eq!(
         first(&open_with_preset("", &case("inner.parquet"), &set).unwrap()),
-        ("<image>q\n(A) x\n(B) y", 1, Some("B"))
+        ReadRow::new("<image>q\n(A) x\n(B) y", 1, Some("B"))
     );
     let line = r#"{"data": {"image": {"path": "a.png"}, "ask": "q", "options": {"A": "x", "B": "y"}, "deep": [{"answer": 4}]}}"#;
     let dir = tempfile::tempdir().unwrap();
@@ -126,7 +132,7 @@ fn fields_of_structs_have_dotted_names() {
         [&set[..2], &["data.answer_column=data.deep[0].answer", "data.template={question}\n{data.options}"]].concat();
     assert_eq!(
         first(&open_with_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
-        ("<image>q\n(A) x\n(B) y", 1, Some("4"))
+        ReadRow::new("<image>q\n(A) x\n(B) y", 1, Some("4"))
     );
     let whole = open_with_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model"]).unwrap_err();
     assert!(whole.contains("named as in `reward_model.ground_truth`"), "{whole}");
@@ -166,7 +172,7 @@ fn image_cells_in_base64_and_numbers() {
     let parts = format!(
         r#"{{"messages": [{{"role": "user", "content": [{{"type": "image_url", "image_url": {{"url": "data:image/png;base64,{plain}"}}}}, {{"type": "text", "text": "q"}}]}}]}}"#
     );
-    assert_eq!(first(&file("x.jsonl", parts).unwrap()), ("<image>q", 1, None));
+    assert_eq!(first(&file("x.jsonl", parts).unwrap()), ReadRow::new("<image>q", 1, None));
 }
 
 #[test]
@@ -193,14 +199,14 @@ fn no_error_quotes_a_long_input_whole() {
 
 #[test]
 fn columns_that_nobody_reads_hold_anything() {
-    assert_eq!(first(&open(&case("strange.parquet")).unwrap()), ("<image>q", 1, None));
+    assert_eq!(first(&open(&case("strange.parquet")).unwrap()), ReadRow::new("<image>q", 1, None));
     let data = file(
         "x.jsonl",
         "{\"question\": \"a\", \"image\": \"a.png\", \"score\": NaN, \"x\": 1e999, \"y\": \
          [-Infinity]}\n{\"question\": \"b\", \"image\": \"a.png\", \"answer\": NaN}\n",
     )
     .unwrap();
-    assert_eq!(questions(&data), [("<image>a", 1, None)]);
+    assert_eq!(questions(&data), [ReadRow::new("<image>a", 1, None)]);
     assert_eq!(data.skipped_rows()[0].reason, "column `answer` holds NaN instead of a number");
     let nan = case("nan2.jsonl");
     assert_eq!(open(&nan).unwrap().len(), 2);
@@ -208,7 +214,7 @@ fn columns_that_nobody_reads_hold_anything() {
 
 #[test]
 fn tables_of_spreadsheets() {
-    assert_eq!(first(&open(&case("c.csv")).unwrap()), ("<image>q", 1, Some("3")));
+    assert_eq!(first(&open(&case("c.csv")).unwrap()), ReadRow::new("<image>q", 1, Some("3")));
     let rows = ["image,question,answer", "a.png,\"Why, now?\",3", "a.png,\"two", "lines\",4", "short", "a.png,q,5,,"];
     for (end, comma, bom) in [("\n", ",", ""), ("\r\n", ";", "\u{feff}"), ("\r", "\t", ""), ("\r\n", "|", "\u{feff}")] {
         let text = rows
@@ -217,8 +223,8 @@ fn tables_of_spreadsheets() {
             .collect::<Vec<_>>()
             .join(end);
         let data = file("x.csv", format!("{bom}{text}")).unwrap();
-        assert_eq!(questions(&data)[0], ("<image>Why, now?", 1, Some("3")), "{comma:?}");
-        assert_eq!(questions(&data)[1].0, format!("<image>two{end}lines"));
+        assert_eq!(questions(&data)[0], ReadRow::new("<image>Why, now?", 1, Some("3")), "{comma:?}");
+        assert_eq!(questions(&data)[1].question, format!("<image>two{end}lines"));
         assert_eq!((data.len(), data.skipped_rows()[0].line), (3, Some(5)), "{comma:?} {end:?}");
         assert!(data.skipped_rows()[0].to_string().contains("x.csv, line 5: the row has 1 cells"));
     }
@@ -228,7 +234,10 @@ fn tables_of_spreadsheets() {
     assert!(twice.contains("column `question` appears twice"), "{twice}");
     assert_eq!(file("x.csv", "question,image,note,note\nq,a.png,r,s\n").unwrap().len(), 1, "nobody reads it");
     let wide: Vec<u8> = "question,image\nq,a.png\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(first(&file("x.txt", [b"\xff\xfe".to_vec(), wide].concat()).unwrap()), ("<image>q", 1, None));
+    assert_eq!(
+        first(&file("x.txt", [b"\xff\xfe".to_vec(), wide].concat()).unwrap()),
+        ReadRow::new("<image>q", 1, None)
+    );
 }
 
 #[test]
@@ -259,7 +268,7 @@ fn a_linked_directory_is_read_with_its_images() {
     let dir = tempfile::tempdir().unwrap();
     let elsewhere = tempfile::tempdir().unwrap();
     symlink(case("linked/data"), dir.path().join("data")).unwrap();
-    assert_eq!(first(&open(dir.path()).unwrap()), ("<image>Find x.", 1, Some("3")));
+    assert_eq!(first(&open(dir.path()).unwrap()), ReadRow::new("<image>Find x.", 1, Some("3")));
     fs::write(elsewhere.path().join("a.png"), image("rgb.png")).unwrap();
     fs::write(elsewhere.path().join("metadata.jsonl"), r#"{"file_name": "a.png", "question": "q"}"#).unwrap();
     let own = tempfile::tempdir().unwrap();
@@ -279,7 +288,7 @@ fn images_without_questions_are_no_data_set() {
         "{message}"
     );
     let fixed = OpenOptions { template: "How many are there?".into(), ..OpenOptions::default() };
-    assert_eq!(first(&Dataset::open(dir.path(), &fixed).unwrap()), ("<image>How many are there?", 1, None));
+    assert_eq!(first(&Dataset::open(dir.path(), &fixed).unwrap()), ReadRow::new("<image>How many are there?", 1, None));
     fs::write(dir.path().join("list.csv"), "image\na.png\n").unwrap();
     let message = open(dir.path()).unwrap_err().to_string();
     assert!(message.contains("for the question") && message.contains("--question"), "{message}");
@@ -294,6 +303,6 @@ fn lists_that_are_text_are_choices() {
     let set = ["data.template={question}\n{choices|options|none}\n{hint|none}", "data.answer_form=letter"];
     assert_eq!(
         first(&open_with_preset("", &dir.path().join("x.jsonl"), &set).unwrap()),
-        ("q\n(A) 5\n(B) it's 7", 0, Some("B"))
+        ReadRow::new("q\n(A) 5\n(B) it's 7", 0, Some("B"))
     );
 }

@@ -1,7 +1,7 @@
 //! File formats, their limits, splits, and images that stay on disk.
 
 use super::cases::{file, first};
-use super::layouts::questions;
+use super::layouts::{ReadRow, questions};
 use super::tools::labels;
 use super::*;
 use arrow_array::{ArrayRef, BinaryArray, RecordBatch, StringArray};
@@ -15,11 +15,11 @@ fn fixture(name: &str) -> PathBuf {
 #[test]
 fn files_of_pandas_and_datasets() {
     let read = |name: &str| open(&fixture(name)).unwrap();
-    assert_eq!(first(&read("all_null_column.parquet")).1, 2);
+    assert_eq!(first(&read("all_null_column.parquet")).images, 2);
     assert_eq!(labels(&read("choice_by_position.parquet")), ["B", "A", "D", "C"]);
     assert_eq!(labels(&read("classlabel.parquet"))[..3], ["43", "56", "2"]);
     for name in ["prompt_already_templated.parquet", "system_turn.parquet", "saved"] {
-        assert_eq!(first(&read(name)), ("<image>How many dots are there?", 1, Some("1")), "{name}");
+        assert_eq!(first(&read(name)), ReadRow::new("<image>How many dots are there?", 1, Some("1")), "{name}");
     }
 }
 
@@ -37,11 +37,11 @@ fn spreadsheets_in_every_dialect() {
     ];
     for (text, name) in texts.iter().flat_map(|text| [(text, "x.csv"), (text, "x.tsv")]) {
         let data = file(name, text).unwrap();
-        assert_eq!((questions(&data), data.skipped_count()), (vec![("<image>cm²?", 1, Some("12.5"))], 0));
+        assert_eq!((questions(&data), data.skipped_count()), (vec![ReadRow::new("<image>cm²?", 1, Some("12.5"))], 0));
     }
     let prompts = ["\"Left\" is?", "\"Long?", "Is it 3\" wide?", "\"Open", "Is it 3\""];
     let data = file("x.tsv", format!("question\tanswer\n{}\t1", prompts.join("\t1\n"))).unwrap();
-    assert_eq!(questions(&data), prompts.map(|question| (question, 0, Some("1"))));
+    assert_eq!(questions(&data), prompts.map(|question| ReadRow::new(question, 0, Some("1"))));
 }
 
 /// The fixture's workbook with other rows. Style 1 is a date.
@@ -155,8 +155,8 @@ fn a_card_names_subsets_for_downloads_and_directories_alike() {
         fs::write(dir.path().join(name), text).unwrap();
     }
     assert_eq!(select_files(&files, Some(card), Some("easy"), Some("test")).unwrap(), files[..2]);
-    assert_eq!(questions(&open(&dir.path().join("easy#test")).unwrap()), [("A", 0, None)]);
-    assert_eq!(questions(&open(&dir.path().join("hard#train")).unwrap()), [("B", 0, None)]);
+    assert_eq!(questions(&open(&dir.path().join("easy#test")).unwrap()), [ReadRow::new("A", 0, None)]);
+    assert_eq!(questions(&open(&dir.path().join("hard#train")).unwrap()), [ReadRow::new("B", 0, None)]);
     assert!(open(dir.path()).unwrap_err().to_string().contains("easy, hard"));
 }
 
@@ -169,7 +169,7 @@ fn links_into_the_hubs_shared_blobs_are_followed() {
     fs::write(blobs.join("0123"), image("grey.png")).unwrap();
     std::os::unix::fs::symlink(blobs.join("0123"), snapshot.join("a.png")).unwrap();
     fs::write(snapshot.join("metadata.csv"), "file_name,question\na.png,Q").unwrap();
-    assert_eq!(first(&open(&snapshot).unwrap()), ("<image>Q", 1, None));
+    assert_eq!(first(&open(&snapshot).unwrap()), ReadRow::new("<image>Q", 1, None));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn arrow_files_of_any_alignment_are_read() {
         let mut writer = FileWriter::try_new_with_options(Vec::new(), &batch.schema(), options).unwrap();
         writer.write(&batch).unwrap();
         let data = file("x.arrow", writer.into_inner().unwrap()).unwrap();
-        assert_eq!((data.len(), first(&data).0), (2, "Q"), "{alignment}");
+        assert_eq!((data.len(), first(&data).question), (2, "Q"), "{alignment}");
     }
     assert!(file("x.arrow", [&b"ARROW1"[..], &[0; 99]].concat()).unwrap_err().contains("no schema"));
 }

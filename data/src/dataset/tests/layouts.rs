@@ -17,13 +17,31 @@ pub(super) fn preset(name: &str, sets: &[&str]) -> RunConfig {
     load(None, &all).unwrap()
 }
 
-pub(super) fn questions(data: &Dataset) -> Vec<(&str, usize, Option<&str>)> {
-    data.records().iter().map(|r| (r.question.as_str(), r.images.len(), r.answer.as_deref())).collect()
+/// What these tests compare of a record.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct ReadRow<'a> {
+    pub question: &'a str,
+    pub images: usize,
+    pub answer: Option<&'a str>,
+}
+
+impl<'a> ReadRow<'a> {
+    pub fn new(question: &'a str, images: usize, answer: Option<&'a str>) -> Self {
+        Self { question, images, answer }
+    }
+}
+
+pub(super) fn questions(data: &Dataset) -> Vec<ReadRow<'_>> {
+    data.records().iter().map(|r| ReadRow::new(&r.question, r.images.len(), r.answer.as_deref())).collect()
 }
 
 #[test]
 fn lists_of_images_are_read_however_they_are_written() {
-    let expected = [("<image>one", 1, None), ("<image><image>two", 2, None), ("none", 0, None)];
+    let expected = [
+        ReadRow::new("<image>one", 1, None),
+        ReadRow::new("<image><image>two", 2, None),
+        ReadRow::new("none", 0, None),
+    ];
     let reference = open(&layout("list_element.parquet")).unwrap();
     let names: Vec<Option<&str>> = reference.records()[1].images.iter().map(|i| i.path.as_deref()).collect();
     assert_eq!(names, [None, Some("c.png")]);
@@ -40,18 +58,21 @@ fn lists_of_images_are_read_however_they_are_written() {
 #[test]
 fn single_images_numbers_and_text_alone_are_read() {
     let data = open(&layout("bytes.parquet")).unwrap();
-    assert_eq!(questions(&data), [("<image>a", 1, Some("7")), ("b", 0, None)]);
+    assert_eq!(questions(&data), [ReadRow::new("<image>a", 1, Some("7")), ReadRow::new("b", 0, None)]);
     assert!(data.notes()[0].contains("asked as text"), "{:?}", data.notes());
-    assert_eq!(questions(&open(&layout("image_named_otherwise.parquet")).unwrap())[0].1, 1);
-    assert_eq!(questions(&open(&layout("fixed.parquet")).unwrap()), [("<image>a", 1, Some("true"))]);
+    assert_eq!(questions(&open(&layout("image_named_otherwise.parquet")).unwrap())[0].images, 1);
+    assert_eq!(questions(&open(&layout("fixed.parquet")).unwrap()), [ReadRow::new("<image>a", 1, Some("true"))]);
     let text = open(&layout("text.parquet")).unwrap();
-    assert_eq!(questions(&text), [("What is 2 + 3?", 0, Some("5")), ("And 4 + 4?", 0, Some("8"))]);
+    assert_eq!(
+        questions(&text),
+        [ReadRow::new("What is 2 + 3?", 0, Some("5")), ReadRow::new("And 4 + 4?", 0, Some("8"))]
+    );
 }
 
 #[test]
 fn rows_with_empty_cells_are_set_aside_one_by_one() {
     let data = open(&layout("nulls.parquet")).unwrap();
-    assert_eq!(questions(&data), [("<image>a", 1, Some("1.5"))]);
+    assert_eq!(questions(&data), [ReadRow::new("<image>a", 1, Some("1.5"))]);
     let reasons: Vec<&str> = data.skipped_rows().iter().map(|s| s.reason.as_str()).collect();
     let expected = ["no question", "no image", "neither bytes nor path", "neither bytes nor path", "no question"];
     assert_eq!(reasons.len(), expected.len(), "{reasons:?}");
@@ -59,7 +80,7 @@ fn rows_with_empty_cells_are_set_aside_one_by_one() {
         assert!(reason.contains(part), "{reason}");
     }
     let data = open(&layout("floats.parquet")).unwrap();
-    assert_eq!(questions(&data), [("a", 0, Some("0.1"))]);
+    assert_eq!(questions(&data), [ReadRow::new("a", 0, Some("0.1"))]);
     assert!(data.skipped_rows()[0].reason.contains("holds NaN instead of a number"));
     assert_eq!(
         open(&layout("bad_utf8.parquet")).unwrap().skipped_rows()[0].reason,
@@ -75,7 +96,7 @@ fn large_cells_are_refused_before_they_are_copied() {
     let limits = crate::Limits { max_bytes: 60, ..crate::Limits::default() };
     let data =
         Dataset::open(&layout("list_element.parquet"), &OpenOptions { limits, ..OpenOptions::default() }).unwrap();
-    assert_eq!(questions(&data), [("none", 0, None)]);
+    assert_eq!(questions(&data), [ReadRow::new("none", 0, None)]);
     assert_eq!(data.skipped_by_kind().get(Fault::IMAGE_TOO_LARGE), Some(&2));
     assert!(data.skipped_rows()[0].reason.contains("data.max_image_bytes = 60"), "{:?}", data.skipped_rows());
 }
@@ -89,20 +110,24 @@ fn every_preset_loads_its_published_layout() {
         assert_eq!((data.len(), data.skipped_count()), (2, 0), "{name}");
         data
     };
-    assert_eq!(questions(&open("geometry3k", "train"))[0], ("<image>Find x.", 1, Some("3")));
+    assert_eq!(questions(&open("geometry3k", "train"))[0], ReadRow::new("<image>Find x.", 1, Some("3")));
     open("geometry3k", "validation");
     open("geometry3k", "test");
     let geoqa = open("geoqa", "train");
-    assert_eq!(questions(&geoqa)[0].1, 1);
-    assert!(questions(&geoqa)[0].0.starts_with("<image>As shown"));
-    assert_eq!(questions(&geoqa)[0].2, Some("145°"));
+    assert_eq!(questions(&geoqa)[0].images, 1);
+    assert!(questions(&geoqa)[0].question.starts_with("<image>As shown"));
+    assert_eq!(questions(&geoqa)[0].answer, Some("145°"));
     assert!(geoqa.records()[0].response.is_none());
-    assert_eq!(questions(&open("mmr1", "train"))[1], ("<image>What is x?", 1, Some("\\frac{1}{2}")));
+    assert_eq!(questions(&open("mmr1", "train"))[1], ReadRow::new("<image>What is x?", 1, Some("\\frac{1}{2}")));
     let vista = open("mathvista", "testmini");
     let expected = [
-        ("<image>Hint: … Question: How far is it? (Unit: m)\nDecimal places in the answer: 1", 1, Some("1.2")),
+        ReadRow::new(
+            "<image>Hint: … Question: How far is it? (Unit: m)\nDecimal places in the answer: 1",
+            1,
+            Some("1.2"),
+        ),
         // The fixture's query is cut short, so the options are added.
-        ("<image>Hint: … Choices: (A) 45° …\n(A) 45°\n(B) 90°\n(C) 135°", 1, Some("B")),
+        ReadRow::new("<image>Hint: … Choices: (A) 45° …\n(A) 45°\n(B) 90°\n(C) 135°", 1, Some("B")),
     ];
     assert_eq!(questions(&vista), expected);
     assert_eq!(vista.records()[1].id.as_deref(), Some("2"));
@@ -138,7 +163,10 @@ fn columns_of_jsonl_and_csv_fill_a_template() {
         Dataset::open(path, &options)
     };
     let data = template(&path, "{hint}\n{question}\n{choices}").unwrap();
-    assert_eq!(questions(&data), [("Think.\nWhich?\n(A) one\n(B) two", 0, Some("B")), ("How many?", 0, Some("2"))]);
+    assert_eq!(
+        questions(&data),
+        [ReadRow::new("Think.\nWhich?\n(A) one\n(B) two", 0, Some("B")), ReadRow::new("How many?", 0, Some("2"))]
+    );
     let message = template(&path, "{question} {label}").unwrap_err().to_string();
     assert!(message.contains("shows column `label`, which is the answer"), "{message}");
     let missing = template(&path, "{question} {hints}").unwrap_err().to_string();
@@ -149,7 +177,7 @@ fn columns_of_jsonl_and_csv_fill_a_template() {
     let csv = dir.path().join("t.csv");
     fs::write(&csv, "question,label,file_name\n\"Why, \"\"why\"\"?\",3,a.png\nshort row\n").unwrap();
     let data = template(&csv, "{question}").unwrap();
-    assert_eq!(questions(&data), [("<image>Why, \"why\"?", 1, Some("3"))]);
+    assert_eq!(questions(&data), [ReadRow::new("<image>Why, \"why\"?", 1, Some("3"))]);
     assert!(data.skipped_rows()[0].reason.contains("1 cells, the first row names 3 columns"));
 }
 
@@ -163,12 +191,12 @@ fn image_folders_with_and_without_metadata() {
     let at = |split: &str| PathBuf::from(format!("{}#{split}", dir.path().display()));
     let options = OpenOptions { template: "How many?".into(), ..OpenOptions::default() };
     let data = Dataset::open(&at("test"), &options).unwrap();
-    assert_eq!(questions(&data), [("<image>How many?", 1, None)]);
+    assert_eq!(questions(&data), [ReadRow::new("<image>How many?", 1, None)]);
     assert_eq!(data.records()[0].id.as_deref(), Some("test/deep/a.png"));
     fs::write(dir.path().join("train/metadata.jsonl"), r#"{"file_name": "deep/a.png", "question": "Jsonl?"}"#).unwrap();
     fs::write(dir.path().join("test/metadata.csv"), "file_name,question\ndeep/a.png,Csv?\n").unwrap();
-    assert_eq!(questions(&open(&at("train")).unwrap()), [("<image>Jsonl?", 1, None)]);
-    assert_eq!(questions(&open(&at("test")).unwrap()), [("<image>Csv?", 1, None)]);
+    assert_eq!(questions(&open(&at("train")).unwrap()), [ReadRow::new("<image>Jsonl?", 1, None)]);
+    assert_eq!(questions(&open(&at("test")).unwrap()), [ReadRow::new("<image>Csv?", 1, None)]);
     assert!(open(dir.path()).unwrap_err().to_string().contains("several splits (test, train)"));
 }
 

@@ -1,6 +1,6 @@
 //! The `mathvista` preset tells the precision, the unit and the options, whichever of the published columns a file has.
 
-use super::layouts::{preset, questions};
+use super::layouts::{ReadRow, preset, questions};
 use super::*;
 use quorum_core::config::{DataSection, from_toml, to_toml};
 use serde_json::json;
@@ -27,7 +27,10 @@ fn read_without(dropped: &[&str], section: &DataSection) -> Dataset {
 fn assert_asks(data: &Dataset, rounded: &str, lettered: &str) {
     let rounded = format!("<image>{rounded}");
     let lettered = format!("<image>{lettered}");
-    assert_eq!(questions(data), [(rounded.as_str(), 1, Some("0.8")), (lettered.as_str(), 1, Some("B"))]);
+    assert_eq!(
+        questions(data),
+        [ReadRow::new(rounded.as_str(), 1, Some("0.8")), ReadRow::new(lettered.as_str(), 1, Some("B"))]
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What a newcomer's file needs to hear, and files that are nearly right.
 
 use super::cases::{file, first, open_with_preset};
-use super::layouts::questions;
+use super::layouts::{ReadRow, questions};
 use super::*;
 
 #[test]
@@ -14,14 +14,14 @@ fn an_object_that_holds_nothing_but_records_is_their_list() {
         for name in ["x.json", "x.jsonl"] {
             assert_eq!(
                 questions(&file(name, &text).unwrap()),
-                [("<image>a [b]", 1, None), ("<image>c", 1, None)],
+                [ReadRow::new("<image>a [b]", 1, None), ReadRow::new("<image>c", 1, None)],
                 "{text}"
             );
         }
     }
     // One record is one record, though all it has is a list.
     let turns = r#"{"messages": [{"role": "user", "content": "q"}, {"role": "assistant", "content": "a"}]}"#;
-    assert_eq!(first(&file("x.jsonl", turns).unwrap()), ("q", 0, None));
+    assert_eq!(first(&file("x.jsonl", turns).unwrap()), ReadRow::new("q", 0, None));
     let parts = r#"{"content": [{"type": "text", "text": "q"}]}"#;
     assert!(file("x.json", parts).unwrap_err().contains("the file has: content"));
     assert_eq!(file("x.jsonl", format!("{turns}\n{turns}\n")).unwrap().len(), 2);

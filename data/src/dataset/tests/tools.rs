@@ -1,7 +1,7 @@
 //! Conversations, images, options and labels as other tools write them.
 
 use super::cases::{file, first, open_with_preset};
-use super::layouts::questions;
+use super::layouts::{ReadRow, questions};
 use super::*;
 use quorum_core::answer::Label;
 use serde_json::{Value, json};
@@ -33,7 +33,11 @@ fn every_spelling_of_a_conversation_gives_the_same_record() {
         json!("<|system|>\nS<|end|>\n<|user|>\n<|image_1|>Q<|end|>\n<|assistant|>\n"),
     ] {
         let data = rows(&[json!({"prompt": cell, "image": "a.png"})]);
-        assert_eq!((first(&data), data.records()[0].system.as_deref()), (("<image>Q", 1, None), Some("S")), "{cell}");
+        assert_eq!(
+            (first(&data), data.records()[0].system.as_deref()),
+            (ReadRow::new("<image>Q", 1, None), Some("S")),
+            "{cell}"
+        );
     }
     let cut =
         file("x.tsv", "messages\n[{'role': 'user', 'content': 'Q'}, {'role': 'assistant', 'content': '4").unwrap_err();
@@ -58,15 +62,15 @@ fn images_are_found_wherever_they_are() {
         json!({"texts": [{"user": "Q", "assistant": "A"}], "images": ["a.png"]}),
         json!({"conversations": turns, "images": ["a.png", "later.png"]}),
     ] {
-        assert_eq!(first(&rows(std::slice::from_ref(&row))), ("<image>Q", 1, None), "{row}");
+        assert_eq!(first(&rows(std::slice::from_ref(&row))), ReadRow::new("<image>Q", 1, None), "{row}");
     }
     let mut late = vec![json!({"question": "T"}); 150];
     late.push(json!({"question": "Q", "image": "a.png"}));
-    assert_eq!(questions(&rows(&late))[149..], [("T", 0, None), ("<image>Q", 1, None)]);
+    assert_eq!(questions(&rows(&late))[149..], [ReadRow::new("T", 0, None), ReadRow::new("<image>Q", 1, None)]);
     let borrowed = file("x.tsv", "index\timage\tquestion\n0\t7\tQ\n7\t['a.png', 'a.png']\tR\n").unwrap();
-    assert_eq!(first(&borrowed), ("<image><image>Q", 2, None));
-    assert_eq!(first(&file("x.csv", "files,question\na.png; a.png,Q").unwrap()).1, 2);
-    assert_eq!(first(&file("x.csv", "filename,question\nbook.pdf,Q").unwrap()), ("Q", 0, None));
+    assert_eq!(first(&borrowed), ReadRow::new("<image><image>Q", 2, None));
+    assert_eq!(first(&file("x.csv", "files,question\na.png; a.png,Q").unwrap()).images, 2);
+    assert_eq!(first(&file("x.csv", "filename,question\nbook.pdf,Q").unwrap()), ReadRow::new("Q", 0, None));
     assert!(file("x.csv", "file,question\ngone.png,Q").unwrap_err().contains("column `file`"));
 }
 
@@ -97,7 +101,7 @@ fn options_are_shown_once_and_the_label_is_a_letter() {
         let data = rows(std::slice::from_ref(&row));
         assert_eq!(
             (first(&data), data.records()[0].choices.join(" ")),
-            ((shown, 0, Some("B")), "red blue".into()),
+            (ReadRow::new(shown, 0, Some("B")), "red blue".into()),
             "{row}"
         );
     }
@@ -141,7 +145,7 @@ fn system_and_options_survive_being_written_and_count_in_digests() {
     let row = |system| json!({"system": system, "hint": "H", "query": "Q", "options": ["x", "y"], "other": 1});
     let data = rows(&[row("S")]);
     let (dir, _) = jsonl(&[]);
-    assert_eq!(first(&data).0, "H\nQ\n(A) x\n(B) y");
+    assert_eq!(first(&data).question, "H\nQ\n(A) x\n(B) y");
     let roles = Vec::from_iter(data.columns().iter().map(|column| column.role.unwrap_or("-")));
     assert_eq!(roles, ["system", "context", "question", "choices", "-"]);
     write_parquet(&dir.path().join("x.parquet"), data.records()).unwrap();
@@ -156,6 +160,9 @@ fn version_1_of_the_rules_reads_as_it_always_did() {
         r#"{"prompt": "<video>R", "answer": "['a', 'b']"}"#,
     ]);
     let data = open_with_preset("", &path, &["data.rules=1"]).unwrap();
-    assert_eq!(questions(&data), [("S\n\nQ", 0, Some("1")), ("<video>R", 0, Some("['a', 'b']"))]);
-    assert_eq!(questions(&open(&path).unwrap()), [("<image>Q\n(A) x\n(B) y", 1, Some("B"))]);
+    assert_eq!(
+        questions(&data),
+        [ReadRow::new("S\n\nQ", 0, Some("1")), ReadRow::new("<video>R", 0, Some("['a', 'b']"))]
+    );
+    assert_eq!(questions(&open(&path).unwrap()), [ReadRow::new("<image>Q\n(A) x\n(B) y", 1, Some("B"))]);
 }
