@@ -1,5 +1,6 @@
 //! How `quorum status` queries a coordinator: over HTTP on this machine, or over gRPC from anywhere.
 
+use crate::labelling::run_dir::refuse_labelling;
 use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -145,6 +146,7 @@ fn describe_finished_run(dir: &Path) -> RunFinished {
 /// Reads the endpoints that the coordinator wrote to its run directory.
 fn read_endpoints(dir: &Path) -> anyhow::Result<Value> {
     RunDir::check(dir)?;
+    refuse_labelling(dir)?;
     let path = dir.join(ENDPOINTS);
     match std::fs::read_to_string(&path) {
         Ok(text) => serde_json::from_str(&text).with_context(|| path.display().to_string()),

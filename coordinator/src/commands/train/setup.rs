@@ -1,5 +1,6 @@
 //! The steps before training: finding the run to resume, checking the flags and advising the user.
 
+use crate::labelling::run_dir::refuse_labelling;
 use crate::options::RunOptions;
 use crate::runs::lifecycle::find_run_to_continue;
 use crate::voters;
@@ -25,6 +26,9 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
     // The parser misses conflicts between options on different sides of a sub-command.
     ensure!(!options.go_on || options.resume.is_none(), "--continue cannot be used with --resume");
     ensure!(!options.stay || !options.answers_only, "--stay cannot be used with --answers-only");
+    if let Some(dir) = &options.resume {
+        refuse_labelling(dir)?;
+    }
 
     let mut request = options.request();
     if options.go_on {

@@ -138,3 +138,12 @@ fn choices_with_commas_are_a_list_unless_they_name_a_file() {
     assert_says(&read("fruit,vegetables.txt").unwrap_err(), "No such file");
     assert_says(&read("apple,").unwrap_err(), "fewer than two answers");
 }
+
+#[test]
+fn resume_and_status_say_what_to_do_with_finished_labels() {
+    let folder = Folder::new(&["apple", "lime"]);
+    folder.label_to("out.csv").unwrap();
+    for command in ["resume", "status"] {
+        assert_says(&folder.run(&format!("{command} out.csv.run")).unwrap_err(), "`quorum review out.csv.run`");
+    }
+}
