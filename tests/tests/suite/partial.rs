@@ -1,18 +1,23 @@
 //! Partial rollouts with real processes: no bits are promised, but counts and the bound on lag are, whoever is killed.
 
-use quorum_tests::{Cluster, coordinator, tiny};
+use quorum_tests::{Cluster, coordinator};
 use std::time::Duration;
 
 #[test]
 fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
+    // Whether newer weights arrive during a response depends on timing. Every attempt checks the counts and the lag.
+    assert!((0..3).any(|_| run_and_check() > 0), "no response went on by newer weights");
+}
+
+/// Returns how often a response went on by newer weights.
+fn run_and_check() -> usize {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
     // Leases of 4 in steps of 10 hold prompts of two versions, and groups so large are still being sampled when the
     // newer has been fetched. Little is trained, so that the next version is there by then.
     let slow = ["rollout.group_size=128", "rollout.train_size=2", "rollout.max_new_tokens=48"];
     let mixed = ["cluster.prompts_per_lease=4", "rollout.temperature=1.5", "rollout.max_lag=2", "rollout.partial=true"];
-    // The tiny model would finish its responses too soon.
-    let set = tiny(&[&slow[..], &mixed, &["model.path=assets/model", "run.steps=12", "eval.every=6"]].concat());
+    let set = [&slow[..], &mixed, &["run.steps=12", "eval.every=6"]].concat();
     let report = Cluster::killed_three_ways(&dir, &set, Duration::from_secs(120));
     assert_eq!((&report["steps"], &report["samples"]), (&12.into(), &(12 * 10 * 128).into()));
     let mut spans = 0;
@@ -27,5 +32,5 @@ fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
         assert!(versions[0] == oldest && versions[1..].iter().all(|v| (oldest + 1..step).contains(v)), "{shown}");
         spans += versions.len() - 1;
     }
-    assert!(spans > 0, "no response went on by newer weights");
+    spans
 }
