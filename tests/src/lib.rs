@@ -99,8 +99,8 @@ pub const TINY_MODEL: &str = "tests/fixtures/tiny_digits/model";
 /// The setting that gives a [`tiny`] run the labels of its questions.
 pub const TINY_LABELS: &str = "data.train_labels=tests/fixtures/tiny_digits/labels.jsonl";
 
-/// `sets`, after the settings for [`TINY_MODEL`] and its 64 questions. Its votes are as divided as the bundled model's,
-/// so it serves every test that does not depend on accuracy.
+/// `sets`, after the settings for [`TINY_MODEL`] and its 64 questions. Its votes are divided enough to train on.
+/// A test that needs accuracy, or sampling that takes a while, should keep the bundled model and data.
 pub fn tiny<'a>(sets: &[&'a str]) -> Vec<&'a str> {
     let inputs = [
         "model.path=tests/fixtures/tiny_digits/model",

@@ -5,12 +5,6 @@ use std::time::Duration;
 
 #[test]
 fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
-    // Whether newer weights arrive during a response depends on timing. Every attempt checks the counts and the lag.
-    assert!((0..3).any(|_| run_and_check() > 0), "no response went on by newer weights");
-}
-
-/// Returns how often a response went on by newer weights.
-fn run_and_check() -> usize {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
     // Leases of 4 in steps of 10 hold prompts of two versions, and groups so large are still being sampled when the
@@ -32,5 +26,5 @@ fn run_and_check() -> usize {
         assert!(versions[0] == oldest && versions[1..].iter().all(|v| (oldest + 1..step).contains(v)), "{shown}");
         spans += versions.len() - 1;
     }
-    spans
+    assert!(spans > 0, "no response went on by newer weights");
 }
