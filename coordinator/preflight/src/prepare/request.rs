@@ -9,7 +9,7 @@ use quorum_core::fusion::voter::endpoint;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What the user asked for.
 #[derive(Debug, Clone, Default)]
@@ -55,11 +55,22 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
         config.run.dir = dir.display().to_string();
     }
     if config.run.dir.is_empty() {
-        config.run.dir = format!("runs/{}-{}", format_timestamp(SystemTime::now()), config.run.seed);
+        config.run.dir = find_unused_dir(Path::new("runs"), SystemTime::now(), config.run.seed).display().to_string();
     }
     config.cluster.insecure |= request.insecure;
     make_paths_absolute(&mut config);
     config
+}
+
+/// Names a new run `<time>-<seed>`. If that name is taken, the next free second keeps the runs sorted by their start.
+fn find_unused_dir(parent: &Path, mut time: SystemTime, seed: u64) -> PathBuf {
+    loop {
+        let dir = parent.join(format!("{}-{seed}", format_timestamp(time)));
+        if !dir.exists() {
+            return dir;
+        }
+        time += Duration::from_secs(1);
+    }
 }
 
 /// Lets the run be resumed from another working directory.
@@ -128,7 +139,18 @@ fn format_timestamp(time: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
+
+    #[test]
+    fn runs_that_start_within_a_second_get_their_own_directories() {
+        let runs = tempfile::tempdir().unwrap();
+        let time = UNIX_EPOCH + Duration::from_secs(59);
+        for name in ["19700101-000059-7", "19700101-000100-7", "19700101-000101-7"] {
+            let dir = find_unused_dir(runs.path(), time, 7);
+            assert_eq!(dir, runs.path().join(name));
+            std::fs::create_dir(dir).unwrap();
+        }
+        assert_eq!(find_unused_dir(runs.path(), time, 8), runs.path().join("19700101-000059-8"));
+    }
 
     #[test]
     fn stamps_are_civil_dates() {
