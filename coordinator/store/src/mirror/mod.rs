@@ -1,7 +1,7 @@
 //! Mirrors a run to S3 (`run.mirror = "s3://bucket/prefix"`). After a checkpoint commits, uploads its files, a
-//! consistent copy of the ledger, the configuration and the evaluations, then a manifest, which is never overwritten. A
-//! copy without a manifest is ignored, so a torn upload is never used. A failed upload is a warning, and the next
-//! checkpoint tries again.
+//! consistent copy of the ledger, the configuration, the evaluations and the review's decisions, then a manifest, which
+//! is never overwritten. A copy without a manifest is ignored, so a torn upload is never used. A failed upload is a
+//! warning, and the next checkpoint tries again.
 //!
 //! Keys below the prefix: `epochs/EEEEEEEEEE` (who may write: the newest), `snapshots/SSSSSSSSSS-EEEEEEEEEE/…` and
 //! `snapshots/SSSSSSSSSS-EEEEEEEEEE.json` (S = steps, E = epoch). The network part is behind the cargo feature `s3`.

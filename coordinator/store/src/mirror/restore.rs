@@ -5,6 +5,7 @@ use super::store::Store;
 use super::{Bucket, MirrorError, claim};
 use crate::ledger::Ledger;
 use crate::rundir::checkpoints;
+use crate::rundir::reviewed::REVIEW;
 use std::path::Path;
 
 /// Staging directory for a copy until it is verified.
@@ -34,6 +35,11 @@ pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> 
         std::fs::create_dir_all(&arriving).map_err(|e| local_error(&arriving, e.to_string()))?;
         match fetch(store, name, &arriving).await {
             Ok(manifest) => {
+                if dir.join(REVIEW).exists() && arriving.join(REVIEW).exists() {
+                    tracing::warn!("{} is kept in place of the mirror's review", dir.join(REVIEW).display());
+                    std::fs::remove_dir_all(arriving.join(REVIEW))
+                        .map_err(|e| local_error(&arriving, e.to_string()))?;
+                }
                 let epoch = claim::newest(store).await?.max(manifest.epoch);
                 Ledger::raise_epoch(&arriving.join(crate::rundir::LEDGER), epoch)
                     .map_err(|e| local_error(&arriving, e.to_string()))?;

@@ -7,6 +7,8 @@ use super::store::Store;
 use super::upload::Uploader;
 use super::{Bucket, MirrorError, claim, restore};
 use crate::ledger::{CheckpointRow, Ledger, Write};
+use crate::rundir::journal::{read_lines, write_lines};
+use crate::rundir::reviewed::{JOURNAL, UNDONE};
 use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use quorum_core::digest::sha256_hex;
@@ -93,6 +95,26 @@ async fn the_newest_complete_copy_comes_back_and_old_ones_go() {
     assert_eq!((history.committed(), history.epoch), (4, 2));
     let taken = restore::from(&run.store, to.path()).await.unwrap_err().to_string();
     assert!(taken.contains("empty --run-dir"), "{taken}");
+}
+
+#[tokio::test]
+async fn a_review_comes_back_but_replaces_no_other() {
+    let read = |dir: &Path, name: &str| read_lines::<String>(&dir.join(name), "a string").unwrap();
+    let run = run().await;
+    claim::claim(&run.store, "r", 1).await.unwrap();
+    write_lines(&run.dir.path().join(JOURNAL), ["decided"]).unwrap();
+    write_lines(&run.dir.path().join(UNDONE), ["undone"]).unwrap();
+    run.uploader(1).copy(&run.step(0).await).await.unwrap();
+
+    let (_, restored) = run.restored().await.unwrap();
+    assert_eq!(read(restored.path(), JOURNAL), ["decided"]);
+    assert_eq!(read(restored.path(), UNDONE), ["undone"]);
+
+    let reviewed = tempfile::tempdir().unwrap();
+    write_lines(&reviewed.path().join(JOURNAL), ["local"]).unwrap();
+    assert_eq!(restore::from(&run.store, reviewed.path()).await.unwrap(), 1);
+    assert_eq!(read(reviewed.path(), JOURNAL), ["local"]);
+    assert!(!reviewed.path().join(UNDONE).exists());
 }
 
 #[tokio::test]

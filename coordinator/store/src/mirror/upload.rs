@@ -5,6 +5,7 @@ use super::store::Store;
 use super::{Bucket, LONGEST_COPY, MirrorError, claim};
 use crate::ledger::{CheckpointRow, Ledger};
 use crate::rundir::RunDir;
+use crate::rundir::reviewed::{JOURNAL, UNDONE};
 use quorum_core::metric;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -239,6 +240,13 @@ fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, Stri
         let name = entry.file_name().to_string_lossy().into_owned();
         if name == "config.resolved.toml" || (name.starts_with("eval-") && name.ends_with(".jsonl")) {
             keep(name, &entry.path())?;
+        }
+    }
+    // An undo writes these in the opposite order, so one that happens meanwhile is never missing from both.
+    for name in [JOURNAL, UNDONE] {
+        let path = dir.join(name);
+        if path.is_file() {
+            keep(name.to_owned(), &path)?;
         }
     }
     let ledger = stage.join(crate::rundir::LEDGER);

@@ -14,7 +14,7 @@ pub const REVIEW: &str = "review";
 /// Its decisions, relative to the run directory.
 pub const JOURNAL: &str = "review/labels.jsonl";
 /// The decisions that were taken back, so that their copies in ledgers no longer count.
-const UNDONE: &str = "review/undone.jsonl";
+pub(crate) const UNDONE: &str = "review/undone.jsonl";
 
 /// The labels that the run in `dir` began with.
 pub fn initial(dir: &Path, history: &History) -> Result<Vec<KnownLabel>, RunDirError> {
