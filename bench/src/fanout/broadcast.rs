@@ -1,6 +1,8 @@
 //! Tests weight broadcast with the real coordinator service, learner side and worker side. Fake C libraries replace the
 //! CUDA driver, NCCL and device memory, so this does not show how real NCCL or a GPU behaves.
 
+#[path = "../../../learner/tests/suite/isolated.rs"]
+mod isolated;
 #[path = "../../../learner/tests/suite/nccl_fake/mod.rs"]
 mod nccl_fake;
 

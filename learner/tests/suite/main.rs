@@ -5,6 +5,7 @@ mod device;
 mod edges;
 mod golden;
 mod group;
+mod isolated;
 mod learning;
 #[cfg(feature = "nccl")]
 mod nccl;

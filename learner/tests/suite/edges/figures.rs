@@ -1,8 +1,9 @@
 //! A step's metrics, checked against values worked out in advance.
 
 use crate::edges::{batches::read, config, item, options};
+use crate::isolated::{is_isolated, run_isolated};
 use crate::learning::support::checkpoint;
-use crate::learning::support::process::{Page, is_isolated};
+use crate::learning::support::process::Page;
 use quorum_core::objective::Stats;
 use quorum_engine::StepStats;
 use quorum_learner::LearnerError;
@@ -55,8 +56,8 @@ fn a_teacher_slows_down_along_half_a_cosine() {
 #[tokio::test]
 async fn mishaps_are_counted_by_their_reasons() {
     // A process has one metrics recorder, which other tests would install and count on.
-    if !is_isolated("edges::figures::mishaps_are_counted_by_their_reasons") {
-        return;
+    if !is_isolated() {
+        return run_isolated("edges::figures::mishaps_are_counted_by_their_reasons", &[]);
     }
     let address = metrics::start(&options("").member.page()).await.unwrap();
     let late = CollectiveError::Late { operation: "sum".into(), seconds: 1.0, late: Late(vec![1]) };

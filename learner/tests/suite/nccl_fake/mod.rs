@@ -1,11 +1,9 @@
 //! Replaces the CUDA driver and NCCL with the fake C libraries beside this file. Ranks are threads of one process.
 #![allow(dead_code)]
 
+use super::isolated::{is_isolated, run_isolated};
 use std::path::Path;
 use std::process::Command;
-
-/// Set in the process that finds the fakes: a library path counts from the start of a process only.
-const INSIDE: &str = "QUORUM_TEST_FAKE_NCCL";
 
 fn compile(source: &str, library: &Path) {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../learner/tests/suite/nccl_fake").join(source);
@@ -19,17 +17,14 @@ fn compile(source: &str, library: &Path) {
 
 /// Runs this test once more in a process of its own with the fakes; true in that process.
 pub fn inside(test: &str) -> bool {
-    if std::env::var_os(INSIDE).is_some() {
+    if is_isolated() {
         return true;
     }
     let folder = tempfile::tempdir().unwrap();
     compile("cuda.c", &folder.path().join("libcuda.so.1"));
     compile("nccl.c", &folder.path().join("libnccl.so.2"));
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture"]).env(INSIDE, "1").env("LD_LIBRARY_PATH", folder.path());
-    let output = command.stderr(std::process::Stdio::inherit()).output().unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && stdout.contains("1 passed"), "{test} failed with the fakes:\n{stdout}");
+    // A process reads its library path only when it starts.
+    run_isolated(test, &[("LD_LIBRARY_PATH", folder.path())]);
     false
 }
 

@@ -3,6 +3,9 @@
 
 mod frozen;
 #[cfg(feature = "nccl")]
+#[path = "../../../../learner/tests/suite/isolated.rs"]
+mod isolated;
+#[cfg(feature = "nccl")]
 #[path = "../../../../learner/tests/suite/nccl_fake/mod.rs"]
 mod nccl_fake;
 mod stub;

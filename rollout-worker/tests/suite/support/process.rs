@@ -25,18 +25,6 @@ pub async fn stays(child: &mut Child) -> bool {
     tokio::time::timeout(Duration::from_millis(500), child.wait()).await.is_err()
 }
 
-/// Runs the test of this name again in a process of its own; true in that process.
-pub fn is_isolated(test: &str) -> bool {
-    if std::env::var_os("QUORUM_TEST_ISOLATED").is_some() {
-        return true;
-    }
-    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    let output = command.args(["--exact", test]).env("QUORUM_TEST_ISOLATED", "1").output().unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
-    false
-}
-
 pub struct Page(pub String);
 
 impl Page {
