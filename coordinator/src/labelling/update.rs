@@ -56,7 +56,8 @@ pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing>
 
 fn write_missing_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let output = TableFile::new(path, &Inputs::from_config(&opened.inputs.config))?;
-    let labelled = opened.relabel(&read_current_labels(opened)?.labels)?;
+    let labels = read_current_labels(opened)?.labels;
+    let labelled = relabel_and_warn(opened, &labels)?;
     let lines = LabelTable::new(&opened.inputs, &labelled)?;
     let mut revisions = Revisions::load(&opened.run)?;
     lines.record_in(&mut revisions);
