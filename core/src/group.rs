@@ -1,6 +1,6 @@
 //! What a worker returns for one prompt.
 
-use crate::types::Completion;
+use crate::types::{Completion, Finish};
 use crate::vote::VoteRecord;
 use serde::{Deserialize, Serialize};
 
@@ -18,4 +18,16 @@ pub struct Group {
     pub vote: VoteRecord,
     /// The reward of each completion.
     pub rewards: Vec<f32>,
+}
+
+impl Group {
+    /// Counts the tokens of all responses.
+    pub fn count_tokens(&self) -> u64 {
+        self.completions.iter().map(|response| response.tokens.len() as u64).sum()
+    }
+
+    /// Counts the responses that hit the length limit.
+    pub fn count_truncated(&self) -> u32 {
+        self.completions.iter().filter(|response| response.finish == Finish::Length).count() as u32
+    }
 }

@@ -2,7 +2,7 @@
 
 pub use crate::checked::Checked;
 use crate::checked::keep_response;
-use crate::evaluate::{Graded, count_tokens};
+use crate::evaluate::Graded;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::objects;
 use crate::reward::{Due, group_rewards, teacher_rewards};
@@ -125,7 +125,7 @@ pub fn settle(
         taught: None,
         label: label.as_deref(),
     };
-    let tokens = count_tokens(&group);
+    let tokens = group.count_tokens();
     match task.purpose {
         TaskKind::Train => {
             let teacher_answer = inputs.teacher.get(task.step, record.row);

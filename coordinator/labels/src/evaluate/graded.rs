@@ -4,7 +4,6 @@ use super::metrics::{average, ratio};
 use crate::scores::Scores;
 use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
-use quorum_core::types::Finish;
 use quorum_core::vote::{VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 
@@ -65,8 +64,8 @@ impl Graded {
             correct: answers.iter().map(|answer| answer.as_deref().is_some_and(is_correct)).collect(),
             vote_correct: winner.is_some_and(|winner| accepts(winner.answer())),
             vote: winner.map(|winner| winner.example.clone()),
-            truncated: count_truncated(group),
-            tokens: count_tokens(group),
+            truncated: group.count_truncated(),
+            tokens: group.count_tokens(),
             answers,
             ..Self::failed(0)
         }
@@ -127,14 +126,4 @@ impl Graded {
 /// The vote of an evaluation needs no quorum and no band.
 pub(crate) fn evaluation_rule() -> VoteRule {
     VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() }
-}
-
-/// The tokens of all responses of a group.
-pub(crate) fn count_tokens(group: &Group) -> u64 {
-    group.completions.iter().map(|response| response.tokens.len() as u64).sum()
-}
-
-/// The responses of a group that hit the length limit.
-pub(crate) fn count_truncated(group: &Group) -> u32 {
-    group.completions.iter().filter(|response| response.finish == Finish::Length).count() as u32
 }

@@ -4,8 +4,8 @@ mod graded;
 mod metrics;
 
 pub use crate::deprecated::evaluate::*;
+pub(crate) use graded::evaluation_rule;
 pub use graded::{FieldGrade, Graded};
-pub(crate) use graded::{count_tokens, count_truncated, evaluation_rule};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
 
 use crate::interval::{SCORE, interval};

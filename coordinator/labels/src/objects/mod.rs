@@ -8,7 +8,7 @@ mod tests;
 mod vote;
 
 use crate::checked::{Checked, keep_response};
-use crate::evaluate::{Graded, average, count_tokens, count_truncated};
+use crate::evaluate::{Graded, average};
 use crate::inputs::RunInputs;
 use crate::reply::find_object;
 use crate::reward::{Due, group_rewards};
@@ -38,9 +38,9 @@ pub(crate) fn settle(
     answers: &[Option<String>],
 ) -> Checked {
     let samples = read_answers(schema, answers);
-    let tokens = count_tokens(&group);
+    let tokens = group.count_tokens();
     if task.purpose.grades() {
-        let truncated = count_truncated(&group);
+        let truncated = group.count_truncated();
         let graded = Graded { tokens, truncated, ..grade::grade(schema, &samples, record.answer.as_deref()) };
         return Checked::Eval(keep_response(inputs, task, &group, graded));
     }

@@ -91,13 +91,11 @@ impl Actor {
             }
             TaskKind::Teach => {
                 self.given_up.add(row, task);
-                self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?
+                self.empty_vote(task)?
             }
             // The other rows reveal the spelling, and this row fails again when it is scored.
             TaskKind::Spell => {
-                return Ok(vec![
-                    self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?,
-                ]);
+                return Ok(vec![self.empty_vote(task)?]);
             }
             // The prompt itself is not at fault, so it is not skipped.
             TaskKind::Blind | TaskKind::Anchor => {
@@ -106,9 +104,7 @@ impl Actor {
                 let blind = task.purpose == TaskKind::Blind;
                 let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
                 self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
-                return Ok(vec![
-                    self.side_vote_write(task, TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote)))?,
-                ]);
+                return Ok(vec![self.empty_vote(task)?]);
             }
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 let samples = task.purpose.samples(&self.inputs.config).len();
@@ -125,6 +121,12 @@ impl Actor {
         let quarantine =
             Write::Quarantine { purpose: kind, step: task.step, slot: task.slot, row, reasons: reasons_json };
         Ok(vec![stand_in, quarantine])
+    }
+
+    /// The placeholder vote for a question that has no responses.
+    fn empty_vote(&mut self, task: Task) -> Result<Write, RunError> {
+        let answer = TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote));
+        self.side_vote_write(task, answer)
     }
 
     /// The placeholder group for a prompt that has no responses.

@@ -144,7 +144,7 @@ impl Actor {
                 if is_dropped(&self.inputs.config, &group.vote, &group.rewards) {
                     self.state.mark_no_signal(task);
                 }
-                let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
+                let tokens = group.count_tokens();
                 match row.map_or_else(|| group_row(&group, &caller.caller_id, ""), |row| Ok(*row)) {
                     Ok(write) => (write, tokens),
                     Err(error) => return self.fail(error.to_string()).await,

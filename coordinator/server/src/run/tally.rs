@@ -50,7 +50,7 @@ impl Tally {
         request: &Committing,
     ) -> StepRecord {
         if inputs.supervised() {
-            self.step.tokens = groups.iter().flat_map(|g| &g.completions).map(|c| c.tokens.len() as u64).sum();
+            self.step.tokens = groups.iter().map(Group::count_tokens).sum();
         }
         let took = self.step.took(epoch.now());
         let step = request.step;

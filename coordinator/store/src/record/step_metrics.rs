@@ -7,7 +7,6 @@ pub use crate::deprecated::step_metrics::*;
 
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
-use quorum_core::types::Finish;
 use quorum_core::vote::Outcome;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -121,15 +120,15 @@ pub fn measure_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64
     let full: Vec<&Group> = groups.iter().filter(|g| !g.completions.is_empty()).collect();
     let sum = |f: &dyn Fn(&Group) -> f64| full.iter().map(|g| f(g)).sum::<f64>();
     let responses = sum(&|g| g.completions.len() as f64);
-    let tokens = sum(&|g| g.completions.iter().map(|c| c.tokens.len() as f64).sum());
+    let tokens = sum(&|g| g.count_tokens() as f64);
     let mut m = BTreeMap::new();
     let mut put = |name: &str, value: f64| {
         m.insert(name.to_owned(), value);
     };
     put("reward_mean", mean(sum(&|g| g.rewards.iter().map(|r| f64::from(*r)).sum()), responses));
     put("response_length_mean", mean(tokens, responses));
-    let cut = |g: &Group| g.completions.iter().filter(|c| c.finish == Finish::Length).count() as f64;
-    put("truncated_ratio", mean(sum(&cut), responses));
+    let truncated = sum(&|g| f64::from(g.count_truncated()));
+    put("truncated_ratio", mean(truncated, responses));
     if from == Responses::Rollouts {
         // The mean of −log π over samples of π: an estimate of the entropy that needs no forward pass and leaves no
         // group out.
@@ -229,7 +228,7 @@ pub fn timing_line(step: u64, timings: &HashMap<String, f64>, own: &[(&str, f64)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::types::Completion;
+    use quorum_core::types::{Completion, Finish};
     use quorum_core::vote::{VoteRule, vote};
     use serde_json::Value;
 
