@@ -2,8 +2,12 @@
 //! Every wait has a deadline and reports what it waited for.
 
 pub mod chat;
+mod pauses;
+
+pub use pauses::Pauses;
 
 use serde_json::Value;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
@@ -144,20 +148,36 @@ impl Cluster {
         Self::start(dir, &["--resume", dir.to_str().expect("utf-8"), "--workers", &workers.to_string()])
     }
 
-    /// Starts two workers, kills one of them, then the learner, then the coordinator, each after another step; resumes;
-    /// the report.
+    /// Runs `command` until it has committed this many steps to `dir`, and kills it there.
+    pub fn kill_after(steps: usize, dir: &Path, command: &mut Command, within: Duration) {
+        let pauses = Pauses::new(command, dir, &[steps]);
+        let cluster = Self::spawn(dir, command);
+        pauses.wait_for(&cluster, steps, within);
+        cluster.kill();
+    }
+
+    /// Starts a run with two workers. Kills a worker after step 1, the learner after step 2 and the coordinator after
+    /// step 3, then resumes the run and returns its report.
     pub fn killed_three_ways(dir: &Path, sets: &[&str], within: Duration) -> Value {
-        let mut cluster = Self::fresh(dir, 2, sets);
-        // Found in advance, since a step may take less time than the search.
+        let mut command = small(dir, 2, sets);
+        let pauses = Pauses::new(&mut command, dir, &[2, 3]);
+        let cluster = Self::spawn(dir, command.args(["--progress", "plain"]));
         let worker = cluster.pid_of("worker-0", within);
         let learner = cluster.pid_of("learner-0", within);
+
+        // There is no pause here, so that the worker may die with leases.
         cluster.wait_for_steps(1, within);
         kill(worker);
-        cluster.wait_for_steps(2, within);
+
+        pauses.wait_for(&cluster, 2, within);
         kill(learner);
-        cluster.wait_for_steps(3, within);
-        assert!(!cluster.ended(), "the coordinator is killed while it runs");
+        pauses.release(2);
+
+        pauses.wait_for(&cluster, 3, within);
+        let new_learner = child_named(cluster.child.id(), "learner-0");
+        assert!(new_learner.is_some_and(|pid| pid != learner), "no new learner took over\n{}", cluster.log());
         cluster.kill();
+        assert_eq!(count_steps(dir), 3, "the coordinator was killed too late");
         Self::resume(dir, 2).finish(within)
     }
 
@@ -190,10 +210,11 @@ impl Cluster {
         i32::try_from(self.child.id()).expect("a process id")
     }
 
-    /// SIGKILL to the coordinator.
+    /// Sends SIGKILL to the coordinator, which must still be running.
     pub fn kill(mut self) {
         self.child.kill().expect("the child can be killed");
-        self.child.wait().expect("the child can be waited for");
+        let status = self.child.wait().expect("the child can be waited for");
+        assert_eq!(status.signal(), Some(libc::SIGKILL), "the coordinator ended before the kill\n{}", self.log());
     }
 
     /// Process id of a child such as `learner-0` or `worker-0`.
@@ -204,10 +225,7 @@ impl Cluster {
 
     /// Waits until `steps` steps are in metrics.jsonl.
     pub fn wait_for_steps(&self, steps: usize, within: Duration) {
-        self.wait_for(&format!("{steps} committed steps"), within, |dir| {
-            let text = std::fs::read_to_string(dir.join("metrics.jsonl")).ok()?;
-            (text.lines().count() >= steps).then_some(())
-        });
+        self.wait_for(&format!("{steps} committed steps"), within, |dir| (count_steps(dir) >= steps).then_some(()));
     }
 
     /// Polls `look` until it returns something.
@@ -247,6 +265,10 @@ fn child_named(parent: u32, name: &str) -> Option<i32> {
         let named = argv.any(|w| w == b"--id") && argv.next() == Some(name.as_bytes());
         (ppid == parent && named).then_some(pid)
     })
+}
+
+fn count_steps(dir: &Path) -> usize {
+    std::fs::read_to_string(dir.join("metrics.jsonl")).map_or(0, |text| text.lines().count())
 }
 
 fn log_path(dir: &Path) -> PathBuf {

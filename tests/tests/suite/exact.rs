@@ -1,7 +1,7 @@
 //! The end state is a function of configuration, data and seed: not of the number of workers, and not of who was killed
 //! when.
 
-use quorum_tests::{Cluster, TINY_LABELS, coordinator, tiny};
+use quorum_tests::{Cluster, TINY_LABELS, coordinator, small, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -275,9 +275,7 @@ fn a_run_that_collapses_goes_on_more_carefully_and_ends_with_the_same_bits() {
 
     // Before the only checkpoint: the rollback is replayed.
     let dir = scratch.path().join("killed");
-    let cluster = Cluster::fresh(&dir, 2, &set);
-    cluster.wait_for_steps(back + 2, LIMIT);
-    cluster.kill();
+    Cluster::kill_after(back + 2, &dir, &mut small(&dir, 2, &set), LIMIT);
     assert!(!dir.join("report.json").exists());
     assert!(end_state(&Cluster::resume(&dir, 2).finish(LIMIT), &dir) == whole);
 }

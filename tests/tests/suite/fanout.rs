@@ -1,9 +1,10 @@
 //! Relays and weight differences change nothing that is learned: whole runs end with the same bits without them, with
 //! them, and with a relay killed.
 
-use quorum_tests::{Cluster, kill, repository, tiny};
+use quorum_tests::{Cluster, Pauses, kill, small, tiny};
 use serde_json::Value;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -14,16 +15,15 @@ fn end_state(report: &Value, dir: &Path) -> (String, String) {
     (digest, std::fs::read_to_string(dir.join("metrics.jsonl")).expect("metrics.jsonl"))
 }
 
+/// The run is long enough for all three workers to join and fetch the same versions.
+fn build_command(dir: &Path, sets: &[&str]) -> Command {
+    let mut command = small(dir, 3, &tiny(sets));
+    command.args(["--set", "run.steps=20", "--log", "info,quorum_rollout_worker=debug", "--progress", "plain"]);
+    command
+}
+
 fn start(dir: &Path, sets: &[&str]) -> Cluster {
-    let config = repository().join("tests/configs/small.toml");
-    let dir_setting = format!("run.dir={}", dir.display());
-    let config = config.to_str().expect("utf-8");
-    let mut args =
-        vec!["--config", config, "--workers", "3", "--log", "info,quorum_rollout_worker=debug", "--set", &dir_setting];
-    for set in tiny(sets) {
-        args.extend(["--set", set]);
-    }
-    Cluster::start(dir, &args)
+    Cluster::spawn(dir, &mut build_command(dir, sets))
 }
 
 /// The worker log lines that name the source of a fetched version.
@@ -63,8 +63,15 @@ fn a_killed_relay_changes_nothing() {
     let reference = end_state(&start(&plain, &["cluster.relay_fanout=0"]).finish(LIMIT), &plain);
     let dir = scratch.path().join("killed");
     let sets = ["cluster.relay_fanout=1", "cluster.weight_delta=true", "cluster.relay_seconds=1"];
-    let cluster = start(&dir, &sets);
-    cluster.wait_for_steps(1, LIMIT);
-    kill(cluster.pid_of("worker-0", LIMIT));
+    let mut command = build_command(&dir, &sets);
+    let pauses = Pauses::new(&mut command, &dir, &[15]);
+    let cluster = Cluster::spawn(&dir, &mut command);
+
+    pauses.wait_for(&cluster, 15, LIMIT);
+    let lines = fetched(&dir);
+    let has_relayed = |worker: &&str| lines.iter().any(|line| line.contains(&format!("from=\"{worker}")));
+    let relay = ["worker-0", "worker-1", "worker-2"].into_iter().find(has_relayed).expect("a worker has relayed");
+    kill(cluster.pid_of(relay, LIMIT));
+    pauses.release(15);
     assert!(end_state(&cluster.finish(LIMIT), &dir) == reference, "a killed relay changes the end");
 }

@@ -1,8 +1,7 @@
 //! A child that hangs (stopped, so that its connections stay open) is noticed by its missing heartbeats, killed and
 //! started again; the result is the same. A coordinator that hangs ends itself.
 
-use quorum_tests::{Cluster, signal, stop, tiny};
-use std::path::Path;
+use quorum_tests::{Cluster, Pauses, signal, small, stop, tiny};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -14,18 +13,22 @@ fn hung_children_are_replaced_and_the_end_state_is_the_same() {
     let undisturbed = Cluster::fresh(&scratch.path().join("undisturbed"), 1, &sets).finish(LIMIT);
 
     let dir = scratch.path().join("hung");
-    let cluster = Cluster::fresh(&dir, 1, &sets);
-    cluster.wait_for_steps(1, LIMIT);
+    let mut command = small(&dir, 1, &sets);
+    let pauses = Pauses::new(&mut command, &dir, &[1, 3]);
+    let cluster = Cluster::spawn(&dir, command.args(["--progress", "plain"]));
+    pauses.wait_for(&cluster, 1, LIMIT);
     let worker = cluster.pid_of("worker-0", LIMIT);
     stop(worker);
+    pauses.release(1);
     cluster.wait_for("a new worker", LIMIT, |_| {
         let pid = cluster.pid_of("worker-0", LIMIT);
         (pid != worker).then_some(())
     });
-    let lines = |dir: &Path| std::fs::read_to_string(dir.join("metrics.jsonl")).map_or(0, |t| t.lines().count());
-    cluster.wait_for_steps(lines(&dir) + 1, LIMIT);
+
+    pauses.wait_for(&cluster, 3, LIMIT);
     let learner = cluster.pid_of("learner-0", LIMIT);
     stop(learner);
+    pauses.release(3);
     cluster.wait_for("word of the hung learner", LIMIT, |_| {
         cluster.log().contains(&format!("learner-0 (process {learner}) was lost")).then_some(())
     });

@@ -1,8 +1,9 @@
 //! Two models that teach each other, and a run that only answers.
 
-use quorum_tests::{Cluster, TINY_MODEL, coordinator, copy_model, kill, report, small, tiny};
+use quorum_tests::{Cluster, Pauses, TINY_MODEL, coordinator, copy_model, kill, report, small, tiny};
 use std::fs::File;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(240);
@@ -13,9 +14,15 @@ fn digest(run: &Path) -> String {
 }
 
 /// Generations of two steps and one, of the tiny model and `with`.
-fn peers(to: &Path, with: &Path, set: &[&str]) -> Cluster {
+fn build_command(to: &Path, with: &Path, set: &[&str]) -> Command {
     let set = tiny(&[&IMITATES[..], &["run.steps=3", "teacher.every=2"], set].concat());
-    Cluster::spawn(to, small(to, 1, &set).arg("peers").arg("--with").arg(with).arg("--to").arg(to))
+    let mut command = small(to, 1, &set);
+    command.arg("peers").arg("--with").arg(with).arg("--to").arg(to);
+    command
+}
+
+fn peers(to: &Path, with: &Path, set: &[&str]) -> Cluster {
+    Cluster::spawn(to, &mut build_command(to, with, set))
 }
 
 fn succeeds(mut cluster: Cluster) -> String {
@@ -47,18 +54,20 @@ fn each_peer_learns_from_the_other_as_that_is_then_also_after_a_kill() {
     let second = &at("other-model");
     succeeds(Cluster::spawn(&at("export"), coordinator(&["export"]).arg(at("other")).arg("--to").arg(second)));
 
-    let killed = peers(&at("peers"), second, &["run.seed=5"]);
-    killed.wait_for("the second model's run", LIMIT, |to| {
-        to.join("generation-1/second/ledger.db").exists().then_some(())
-    });
+    let second_run = at("peers/generation-1/second");
+    let mut command = build_command(&at("peers"), second, &["run.seed=5"]);
+    let pauses = Pauses::new(&mut command, &second_run, &[1]);
+    let mut killed = Cluster::spawn(&at("peers"), &mut command);
+    pauses.wait_for(&killed, 1, LIMIT);
     kill(killed.pid());
-    killed.wait_for("the end of its part", LIMIT, |to| {
-        File::open(to.join("generation-1/second/lock")).ok()?.try_lock().ok()
-    });
+    killed.status(LIMIT);
+    pauses.release(1);
+    killed.wait_for("the end of its part", LIMIT, |_| File::open(second_run.join("lock")).ok()?.try_lock().ok());
+    assert!(!second_run.join("report.json").exists(), "the second model's run outlived its parent");
     succeeds(peers(&at("peers"), second, &["run.seed=5"]));
 
     let one = ["run.steps=2", "run.seed=5"];
-    let learned = digest(&at("peers/generation-1/second"));
+    let learned = digest(&second_run);
     assert_eq!(learned, student_digest(&at("a"), second, first, &one));
     assert_ne!(learned, student_digest(&at("b"), second, second, &one), "not from itself");
     let [first, second] = ["first", "second"].map(|name| at(&format!("peers/generation-1/{name}-model")));

@@ -69,11 +69,17 @@ impl Project {
         command
     }
 
+    /// The command that starts or continues the run of this name.
+    fn build_run_command(&self, name: &str, line: &str) -> Command {
+        self.command(&format!("{line} --progress plain --continue --set run.dir={name}"))
+    }
+
     fn start(&self, name: &str, line: &str) -> Cluster {
-        Cluster::spawn(
-            &self.at(name),
-            &mut self.command(&format!("{line} --progress plain --continue --set run.dir={name}")),
-        )
+        Cluster::spawn(&self.at(name), &mut self.build_run_command(name, line))
+    }
+
+    fn kill_after(&self, steps: usize, name: &str, line: &str) {
+        Cluster::kill_after(steps, &self.at(name), &mut self.build_run_command(name, line), LIMIT);
     }
 
     /// The digest of the weights that a run ends with.

@@ -51,9 +51,7 @@ fn a_run_with_replay_ends_with_the_same_weights_wherever_it_is_killed() {
     let answering = project.start("killed", &line);
     answering.wait_for("the answers", LIMIT, |dir| dir.join("replay/run/ledger.db").exists().then_some(()));
     answering.kill();
-    let training = project.start("killed", &line);
-    training.wait_for_steps(3, LIMIT);
-    training.kill();
+    project.kill_after(3, "killed", &line);
     assert_eq!(project.train("killed", &line), whole);
     assert!(!project.at("killed/replay").exists());
 

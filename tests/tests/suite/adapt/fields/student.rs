@@ -40,9 +40,7 @@ fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_los
     let voting = project.start("killed", &line);
     voting.wait_for("the voter", LIMIT, |dir| dir.join("voters/voter-1/ledger.db").exists().then_some(()));
     voting.kill();
-    let training = project.start("killed", &line);
-    training.wait_for_steps(3, LIMIT);
-    training.kill();
+    project.kill_after(3, "killed", &line);
     assert_eq!(project.train("killed", &line), whole);
     assert_eq!(teacher_answers(&project.at("whole"), "pool").len(), 2 * IMAGES);
 
@@ -121,9 +119,7 @@ fn mm_upt_rewards_each_field_by_the_majority_or_by_the_voters() {
     assert!((sum("agreement_by_field/c") + sum("agreement_by_field/n") - 2.0 * sum("agreement_mean")).abs() < 1e-4);
     assert!(sum("groups_used") > 0.0 && sum("reward_mean") > 3.0, "{metrics:?}");
 
-    let killed = project.start("killed", line);
-    killed.wait_for_steps(1, LIMIT);
-    killed.kill();
+    project.kill_after(1, "killed", line);
     assert_eq!(project.train("killed", line), whole);
 
     // The model says 7, so against these labels only its colours earn a reward.
