@@ -62,6 +62,8 @@ struct OpenVoter {
     /// The value of `--voter`.
     source: String,
     kind: VoterKind,
+    /// False if the user gave it a weight of 0.
+    vote_counts: bool,
 }
 
 impl OpenVoter {
@@ -96,7 +98,8 @@ impl Voters {
         let mut voters = Vec::new();
         for voter in Voter::all(config).map_err(anyhow::Error::msg)? {
             let kind = VoterKind::open(&voter, config, options)?;
-            voters.push(OpenVoter { name: voter.name, source: voter.source, kind });
+            let vote_counts = voter.weight != Some(0.0);
+            voters.push(OpenVoter { name: voter.name, source: voter.source, kind, vote_counts });
         }
         Ok(Self { voters })
     }
@@ -135,7 +138,8 @@ impl Voters {
             let context = || format!("voter {}", voter.name);
             let began = Instant::now();
             let (ballots, key) = voter.vote(&turn, records).with_context(context)?;
-            let summary = summarize_ballots(&ballots, inputs, records, began).with_context(context)?;
+            let summary =
+                summarize_ballots(&ballots, inputs, records, began, voter.vote_counts).with_context(context)?;
             notify(&format!("{} {summary}", voter.name));
             ballots_by_voter[index] = ballots;
             keys[index] = key;

@@ -270,3 +270,20 @@ fn mistakes_are_named_before_anything_runs() {
             .contains("--voter has no effect")
     );
 }
+
+#[test]
+fn a_start_model_without_weight_need_not_answer() {
+    let project = Project::new();
+    project.truth();
+    let train = "train --model model --data rows.jsonl --voter truth.csv --recipe lmsi --short-answers --set \
+                 data.tiles=false --set rollout.max_new_tokens=1 --set run.steps=1";
+    project.refuses(&format!("{train} --out refused"), "answered none of the rows");
+
+    project.train("run", &format!("{train} --voter-weight start=0"));
+    assert!(project.read("run.log").contains("model answered 0 of 24 rows"), "{}", project.read("run.log"));
+    let labels = teacher_answers(&project.at("run"), "pool");
+    assert!(!labels.is_empty());
+    for (row, label) in labels {
+        assert_eq!(label.answer().unwrap().to_lowercase(), COLOURS[row as usize % 3]);
+    }
+}
