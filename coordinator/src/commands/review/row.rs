@@ -21,7 +21,7 @@ impl ReviewState {
         let label = decided.map(|guess| self.display_answer(record, guess.answer.unwrap_or(NONE_OF_THESE)));
 
         // The rows of a pool share their type-ahead. A row with options of its own has none.
-        let type_ahead_pool = if self.has_own_options(record) { None } else { guess.map(|guess| guess.pool) };
+        let type_ahead_pool = if self.has_own_options(record, &choices) { None } else { guess.map(|guess| guess.pool) };
 
         // One image that has gone must not block the review.
         let images = encode_image_urls(record);
@@ -94,14 +94,14 @@ impl ReviewState {
     }
 
     /// Whether the row brings options of its own, instead of using the run's list or none.
-    fn has_own_options(&self, record: &Record) -> bool {
-        !self.inputs.uses_list(record) && !self.inputs.choices(record).synonyms().is_empty()
+    fn has_own_options(&self, record: &Record, choices: &[Vec<String>]) -> bool {
+        !choices.is_empty() && !self.inputs.uses_list(record)
     }
 
     /// For the type-ahead: the row's choices with their synonyms, then the other answers that its pool has.
     pub(super) fn list_completions(&self, record: &Record) -> Vec<Vec<String>> {
         let mut completions = self.inputs.choices(record).synonyms();
-        if self.has_own_options(record) {
+        if self.has_own_options(record, &completions) {
             return completions;
         }
         let Some(guess) = self.review.guess(record.row) else { return completions };
