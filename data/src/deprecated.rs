@@ -1,7 +1,9 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
+use crate::schema::{CellNumber, FieldQuestion, InputRow, Schema};
 use crate::{Record, SkippedRow};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Renamed to [`crate::augmentation`].
 pub mod view {
@@ -43,5 +45,29 @@ impl crate::template::Template {
 impl crate::template::Shown {
     quorum_core::renamed! {
         fn of_text(text: String) -> Option<Self> = Self::from_text;
+    }
+}
+
+/// These take rows and cells as plain numbers.
+impl Schema {
+    /// The row of an image's first cell. Its other cells follow.
+    pub fn first_cell(&self, image_row: u64) -> u64 {
+        self.first_cell_in(InputRow(image_row)).0
+    }
+
+    /// The row of the input that a cell belongs to.
+    pub fn image_row(&self, cell: u64) -> u64 {
+        self.row_with(CellNumber(cell)).0
+    }
+
+    pub fn question_of(&self, cell: u64) -> &Arc<FieldQuestion> {
+        self.question_in(CellNumber(cell))
+    }
+}
+
+impl crate::Dataset {
+    /// The cells of a row of [`Self::input_rows`], in the schema's order. Without a schema, the row itself.
+    pub fn cells_of(&self, input_row: u64) -> &[Record] {
+        self.cells_in(InputRow(input_row))
     }
 }

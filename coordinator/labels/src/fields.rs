@@ -3,7 +3,7 @@
 use super::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::{ABSENT, ColumnFormat, FieldKind, FieldQuestion, text_key};
+use quorum_data::schema::{ABSENT, ColumnFormat, FieldQuestion};
 
 /// How a ballot records one answer.
 pub(super) struct Reading {
@@ -33,8 +33,8 @@ pub(super) fn read_answer(
     if label == ABSENT {
         return field.is_nullable.then(|| Reading { key: label.clone(), spelling: label });
     }
-    if field.kind == FieldKind::Text {
-        return Some(Reading { key: text_key(&label), spelling: label });
+    if field.is_free_text() {
+        return Some(Reading { key: question.key(&label), spelling: label });
     }
     let spelling = if field.is_open() { text.to_owned() } else { label.clone() };
     Some(Reading { key: label, spelling })

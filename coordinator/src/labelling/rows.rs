@@ -2,7 +2,7 @@
 
 use crate::answers::rows::{Row, input_columns, list_input_rows};
 use anyhow::Context;
-use quorum_data::schema::{Schema, is_ambiguous};
+use quorum_data::schema::{CellNumber, Schema, is_ambiguous};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
@@ -45,6 +45,11 @@ impl LabelRow {
 
     fn voter_answer(&self, voter_index: usize) -> Option<String> {
         self.ballots.get(voter_index)?.answer().map(str::to_owned)
+    }
+
+    /// With a schema, each of these is a cell.
+    fn cell(&self) -> CellNumber {
+        CellNumber(self.input.row)
     }
 
     fn image_hash(&self) -> Option<String> {
@@ -161,7 +166,7 @@ impl LabelTable {
 
     /// The cells of each image. One that cannot be read has a single line.
     fn group_by_image(&self, schema: &Schema) -> impl Iterator<Item = &[LabelRow]> {
-        self.lines.chunk_by(|a, b| schema.image_row(a.input.row) == schema.image_row(b.input.row))
+        self.lines.chunk_by(|a, b| schema.row_with(a.cell()) == schema.row_with(b.cell()))
     }
 
     /// One object for each image, with its columns in order.
@@ -174,7 +179,7 @@ impl LabelTable {
             cells.resize(schema.questions.len(), Cells::default());
 
             let mut image = join_cells(schema, &cells, &self.credit);
-            image.insert("row".into(), schema.image_row(first.input.row).into());
+            image.insert("row".into(), schema.row_with(first.cell()).0.into());
             image.insert("id".into(), first.input.id.clone().into());
             image.insert("image".into(), first.input.image.clone().into());
             let error = first.input.error.clone().or_else(|| self.explain_gaps(schema, lines));

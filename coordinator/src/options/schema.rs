@@ -3,7 +3,6 @@
 use anyhow::Context;
 use quorum_core::config::SHORT_ANSWERS;
 use quorum_data::schema::Schema;
-use serde_json::Value;
 use std::path::Path;
 
 /// The parsed `--schema` file.
@@ -17,8 +16,8 @@ pub struct SchemaFile {
 impl SchemaFile {
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(file).context("cannot read it as UTF-8 text")?;
-        let schema = Schema::parse(&text).map_err(anyhow::Error::msg)?;
-        let compact = serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}'))?.to_string();
+        let compact = Schema::compact(&text).map_err(anyhow::Error::msg)?;
+        let schema = Schema::load(&compact).map_err(anyhow::Error::msg)?;
         Ok(Self { schema, compact })
     }
 

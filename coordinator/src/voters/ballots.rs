@@ -40,14 +40,15 @@ pub(super) fn summarize_ballots(
 
     let error = ballots.get(&example.row).and_then(|ballot| ballot.error.clone());
     let reason = error.or(make_unasked_ballot().error).unwrap_or_default();
-    let row = name_row_or_field(inputs, example);
+    let row = name_row_or_field(example);
     ensure!(answered > 0 || ballots.is_empty() || !vote_counts, "it answered none of the rows; {row}: {reason}");
     Ok(format!("{summary}; not {row}, as {reason}"))
 }
 
-fn name_row_or_field(inputs: &RunInputs, record: &Record) -> String {
-    match (inputs.train().schema(), &record.field) {
-        (Some(schema), Some(question)) => format!("`{}` of row {}", question.name(), schema.image_row(record.row)),
-        _ => format!("row {}", record.row),
+fn name_row_or_field(record: &Record) -> String {
+    let row = record.input_row().0;
+    match &record.field {
+        Some(question) => format!("`{}` of row {row}", question.name()),
+        None => format!("row {row}"),
     }
 }

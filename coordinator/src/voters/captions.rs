@@ -20,7 +20,7 @@ const MAX_NAMED_ANSWERS: usize = 4;
 
 /// The lists that a contrastive voter chooses from: `data.choices`, or each enumeration of the schema.
 pub(super) fn collect_answer_lists(config: &RunConfig) -> Vec<Vec<Vec<String>>> {
-    let Ok(schema) = Schema::parse(&config.data.schema) else { return vec![config.data.choices.clone()] };
+    let Some(schema) = Schema::from_section(&config.data) else { return vec![config.data.choices.clone()] };
     let enumerations = schema.questions.iter().filter(|question| question.is_enumeration());
     enumerations.map(|question| field_list(question)).collect()
 }

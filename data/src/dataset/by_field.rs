@@ -3,7 +3,7 @@
 use super::{CellSource, Dataset, OpenOptions};
 use crate::error::DataError;
 use crate::record::Record;
-use crate::schema::Schema;
+use crate::schema::{InputRow, Schema};
 use std::path::Path;
 
 /// The question with which the images are read. The schema's own may hold anything, such as a list of options.
@@ -12,7 +12,7 @@ const PLACEHOLDER: &str = "Read these fields from the image.";
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
     pub(super) fn open_cells(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
-        let schema = Schema::parse(&options.schema).map_err(|reason| DataError::Schema { reason })?;
+        let schema = Schema::load(&options.schema).map_err(|reason| DataError::Schema { reason })?;
         let mut plain = OpenOptions { template: PLACEHOLDER.to_owned(), schema: String::new(), ..options.clone() };
         plain.columns.answer = "none".to_owned();
         plain.columns.response = "none".to_owned();
@@ -40,7 +40,7 @@ impl Dataset {
         let mut cells = images.clone();
         cells.records = records.iter().flat_map(|record| split_into_cells(record, &schema, &prompt)).collect();
         for skipped in &mut cells.skipped {
-            skipped.row = schema.first_cell(skipped.row);
+            skipped.row = schema.first_cell_in(InputRow(skipped.row)).0;
         }
         images.records = records;
         cells.source = Some(Box::new(CellSource { schema, images }));
@@ -72,10 +72,10 @@ impl Dataset {
     }
 
     /// The cells of a row of [`Self::input_rows`], in the schema's order. Without a schema, the row itself.
-    pub fn cells_of(&self, input_row: u64) -> &[Record] {
-        let first_cell = |row: u64| self.schema().map_or(row, |schema| schema.first_cell(row));
-        let [start, end] =
-            [input_row, input_row + 1].map(|row| self.records.partition_point(|r| r.row < first_cell(row)));
+    #[doc(hidden)]
+    pub fn cells_in(&self, row: InputRow) -> &[Record] {
+        let start = self.records.partition_point(|record| record.input_row() < row);
+        let end = self.records.partition_point(|record| record.input_row() <= row);
         &self.records[start..end]
     }
 
@@ -88,7 +88,7 @@ impl Dataset {
 fn split_into_cells(image: &Record, schema: &Schema, prompt: &str) -> Vec<Record> {
     let labels = image.answer.as_deref().map(|object| schema.read_labels(object)).unwrap_or_default();
     let cells = schema.questions.iter().map(|question| Record {
-        row: schema.first_cell(image.row) + question.index as u64,
+        row: question.cell_in(image.input_row()).0,
         question: image.question.replacen(prompt, &question.text(), 1),
         answer: labels.get(question.index).cloned().flatten(),
         field: Some(question.clone()),

@@ -59,7 +59,7 @@ pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
-use crate::schema::Schema;
+use crate::schema::{CellNumber, Schema};
 use quorum_core::text::count;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -136,7 +136,7 @@ impl Dataset {
     }
 
     fn located(&self, row: u64, kind: &'static str, reason: String) -> SkippedRow {
-        let row = self.schema().map_or(row, |schema| schema.image_row(row));
+        let row = self.schema().map_or(row, |schema| schema.row_with(CellNumber(row)).0);
         let at = self.files.partition_point(|file| file.first <= row);
         let none = FileRows::default();
         let file = at.checked_sub(1).and_then(|i| self.files.get(i)).unwrap_or(&none);

@@ -3,7 +3,9 @@
 //! Each field is one question, or one for each tag. A data set has a row, called a *cell*, for each image and question.
 //! A cell's label is text in a canonical form, which [`FieldQuestion::read`] gives and [`SchemaField::to_json`] types.
 
+mod cell;
 mod date;
+mod kinds;
 mod number;
 mod object;
 mod parse;
@@ -11,12 +13,14 @@ mod parse;
 mod tests;
 mod value;
 
+pub use cell::{CellNumber, InputRow};
 pub use object::{CellLabels, ObjectText};
 pub use value::{ColumnFormat, is_ambiguous, text_key};
 
+use kinds::Behaviour;
 use quorum_core::config::DataSection;
 use serde_json::{Map, Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The label of a field that the image does not have.
 pub const ABSENT: &str = "null";
@@ -39,6 +43,7 @@ pub struct SchemaField {
     pub question: String,
     pub kind: FieldKind,
     pub is_nullable: bool,
+    behaviour: Behaviour,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,19 +76,19 @@ pub struct FieldQuestion {
     pub index: usize,
     pub field: Arc<SchemaField>,
     pub tag: Option<String>,
+    cells_per_row: u64,
 }
 
 impl Schema {
     fn new(fields: Vec<SchemaField>) -> Self {
         let fields = Vec::from_iter(fields.into_iter().map(Arc::new));
+        let cells_per_row = fields.iter().map(|field| field.count_questions() as u64).sum();
         let mut questions = Vec::new();
         for field in &fields {
-            let tags = match &field.kind {
-                FieldKind::Tags(tags) => tags.iter().cloned().map(Some).collect(),
-                _ => vec![None],
-            };
-            for tag in tags {
-                questions.push(Arc::new(FieldQuestion { index: questions.len(), field: field.clone(), tag }));
+            for at in 0..field.count_questions() {
+                let tag = field.tags().get(at).cloned();
+                let question = FieldQuestion { index: questions.len(), field: field.clone(), tag, cells_per_row };
+                questions.push(Arc::new(question));
             }
         }
         Self { fields, questions }
@@ -91,21 +96,25 @@ impl Schema {
 
     /// The schema of these settings, if they have a valid one.
     pub fn from_section(data: &DataSection) -> Option<Self> {
-        Self::parse(&data.schema).ok()
+        if data.schema.is_empty() { None } else { Self::load(&data.schema).ok() }
     }
 
-    /// The row of an image's first cell. Its other cells follow.
-    pub fn first_cell(&self, image_row: u64) -> u64 {
-        image_row * self.questions.len() as u64
-    }
-
-    /// The row of the input that a cell belongs to.
-    pub fn image_row(&self, cell: u64) -> u64 {
-        cell / self.questions.len() as u64
-    }
-
-    pub fn question_of(&self, cell: u64) -> &Arc<FieldQuestion> {
-        &self.questions[(cell % self.questions.len() as u64) as usize]
+    /// As [`Self::parse`]. Settings hold a schema as text, so the last one is kept, and a process parses its own once.
+    ///
+    /// # Errors
+    /// As for [`Self::parse`].
+    #[doc(hidden)]
+    pub fn load(text: &str) -> Result<Self, String> {
+        static LAST: Mutex<Option<(String, Schema)>> = Mutex::new(None);
+        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((source, schema)) = &*last
+            && source == text
+        {
+            return Ok(schema.clone());
+        }
+        let schema = Self::parse(text)?;
+        *last = Some((text.to_owned(), schema.clone()));
+        Ok(schema)
     }
 
     /// Pairs each field with its part of `cells`, which has an item for each question.
@@ -129,22 +138,37 @@ impl Schema {
 impl SchemaField {
     /// Whether its answers are not listed.
     pub fn is_open(&self) -> bool {
-        matches!(self.kind, FieldKind::Text | FieldKind::Number | FieldKind::Integer | FieldKind::Date)
+        self.behaviour.choices().is_empty()
+    }
+
+    /// Whether a value has many spellings, none of which is canonical.
+    #[doc(hidden)]
+    pub fn is_free_text(&self) -> bool {
+        self.behaviour.is_free_text()
+    }
+
+    /// The tags of a list; none for any other field.
+    #[doc(hidden)]
+    pub fn tags(&self) -> &[String] {
+        self.behaviour.tags()
+    }
+
+    /// Its possible values as a table shows them, or its tags; none for an open field.
+    #[doc(hidden)]
+    pub fn list_values(&self) -> Vec<String> {
+        if !self.tags().is_empty() {
+            return self.tags().to_vec();
+        }
+        let values = self.behaviour.choices().iter().filter_map(|label| self.behaviour.to_json(&[label]));
+        values.map(|value| kinds::plain_text(&value)).collect()
     }
 
     fn count_questions(&self) -> usize {
-        if let FieldKind::Tags(tags) = &self.kind { tags.len() } else { 1 }
+        self.tags().len().max(1)
     }
 
     pub fn column_type(&self) -> ColumnType {
-        match &self.kind {
-            FieldKind::Integer => ColumnType::Whole,
-            FieldKind::Number => ColumnType::Real,
-            FieldKind::Boolean => ColumnType::Truth,
-            FieldKind::Enumeration(values) if values.iter().all(Value::is_i64) => ColumnType::Whole,
-            FieldKind::Enumeration(values) if values.iter().all(Value::is_number) => ColumnType::Real,
-            _ => ColumnType::Text,
-        }
+        self.behaviour.column_type()
     }
 
     /// The name of the column with its confidence.
@@ -154,32 +178,29 @@ impl SchemaField {
 
     /// What its value must be, in words for a model or a person.
     pub fn describe_type(&self) -> String {
-        match &self.kind {
-            FieldKind::Text => "text".to_owned(),
-            FieldKind::Number => "a number".to_owned(),
-            FieldKind::Integer => "a whole number".to_owned(),
-            FieldKind::Boolean => "true or false".to_owned(),
-            FieldKind::Date => "a date as YYYY-MM-DD".to_owned(),
-            FieldKind::Enumeration(values) => format!("one of {}", Value::from(values.clone())),
-            FieldKind::Tags(tags) => format!("a list of any of {}", Value::from(tags.clone())),
-        }
+        self.behaviour.describe()
     }
 
     fn to_property(&self) -> Value {
-        let property = match &self.kind {
-            FieldKind::Text => json!({"type": "string"}),
-            FieldKind::Number => json!({"type": "number"}),
-            FieldKind::Integer => json!({"type": "integer"}),
-            FieldKind::Boolean => json!({"type": "boolean"}),
-            FieldKind::Date => json!({"type": "string", "format": "date"}),
-            FieldKind::Enumeration(values) => match self.column_type() {
-                ColumnType::Whole => json!({"type": "integer", "enum": values}),
-                ColumnType::Real => json!({"type": "number", "enum": values}),
-                _ => json!({"type": "string", "enum": values}),
-            },
-            FieldKind::Tags(tags) => json!({"type": "array", "items": {"type": "string", "enum": tags}}),
-        };
+        let property = self.behaviour.to_property();
         if self.is_nullable { json!({"anyOf": [property, {"type": "null"}]}) } else { property }
+    }
+
+    /// Splits a value from a table or a reply into a text for each of the field's questions. Null gives [`ABSENT`].
+    ///
+    /// # Errors
+    /// It is a list or an object where one value belongs, or has a tag that the schema lacks.
+    pub fn split(&self, value: &Value) -> Result<Vec<String>, String> {
+        self.behaviour.split(value)
+    }
+
+    /// The typed value of its questions' labels. `None` if one of them is missing or is no value of the type.
+    pub fn to_json(&self, labels: &[Option<&str>]) -> Option<Value> {
+        let labels: Vec<&str> = labels.iter().copied().collect::<Option<_>>()?;
+        if *labels.first()? == ABSENT && self.tags().is_empty() {
+            return Some(Value::Null);
+        }
+        self.behaviour.to_json(&labels)
     }
 }
 
@@ -187,11 +208,10 @@ impl FieldQuestion {
     /// What a model that answers one field at a time is asked.
     pub fn text(&self) -> String {
         let question = &self.field.question;
+        let instruction = self.field.behaviour.instruction();
         match &self.tag {
-            Some(tag) => format!("{question}\nDoes \"{tag}\" apply? Answer yes or no."),
-            None if self.field.kind == FieldKind::Boolean => format!("{question}\nAnswer yes or no."),
-            None if self.field.is_open() => format!("{question}\nGive a very brief answer."),
-            None => question.clone(),
+            Some(tag) => format!("{question}\nDoes \"{tag}\" apply?{instruction}"),
+            None => format!("{question}{instruction}"),
         }
     }
 
@@ -205,14 +225,15 @@ impl FieldQuestion {
 
     /// Its possible labels, apart from [`ABSENT`]; none for an open field.
     pub fn choices(&self) -> Vec<String> {
-        match &self.field.kind {
-            FieldKind::Enumeration(values) => values.iter().map(value::plain_text).collect(),
-            FieldKind::Boolean | FieldKind::Tags(_) => vec![YES.to_owned(), NO.to_owned()],
-            _ => Vec::new(),
-        }
+        self.field.behaviour.choices().to_vec()
     }
 
     pub fn is_enumeration(&self) -> bool {
         matches!(self.field.kind, FieldKind::Enumeration(_))
+    }
+
+    /// What two of its canonical labels must share to be the same answer.
+    pub fn key(&self, label: &str) -> String {
+        self.field.behaviour.key(label)
     }
 }

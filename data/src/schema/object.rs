@@ -1,15 +1,10 @@
 //! The JSON object of all fields: the prompt that asks a model for it, and its text. Pure.
 
-use super::{ABSENT, ColumnFormat, FieldKind, FieldQuestion, Schema, SchemaField, is_ambiguous, text_key};
+use super::kinds::{PUNCTUATION_TOKENS, SCALAR_TOKENS, TEXT_TOKENS};
+use super::{ABSENT, ColumnFormat, Schema, SchemaField, is_ambiguous};
 use serde_json::{Map, Value};
 use std::ops::Range;
 
-/// The most tokens of a text that is read from an image, which is enough for an address.
-const TEXT_TOKENS: usize = 64;
-/// The same for a number, a date, a boolean or null, if each character is a token.
-const SCALAR_TOKENS: usize = 16;
-/// Quotation marks, a colon, a comma and white space around a name or a tag.
-const PUNCTUATION_TOKENS: usize = 6;
 /// The braces, a code fence and the stop token.
 const FRAME_TOKENS: usize = 8;
 
@@ -43,7 +38,7 @@ impl Schema {
 
     /// A response limit that leaves room for the object with any tokenizer, as long as its texts are short.
     pub fn max_object_tokens(&self) -> usize {
-        let field_tokens = |field: &SchemaField| field.name.len() + PUNCTUATION_TOKENS + field.max_value_tokens();
+        let field_tokens = |field: &SchemaField| field.name.len() + PUNCTUATION_TOKENS + field.behaviour.max_tokens();
         FRAME_TOKENS + self.fields.iter().map(|field| field_tokens(field)).sum::<usize>()
     }
 
@@ -115,25 +110,7 @@ impl SchemaField {
     pub fn allows(&self, label: &str) -> bool {
         match label {
             ABSENT => self.is_nullable,
-            _ => self.kind == FieldKind::Text || !is_ambiguous(label),
+            _ => self.is_free_text() || !is_ambiguous(label),
         }
-    }
-
-    fn max_value_tokens(&self) -> usize {
-        match &self.kind {
-            FieldKind::Text => TEXT_TOKENS,
-            FieldKind::Enumeration(values) => {
-                values.iter().map(|value| value.to_string().len()).fold(ABSENT.len(), usize::max)
-            }
-            FieldKind::Tags(tags) => tags.iter().map(|tag| tag.len() + PUNCTUATION_TOKENS).sum(),
-            _ => SCALAR_TOKENS,
-        }
-    }
-}
-
-impl FieldQuestion {
-    /// What two of its canonical labels must share to be the same answer.
-    pub fn key(&self, label: &str) -> String {
-        if self.field.kind == FieldKind::Text { text_key(label) } else { label.to_owned() }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads a JSON Schema as Pydantic writes it, with `$defs`, `$ref` and `anyOf` with null.
 
-use super::value::plain_text;
+use super::kinds::{Behaviour, plain_text};
 use super::{ABSENT, FieldKind, Schema, SchemaField};
 use crate::prompt::IMAGE_PLACEHOLDER;
 use serde_json::{Map, Value};
@@ -21,10 +21,7 @@ impl Schema {
     /// # Errors
     /// The text is no flat JSON Schema. The message names the field and the fix.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text.trim_start_matches('\u{feff}');
-        let file: Value = serde_json::from_str(text).map_err(|error| {
-            format!("it is not JSON ({error}); write it with json.dumps(YourModel.model_json_schema())")
-        })?;
+        let file = read_json(text)?;
         // As in a request to a chat endpoint.
         let wrapped = [&file["json_schema"]["schema"], &file["schema"]].into_iter().find(|inner| inner.is_object());
         let root = wrapped.unwrap_or(&file);
@@ -41,6 +38,15 @@ impl Schema {
         let schema = Self::new(fields);
         schema.check()?;
         Ok(schema)
+    }
+
+    /// A schema's text without its layout.
+    ///
+    /// # Errors
+    /// It is not JSON.
+    #[doc(hidden)]
+    pub fn compact(text: &str) -> Result<String, String> {
+        read_json(text).map(|file| file.to_string())
     }
 
     fn check(&self) -> Result<(), String> {
@@ -66,6 +72,11 @@ impl Schema {
     }
 }
 
+fn read_json(text: &str) -> Result<Value, String> {
+    serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| format!("it is not JSON ({error}); write it with json.dumps(YourModel.model_json_schema())"))
+}
+
 fn read_field(name: &str, property: &Value, root: &Value) -> Result<SchemaField, String> {
     if name.trim().is_empty() || name.contains(char::is_control) {
         return Err("needs a name of printable characters".into());
@@ -74,17 +85,12 @@ fn read_field(name: &str, property: &Value, root: &Value) -> Result<SchemaField,
     let kind = read_kind(&property, root)?;
     let description =
         property.get("description").and_then(Value::as_str).map(str::trim).filter(|text| !text.is_empty());
-    let words = name.replace('_', " ");
-    let question = match (description, &kind) {
-        (Some(description), _) => description.to_owned(),
-        (None, FieldKind::Boolean) => format!("Is this true of the image: {words}?"),
-        (None, FieldKind::Tags(_)) => format!("Which {words} apply to the image?"),
-        (None, _) => format!("What is the {words}?"),
-    };
+    let behaviour = Behaviour::new(&kind);
+    let question = description.map_or_else(|| behaviour.ask_by_name(&name.replace('_', " ")), str::to_owned);
     if question.contains(IMAGE_PLACEHOLDER) {
         return Err(format!("has {IMAGE_PLACEHOLDER} in its description; remove it"));
     }
-    Ok(SchemaField { name: name.to_owned(), question, kind, is_nullable })
+    Ok(SchemaField { name: name.to_owned(), question, kind, is_nullable, behaviour })
 }
 
 /// A schema with its reference filled in. Its own keys win over those of the definition.

@@ -55,8 +55,8 @@ fn a_pydantic_schema_gives_its_fields_in_order() {
         "What is the stars?: one of [1,2,3]",
     ];
     assert_eq!(Vec::from_iter(described), expected);
-    assert_eq!(schema.question_of(2 * 9 + 7).name(), "marks: tear");
-    assert_eq!(schema.image_row(2 * 9 + 7), 2);
+    assert_eq!(schema.question_in(CellNumber(2 * 9 + 7)).name(), "marks: tear");
+    assert_eq!(schema.row_with(CellNumber(2 * 9 + 7)), InputRow(2));
     let strict = Schema::parse(&json!({"json_schema": {"schema": schema.to_strict_json()}}).to_string()).unwrap();
     let types = |schema: &Schema| Vec::from_iter(schema.fields.iter().map(|f| (f.kind.clone(), f.is_nullable)));
     assert_eq!(types(&strict), types(&schema));

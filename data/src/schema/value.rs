@@ -1,10 +1,9 @@
-//! Turns what a voter or a person wrote for a field into its canonical label, and labels into typed values. Pure.
+//! Turns what a voter or a person wrote for a field into its canonical label. Pure.
 
 use super::date::{Order, find_date};
-use super::number::{disambiguate, find_number};
+use super::number::find_number;
 use super::{ABSENT, FieldKind, FieldQuestion, NO, SchemaField, YES};
 use quorum_core::spelling::names::natural;
-use serde_json::Value;
 use std::collections::HashSet;
 
 /// Ends the label of a number or date that can be read in two ways. It votes apart from both readings.
@@ -93,7 +92,7 @@ impl ColumnFormat {
         }
     }
 
-    fn read_date(self, text: &str) -> Option<String> {
+    pub(super) fn read_date(self, text: &str) -> Option<String> {
         let written = find_date(text)?;
         if let Evidence::For(order) = self.order
             && let Some(date) = written.read(order)
@@ -149,18 +148,13 @@ pub fn text_key(text: &str) -> String {
     (0..chars.len()).filter(counts).map(|at| chars[at]).collect()
 }
 
-/// A string without its quotation marks, or any other value as JSON.
-pub(super) fn plain_text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
 /// As `#DIV/0!`, `#N/A` and `Err:502`, some of which hold a number.
 fn is_spreadsheet_error(text: &str) -> bool {
     text.starts_with('#') && text.ends_with(['!', '?']) || text == "#N/A" || text.starts_with("Err:")
 }
 
 /// The listed name that a text gives, in any case and with spaces for underscores.
-fn find_listed<'a>(names: &'a [String], text: &str) -> Option<&'a String> {
+pub(super) fn find_listed<'a>(names: &'a [String], text: &str) -> Option<&'a String> {
     let fold = |name: &str| natural(name.trim().trim_end_matches('.')).to_lowercase();
     let is_same_number = |name: &&String| text.parse::<f64>().is_ok_and(|number| name.parse() == Ok(number));
     let exact = names.iter().find(|name| *name == text);
@@ -174,7 +168,7 @@ impl FieldQuestion {
         let text = text.trim();
         let lower = text.trim_end_matches('.').to_lowercase();
         if self.is_enumeration()
-            && let Some(name) = find_listed(&self.choices(), text)
+            && let Some(name) = find_listed(self.field.behaviour.choices(), text)
         {
             return Some(name.clone());
         }
@@ -194,56 +188,8 @@ impl FieldQuestion {
     }
 }
 
-impl SchemaField {
-    /// Splits a value from a table or a reply into a text for each of the field's questions. Null gives [`ABSENT`].
-    ///
-    /// # Errors
-    /// It is a list or an object where one value belongs, or has a tag that the schema lacks.
-    pub fn split(&self, value: &Value) -> Result<Vec<String>, String> {
-        let FieldKind::Tags(tags) = &self.kind else {
-            return match value {
-                Value::Array(_) | Value::Object(_) => Err(format!("`{value:.80}` is not {}", self.describe_type())),
-                Value::Number(number) if matches!(self.kind, FieldKind::Number | FieldKind::Integer) => {
-                    Ok(vec![disambiguate(number.to_string())])
-                }
-                _ => Ok(vec![plain_text(value)]),
-            };
-        };
-        let given = match value {
-            Value::Null => return Ok(vec![ABSENT.to_owned(); tags.len()]),
-            Value::Array(items) => items.iter().map(plain_text).collect(),
-            _ => split_tags(&plain_text(value), tags),
-        };
-        let mut present = HashSet::new();
-        for text in &given {
-            let unknown = || format!("`{text:.80}` is none of the tags {}", Value::from(tags.clone()));
-            present.insert(find_listed(tags, text).ok_or_else(unknown)?);
-        }
-        Ok(tags.iter().map(|tag| if present.contains(tag) { YES } else { NO }.to_owned()).collect())
-    }
-
-    /// The typed value of its questions' labels. `None` if one of them is missing or is no value of the type.
-    pub fn to_json(&self, labels: &[Option<&str>]) -> Option<Value> {
-        let labels: Vec<&str> = labels.iter().copied().collect::<Option<_>>()?;
-        let label = *labels.first()?;
-        match &self.kind {
-            FieldKind::Tags(tags) => {
-                Some(tags.iter().zip(labels).filter(|(_, l)| *l == YES).map(|(t, _)| &**t).collect())
-            }
-            _ if label == ABSENT => Some(Value::Null),
-            FieldKind::Text => Some(label.into()),
-            _ if is_ambiguous(label) => None,
-            FieldKind::Number => label.parse::<f64>().ok().map(Value::from),
-            FieldKind::Integer => label.parse::<i64>().ok().map(Value::from),
-            FieldKind::Boolean => [YES, NO].contains(&label).then(|| (label == YES).into()),
-            FieldKind::Date => ColumnFormat::default().read_date(label).filter(|date| date == label).map(Value::from),
-            FieldKind::Enumeration(values) => values.iter().find(|value| plain_text(value) == label).cloned(),
-        }
-    }
-}
-
 /// The tags in a cell such as `["a", "b"]`, `['a', 'b']` or `a; b`.
-fn split_tags(text: &str, tags: &[String]) -> Vec<String> {
+pub(super) fn split_tags(text: &str, tags: &[String]) -> Vec<String> {
     if let Ok(listed) = serde_json::from_str(text) {
         return listed;
     }

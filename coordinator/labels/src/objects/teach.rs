@@ -10,7 +10,7 @@ use quorum_core::text::count;
 use quorum_core::types::Completion;
 use quorum_core::vote::{Outcome, VoteRecord, VoteRule};
 use quorum_data::Record;
-use quorum_data::schema::{ObjectText, Schema};
+use quorum_data::schema::{FieldQuestion, InputRow, ObjectText, Schema};
 use quorum_model::{ModelError, Processor};
 use std::ops::Range;
 use std::sync::Arc;
@@ -63,8 +63,8 @@ impl RunInputs {
     /// cell's agreement is the confidence in its label.
     pub fn teacher_answer(&self, step: u64, row: u64) -> Option<Arc<TeacherAnswer>> {
         let Some(schema) = self.schema() else { return self.teacher.get(step, row) };
-        let answer_to = |index: usize| self.teacher.get(step, schema.first_cell(row) + index as u64);
-        let answers: Vec<_> = (0..schema.questions.len()).map(answer_to).collect::<Option<_>>()?;
+        let answer_to = |question: &Arc<FieldQuestion>| self.teacher.get(step, question.cell_in(InputRow(row)).0);
+        let answers: Vec<_> = schema.questions.iter().map(answer_to).collect::<Option<_>>()?;
         let mut labels = Vec::new();
         for (question, answer) in schema.questions.iter().zip(&answers) {
             labels.push(answer.answer().filter(|label| question.field.allows(label)).map(str::to_owned));

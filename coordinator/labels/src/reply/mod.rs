@@ -12,7 +12,6 @@ pub use markup::strip_markup;
 
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::FieldKind;
 use serde_json::{Map, Value};
 
 /// How many characters of a reply a message quotes.
@@ -44,7 +43,7 @@ pub fn find_object(reply: &str) -> Result<Map<String, Value>, String> {
 /// What a local model's response gives as the value of a text field, without a sentence around it. Other rows'
 /// responses stay as they are.
 pub(super) fn find_value(record: &Record, response: &str) -> Option<String> {
-    if record.field.as_ref().is_none_or(|question| question.field.kind != FieldKind::Text) {
+    if record.field.as_ref().is_none_or(|question| !question.field.is_free_text()) {
         return Some(response.to_owned());
     }
     if refusal::is_refusal(response) {

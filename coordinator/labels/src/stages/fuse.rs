@@ -7,7 +7,6 @@ use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
 use quorum_core::fusion::Fuser;
 use quorum_core::fusion::voter::Voter;
-use quorum_data::schema::{FieldKind, Schema};
 use quorum_data::without_images;
 
 /// Number of disagreeing rows that a summary lists per question.
@@ -25,9 +24,8 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
     }
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
     let rules = &table.config.pool;
-    let schema = table.inputs.train().schema();
     Ok(Fusion {
-        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, schema, threads)).collect(),
+        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, threads)).collect(),
         by_hand: fixed.iter().map(Option::is_some).collect(),
         voters: voters.into_iter().map(|voter| voter.name).collect(),
         known_labels: 0,
@@ -35,13 +33,7 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
 }
 
 /// `fixed` has each voter's weight, if that was set by hand.
-fn fuse_pool(
-    pool: &mut Pool,
-    fixed: &[Option<f32>],
-    rules: &PoolSection,
-    schema: Option<&Schema>,
-    threads: usize,
-) -> Weighed {
+fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, threads: usize) -> Weighed {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
     let fuser = Fuser::fit(&ballots, fixed, pool.one_question, rules, threads);
     let name = |answer: usize| pool.answers.name(answer);
@@ -56,8 +48,8 @@ fn fuse_pool(
             row.own
                 .sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
         }
-        if open_field.is_some_and(|field| field.kind == FieldKind::Text) {
-            put_medoid_first(&mut row.own, name);
+        if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
+            put_medoid_first(&mut row.own, |answer| question.key(name(answer)));
         }
     }
     let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
@@ -69,18 +61,14 @@ fn fuse_pool(
         field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
         rows: pool.rows.len(),
         weighing: fuser.weighing,
-        examples: disputed.take(EXAMPLES).map(|row| make_example(row, schema)).collect(),
+        examples: disputed.take(EXAMPLES).map(make_example).collect(),
         known_weights: None,
         suspects,
     }
 }
 
 /// The row's number in the user's data, and each voter's answer.
-fn make_example(row: &Row, schema: Option<&Schema>) -> (u64, Vec<Option<String>>) {
-    let number = match schema {
-        Some(schema) => schema.image_row(row.record.row),
-        None => row.record.row,
-    };
+fn make_example(row: &Row) -> (u64, Vec<Option<String>>) {
     let answers = row.stored.ballots.iter().map(|ballot| ballot.answer().map(str::to_owned));
-    (number, answers.collect())
+    (row.record.input_row().0, answers.collect())
 }

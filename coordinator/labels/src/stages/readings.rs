@@ -1,7 +1,7 @@
 //! The vote on a field that is read from the image: a text, a number or a date. Nothing is averaged.
 
 use quorum_core::fusion::{Ballot, fuse};
-use quorum_data::schema::{ABSENT, text_key};
+use quorum_data::schema::ABSENT;
 
 /// The least weight of a voter whose share was not set by hand, so that a cell that only it answers has a label.
 const LEAST_WEIGHT: f32 = 1e-6;
@@ -24,11 +24,11 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
 
 /// Moves the weighted medoid to the front: the reading with the least edit distance to all of them. `fused` has the
 /// largest share first, and the shares stay in their places.
-pub(super) fn put_medoid_first<'a>(fused: &mut [(usize, f32)], name: impl Fn(usize) -> &'a str) {
+pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], key: impl Fn(usize) -> String) {
     let compared = &fused[..fused.len().min(MOST_READINGS)];
     let mut readings = Vec::new();
     for &(answer, share) in compared {
-        let key = String::from_iter(text_key(name(answer)).chars().take(MOST_CHARS));
+        let key = String::from_iter(key(answer).chars().take(MOST_CHARS));
         readings.push(WeightedText { key, share });
     }
     let Some(medoid) = find_medoid(&readings) else { return };

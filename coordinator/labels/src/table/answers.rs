@@ -1,8 +1,9 @@
 //! Numbers the answers of one pool, so that all spellings of an answer share a number.
 
 use quorum_core::answer::Grader;
-use quorum_data::schema::text_key;
+use quorum_data::schema::FieldQuestion;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// The number of "none of these", which spreads like any answer.
 pub(crate) const NO_ANSWER: usize = 0;
@@ -15,7 +16,7 @@ pub(crate) enum Sameness {
     Exact,
     Graded(Grader),
     /// For the text fields of a schema.
-    Text,
+    Text(Arc<FieldQuestion>),
 }
 
 #[derive(Clone)]
@@ -44,7 +45,7 @@ impl Answers {
         let key = match &self.sameness {
             Sameness::Exact => None,
             Sameness::Graded(grader) => grader.read(spelling).map(|read| read.key),
-            Sameness::Text => Some(text_key(spelling)),
+            Sameness::Text(question) => Some(question.key(spelling)),
         };
         self.number_by_key(key.as_deref().unwrap_or(spelling), spelling)
     }

@@ -16,7 +16,7 @@ use quorum_core::RunConfig;
 use quorum_core::fusion::{Ballot, differ};
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
-use quorum_data::schema::{FieldKind, SchemaField};
+use quorum_data::schema::SchemaField;
 use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -106,7 +106,7 @@ impl<'a> Table<'a> {
     /// How the answers to these rows are compared.
     fn choose_sameness(&self, rows: &[Row], one_question: bool) -> Sameness {
         if let Some(question) = &rows[0].record.field {
-            return if question.field.kind == FieldKind::Text { Sameness::Text } else { Sameness::Exact };
+            return if question.field.is_free_text() { Sameness::Text(question.clone()) } else { Sameness::Exact };
         }
         let distinct = if one_question { &rows[..1] } else { rows };
         let all_have_choices = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());

@@ -2,7 +2,7 @@
 
 use super::Row;
 use crate::teacher_answer::Ballot;
-use quorum_data::schema::{ColumnFormat, FieldKind, FieldQuestion};
+use quorum_data::schema::{ColumnFormat, FieldQuestion};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl ValueReader {
     /// A voter whose own answers show no format is taken to write as the others do.
     pub fn new(rows: &[Row]) -> Self {
         let Some(question) = rows[0].record.field.clone() else { return Self::default() };
-        if !question.field.is_open() || question.field.kind == FieldKind::Text {
+        if !question.field.is_open() || question.field.is_free_text() {
             return Self::default();
         }
 

@@ -2,7 +2,7 @@
 
 use crate::column::text_of;
 use quick_xml::escape::escape;
-use quorum_data::schema::{FieldKind, SchemaField};
+use quorum_data::schema::SchemaField;
 use serde_json::{Value, json};
 
 /// What a person chooses or types if the image lacks a field. Known labels use the same word.
@@ -30,13 +30,8 @@ impl Control {
     }
 
     pub fn for_field(field: &SchemaField) -> Self {
-        let takes_several = matches!(field.kind, FieldKind::Tags(_));
-        let mut choices = match &field.kind {
-            FieldKind::Boolean => vec![true.to_string(), false.to_string()],
-            FieldKind::Enumeration(values) => values.iter().cloned().map(text_of).collect(),
-            FieldKind::Tags(tags) => tags.clone(),
-            FieldKind::Text | FieldKind::Number | FieldKind::Integer | FieldKind::Date => Vec::new(),
-        };
+        let takes_several = !field.tags().is_empty();
+        let mut choices = field.list_values();
         if field.is_nullable && !choices.is_empty() && !takes_several {
             choices.push(ABSENT.into());
         }

@@ -2,7 +2,7 @@
 
 use super::source::{ApiError, Source};
 use quorum_core::fusion::differ;
-use quorum_data::schema::{ColumnFormat, FieldQuestion};
+use quorum_data::schema::{CellNumber, ColumnFormat, FieldQuestion};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::fusion::{Fusion, Weighed};
 use quorum_labels::teacher_answer::TeacherAnswer;
@@ -44,12 +44,12 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
         .those(0, |answer| answer.pool.is_some() && differ(answer.ballots.iter().filter_map(Ballot::answer)));
     let schema = inputs.schema();
     if let Some(schema) = schema {
-        differing.retain(|(cell, answer)| differ_in_value(schema.question_of(*cell), answer));
+        differing.retain(|(cell, answer)| differ_in_value(schema.question_in(CellNumber(*cell)), answer));
     }
     let row = |(row, answer): &(u64, std::sync::Arc<TeacherAnswer>)| {
         json!({
-            "row": schema.map_or(*row, |schema| schema.image_row(*row)),
-            "field": schema.map(|schema| schema.question_of(*row).name()),
+            "row": schema.map_or(*row, |schema| schema.row_with(CellNumber(*row)).0),
+            "field": schema.map(|schema| schema.question_in(CellNumber(*row)).name()),
             "image": inputs.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),
             "answers": Vec::from_iter(answer.ballots.iter().map(Ballot::answer)),
             "label": answer.answer(),

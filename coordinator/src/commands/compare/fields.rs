@@ -6,7 +6,7 @@ use super::pairs::Comparison;
 use super::sample::Sample;
 use crate::answers::results::Mean;
 use crate::answers::rows::Row;
-use quorum_data::schema::Schema;
+use quorum_data::schema::{InputRow, Schema};
 use quorum_data::{Dataset, Record};
 use quorum_labels::comparison::Tally;
 use quorum_labels::evaluate::Gain;
@@ -50,8 +50,8 @@ impl Comparison {
             rows.retain(|row| row.response.is_none() || cells.by_row(row.row).is_some());
             rows
         });
-        let rows = cells.records().iter().map(|cell| cell.row);
-        let trained_on = rows.filter(|&cell| trained_on.contains(&schema.image_row(cell))).collect();
+        let trained_cells = cells.records().iter().filter(|cell| trained_on.contains(&cell.input_row().0));
+        let trained_on = trained_cells.map(|cell| cell.row).collect();
         self.pair_rows(inputs, cells.records().to_vec(), &start, &candidate, &trained_on)
     }
 }
@@ -61,7 +61,8 @@ fn split_into_cells(schema: &Schema, images: &[Row]) -> Vec<Row> {
     let mut cells = Vec::new();
     for image in images {
         let labels = schema.read_labels(image.answer.as_deref().unwrap_or_default());
-        for (row, answer) in (schema.first_cell(image.row)..).zip(labels) {
+        for (question, answer) in schema.questions.iter().zip(labels) {
+            let row = question.cell_in(InputRow(image.row)).0;
             // Only whether there is a response matters.
             let response = image.response.as_ref().map(|_| String::new());
             cells.push(Row { row, answer, response, ..Row::default() });

@@ -69,9 +69,9 @@ impl ReviewState {
     /// With a schema, describes all cells of this cell's image, the most doubtful first.
     fn describe_fields(&self, record: &Record) -> Option<Vec<Value>> {
         let data = self.inputs.train();
-        let image_row = data.schema()?.image_row(record.row);
+        record.field.as_ref()?;
         let mut cells = Vec::new();
-        for cell in data.cells_of(image_row) {
+        for cell in data.cells_in(record.input_row()) {
             if let Some(guess) = self.review.guess(cell.row) {
                 cells.push((cell, guess));
             }

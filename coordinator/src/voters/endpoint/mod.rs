@@ -55,8 +55,8 @@ impl Endpoint {
         let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work) };
 
         // With a schema, each record is one field of an image, and one request asks for all of the image's fields.
-        let rows = BTreeSet::from_iter(records.iter().map(|cell| schema.image_row(cell.row)));
-        let images: Vec<_> = rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row)).collect();
+        let rows = BTreeSet::from_iter(records.iter().map(|cell| cell.input_row()));
+        let images: Vec<_> = rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row.0)).collect();
         let by_image = self.ask(inputs, &images, work)?;
 
         let mut ballots = Ballots::new();

@@ -35,7 +35,7 @@ pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, re
 pub(super) fn split_by_field(inputs: &RunInputs, schema: &Schema, image: &Record, whole: &Ballot) -> Ballots {
     let object: Value = whole.answer().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let mut ballots = Ballots::new();
-    for (field, cells) in schema.by_field(inputs.train().cells_of(image.row)) {
+    for (field, cells) in schema.by_field(inputs.train().cells_in(image.input_row())) {
         let field_ballots = match object.get(&field.name) {
             Some(value) => Ballot::from_value(inputs, field, cells, value, 1.0),
             None => {

@@ -35,7 +35,7 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
             }
 
             let first_cell = questions[0].index;
-            let cells = &inputs.train().cells_of(image.row)[first_cell..first_cell + questions.len()];
+            let cells = &inputs.train().cells_in(image.input_row())[first_cell..first_cell + questions.len()];
             let field_ballots = Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0));
             ballots.extend(cells.iter().map(|cell| cell.row).zip(field_ballots));
         }

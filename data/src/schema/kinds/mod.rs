@@ -1,0 +1,129 @@
+//! The kinds of field. Each has one file, which says how its values are asked for, read, compared and written. Votes,
+//! rewards and grades know a kind only through [`Kind`].
+
+mod boolean;
+mod date;
+mod listed;
+mod number;
+mod tags;
+mod text;
+
+use super::{ColumnType, FieldKind};
+use serde_json::Value;
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The most tokens of a text that is read from an image, which is enough for an address.
+pub(super) const TEXT_TOKENS: usize = 64;
+/// The same for a number, a date, a boolean or null, if each character is a token.
+pub(super) const SCALAR_TOKENS: usize = 16;
+/// Quotation marks, a colon, a comma and white space around a name or a tag.
+pub(super) const PUNCTUATION_TOKENS: usize = 6;
+
+pub(super) trait Kind: Send + Sync {
+    /// What a value must be, in words for a model or a person.
+    fn describe(&self) -> String;
+
+    /// The question of a field without a description, from the words of its name.
+    fn ask_by_name(&self, words: &str) -> String {
+        format!("What is the {words}?")
+    }
+
+    /// What follows the question if a model answers one field at a time.
+    fn instruction(&self) -> &'static str {
+        "\nGive a very brief answer."
+    }
+
+    /// Its JSON Schema, without null.
+    fn to_property(&self) -> Value;
+
+    fn column_type(&self) -> ColumnType {
+        ColumnType::Text
+    }
+
+    /// The most tokens that a model needs for a value.
+    fn max_tokens(&self) -> usize {
+        SCALAR_TOKENS
+    }
+
+    /// The possible labels of a cell, apart from absent. There are none if values are read from the image.
+    fn choices(&self) -> &[String] {
+        &[]
+    }
+
+    /// If a field has several cells, the tag of each.
+    fn tags(&self) -> &[String] {
+        &[]
+    }
+
+    /// Whether a value has many spellings, none of which is canonical.
+    fn is_free_text(&self) -> bool {
+        false
+    }
+
+    /// A text for each of the field's cells, from a value in a table or a reply. The error says why it does not fit.
+    fn split(&self, value: &Value) -> Result<Vec<String>, String> {
+        split_scalar(self, value)
+    }
+
+    /// What two labels must share to be one answer, in a vote, a reward or a grade.
+    fn key(&self, label: &str) -> String {
+        label.to_owned()
+    }
+
+    /// The typed value of the cells' labels, of which there is at least one. `None` if they are no value of this kind.
+    fn to_json(&self, labels: &[&str]) -> Option<Value>;
+}
+
+fn split_scalar(kind: &(impl Kind + ?Sized), value: &Value) -> Result<Vec<String>, String> {
+    match value {
+        Value::Array(_) | Value::Object(_) => Err(format!("`{value:.80}` is not {}", kind.describe())),
+        _ => Ok(vec![plain_text(value)]),
+    }
+}
+
+/// A string without its quotation marks, or any other value as JSON.
+pub(super) fn plain_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// The [`Kind`] of a [`FieldKind`]. It follows from that, so it takes no part in comparing fields.
+#[derive(Clone)]
+pub(super) struct Behaviour(Arc<dyn Kind>);
+
+impl Behaviour {
+    pub fn new(kind: &FieldKind) -> Self {
+        Self(match kind {
+            FieldKind::Text => Arc::new(text::Text),
+            FieldKind::Number => Arc::new(number::Amount { is_whole: false }),
+            FieldKind::Integer => Arc::new(number::Amount { is_whole: true }),
+            FieldKind::Boolean => Arc::new(boolean::Boolean::new()),
+            FieldKind::Date => Arc::new(date::Date),
+            FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
+            FieldKind::Tags(names) => Arc::new(tags::Tags::new(names)),
+        })
+    }
+}
+
+impl Deref for Behaviour {
+    type Target = dyn Kind;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
+}
+
+impl PartialEq for Behaviour {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Behaviour {}
+
+impl fmt::Debug for Behaviour {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str(&self.describe())
+    }
+}
