@@ -3,9 +3,9 @@
 use super::{identity, resolved};
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
+use quorum_corrections::file_of;
+use quorum_corrections::labels_file::{REVISIONS, find_run};
 use quorum_data::{Limits, decode};
-use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::labels_file::{REVISIONS, find_run};
 use quorum_store::record::skipped;
 use quorum_store::rundir::reviewed::REVIEW;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};

@@ -1,6 +1,6 @@
 //! Whether the questions of a run can be scored as its settings ask.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use quorum_data::Dataset;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;

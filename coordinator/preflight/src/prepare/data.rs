@@ -1,21 +1,16 @@
 //! Loads training and test data with the columns that a run needs, and skips rows that the model cannot take.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
 use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
-use quorum_data::{DataError, Dataset, OpenOptions};
+use quorum_corrections::data::open;
+use quorum_data::Dataset;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_model::Checkpoint;
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
-
-/// Opens a data set and leaves its images on disk.
-pub(super) fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
-    quorum_data::progress::report_to(quorum_cluster::logging::notify);
-    Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
-}
 
 /// Skips rows that the model cannot take. Fails if none remain.
 pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed: Followed) -> Result<(), PrepareError> {

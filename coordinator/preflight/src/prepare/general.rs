@@ -1,9 +1,9 @@
 //! Opens the general questions: those that the check for forgetting asks, and those that replay draws from.
 
-use super::data::open;
-use super::error::PrepareError;
+use super::PrepareError;
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, ReplaySection};
+use quorum_corrections::data::open;
 use quorum_data::Record;
 use quorum_hub::general::{CHECK, Questions, REPLAY};
 use quorum_labels::general::OwnImages;

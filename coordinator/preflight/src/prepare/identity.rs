@@ -1,6 +1,6 @@
 //! What identifies a new run in its ledger.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use super::model::Hashes;
 use super::stored_run::{RowKey, json_write};
 use quorum_data::Dataset;

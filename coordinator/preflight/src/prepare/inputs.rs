@@ -1,8 +1,8 @@
 //! Opens a run's model and data, and fits its settings to them.
 
+use super::PrepareError;
 use super::choices;
 use super::data::{self, usable_datasets};
-use super::error::PrepareError;
 use super::fit::{fit, fit_positions};
 use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};

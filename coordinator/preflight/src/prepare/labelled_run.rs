@@ -1,14 +1,14 @@
 //! A run's pseudo-labels at rest: stores those of `quorum label`, and opens any run's on its present data.
 
-use super::decisions::merge_decisions;
-use super::error::PrepareError;
+use super::PrepareError;
 use super::identity::{make_first_writes, new_run_id};
 use super::known::adapt;
+use super::looked_at;
 use super::stored_run::{Answers, RowIndex, RowKey, StoredRun};
-use super::viewing::looked_at;
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind, shell};
+use quorum_corrections::decisions::merge_decisions;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Review};
 use quorum_labels::pool::{Labelled, pooled_and_fused};

@@ -1,8 +1,9 @@
 //! Validates the model's weights and hashes its files in one pass. A resumed run checks the hashes.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use quorum_core::config::RunConfig;
 use quorum_core::digest::weight_size;
+use quorum_corrections::model_hash::{hash_model, hash_side_files};
 use quorum_labels::inputs::Frozen;
 use quorum_model::{Checkpoint, FrozenSource, Partition};
 use std::collections::BTreeMap;
@@ -11,9 +12,6 @@ use std::sync::Arc;
 
 /// (ledger meta key, hash) pairs.
 pub type Hashes = Vec<(&'static str, String)>;
-
-/// Hashes of files that were read already.
-pub type Read = BTreeMap<PathBuf, blake3::Hash>;
 
 /// What a run needs to know about weights that were found intact.
 pub(super) struct CheckedWeights {
@@ -56,41 +54,4 @@ pub(super) fn check_weights(
     hashes.extend(frozen.iter().map(|f| ("frozen_sha256", f.digest.clone())));
     let trainable_bytes = (parts.trainable.total() * weight_size(precision)) as u64;
     Ok(CheckedWeights { trainable_bytes, frozen, hashes })
-}
-
-fn hash_side_files(checkpoint: &Checkpoint) -> blake3::Hasher {
-    let mut hasher = blake3::Hasher::new();
-    for (name, bytes) in checkpoint.side_files() {
-        hasher.update(name.as_bytes()).update(&[0]).update(blake3::hash(bytes).as_bytes());
-    }
-    hasher
-}
-
-/// One hash over names and contents of the model's files, weights included; files of `read` are not read again.
-pub fn hash_model(dir: &Path, checkpoint: &Checkpoint, read: &Read) -> Result<String, PrepareError> {
-    let unreadable =
-        |path: &Path, e: std::io::Error| PrepareError::Unfit(format!("model.path: {}: {e}", path.display()));
-    let mut hasher = hash_side_files(checkpoint);
-    let entries = std::fs::read_dir(dir).map_err(|e| unreadable(dir, e))?;
-    let mut weights: Vec<PathBuf> =
-        entries.flatten().map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "safetensors")).collect();
-    weights.sort();
-    if weights.is_empty() {
-        return Err(PrepareError::Unfit(format!(
-            "model.path: {} holds no *.safetensors; copy the weights there",
-            dir.display()
-        )));
-    }
-    for path in weights {
-        let hash = match read.get(&path) {
-            Some(known) => *known,
-            None => {
-                let mut one = blake3::Hasher::new();
-                let file = std::fs::File::open(&path).map_err(|e| unreadable(&path, e))?;
-                one.update_reader(file).map_err(|e| unreadable(&path, e))?.finalize()
-            }
-        };
-        hasher.update(path.file_name().unwrap_or_default().as_encoded_bytes()).update(&[0]).update(hash.as_bytes());
-    }
-    Ok(hasher.finalize().to_hex().to_string())
 }

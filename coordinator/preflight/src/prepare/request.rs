@@ -1,8 +1,8 @@
 //! Turns what the user asked for into a configuration whose paths hold in any working directory.
 
-use super::error::PrepareError;
+use super::PrepareError;
+use super::file_of;
 use super::known::find_reviewed_run;
-use super::paths::file_of;
 use super::resume;
 use quorum_core::config::{self, ReplaySection, RunConfig};
 use quorum_core::fusion::voter::endpoint;

@@ -1,6 +1,6 @@
 //! Checks that a resumed run has the same model, data and result-affecting settings.
 
-use crate::prepare::error::PrepareError;
+use crate::prepare::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
 use crate::prepare::model::Hashes;
 use quorum_core::config::{self, RunConfig};

@@ -1,6 +1,6 @@
 //! Refuses settings that a schema would override without a word, or that do not work with one.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 

@@ -1,6 +1,6 @@
 //! Brings a new or resumed run to the point where it can start.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use super::identity::{make_first_writes, new_run_id};
 use super::inputs::{OpenedInputs, is_about_training, open_inputs};
 use super::model::Hashes;

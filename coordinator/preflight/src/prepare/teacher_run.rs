@@ -1,6 +1,6 @@
 //! `teacher.run`: imports another run's teacher answers, so that a model of another seed, size or family can teach.
 
-use super::error::PrepareError;
+use super::PrepareError;
 use super::known::implies_teacher_run;
 use super::model::Hashes;
 use super::stored_run::StoredRun;

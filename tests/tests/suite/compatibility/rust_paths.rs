@@ -218,6 +218,15 @@ importable! {
     quorum_model::tokens: TextTokenizer;
     quorum_model::weights: RawTensor SaveDtype Shard StoredWeights load_model load_safetensors load_slabs
         random_weights save_safetensors save_slabs sharded_digest shards;
+    quorum_preflight::prepare: PrepareError file_of hash_model looked_at;
+    quorum_preflight::prepare::field_table: FieldTable;
+    quorum_preflight::prepare::known: Attached MODEL_LABELLED answers_again attach check_for_slips find_reviewed_run
+        implies_teacher_run labels_to_keep last_decisions new_answers read read_review unused;
+    quorum_preflight::prepare::labels_file: Cells Edits LabelsFile NO_ANSWER_FITS REVISIONS Revisions field_columns
+        find_run join_cells may_become run_beside;
+    quorum_preflight::prepare::matching: ITEM_LETTERS KEYS Matched Matches RowKeys Stray item_as_letters match_lines
+        matched read_keys;
+    quorum_preflight::prepare::stored_run: Answers ModelFiles RowIndex RowKey StoredRun VoterKey json_write;
     quorum_proto: PROTOCOL_VERSION SUBMISSIONS;
     quorum_proto::wire: WireError purpose;
     quorum_rollout_worker: Options WorkerError run;

@@ -2,7 +2,7 @@
 
 use super::Found;
 use super::tables::{Written, read_labels};
-use crate::prepare::field_table::FieldTable;
+use crate::field_table::FieldTable;
 use quorum_data::schema::{ColumnFormat, Schema, is_ambiguous};
 use quorum_labels::inputs::RunInputs;
 use serde_json::Value;

@@ -28,7 +28,8 @@ pub struct StoredRun {
     pub history: History,
     /// The settings that it began with.
     pub config: RunConfig,
-    pub(super) rows: RowIndex,
+    #[doc(hidden)]
+    pub rows: RowIndex,
     /// Whether the content of its rows is certain. An older run whose data has changed knows them only by name.
     pub is_exact: bool,
 }
@@ -43,7 +44,8 @@ impl StoredRun {
         Self::from_history(dir, Ledger::inspect(&dir.join(LEDGER))?, data)
     }
 
-    pub(super) fn from_history(dir: &Path, history: History, data: &Dataset) -> Result<Self, PrepareError> {
+    #[doc(hidden)]
+    pub fn from_history(dir: &Path, history: History, data: &Dataset) -> Result<Self, PrepareError> {
         let no_run = || PrepareError::Unfit(format!("{} holds no run", shell::path(dir)));
         let config = config::from_toml(history.meta.get("config").ok_or_else(no_run)?, "its ledger")?;
         let mut run = Self { dir: dir.into(), history, config, rows: RowIndex::default(), is_exact: true };
@@ -68,7 +70,8 @@ impl StoredRun {
     }
 
     /// The version of the teacher that gave its newest pseudo-labels.
-    pub(super) fn newest_teacher(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn newest_teacher(&self) -> Option<u64> {
         let purpose = self.pseudo_label_purpose();
         self.history.evals.iter().filter(|row| row.purpose == purpose).map(|row| row.version).max()
     }
@@ -82,7 +85,8 @@ impl StoredRun {
     }
 
     /// Its newest pseudo-labels.
-    pub(super) fn pooled(&self) -> Result<Answers, PrepareError> {
+    #[doc(hidden)]
+    pub fn pooled(&self) -> Result<Answers, PrepareError> {
         self.answers(self.pseudo_label_purpose())
     }
 

@@ -2,9 +2,9 @@
 
 use super::revisions::Revisions;
 use super::rewritten::may_become;
-use crate::prepare::labels_table::Table;
-use crate::prepare::labels_table::cells::Cells;
-use crate::prepare::stored_run::RowKey;
+use crate::labels_table::Table;
+use crate::labels_table::cells::Cells;
+use crate::stored_run::RowKey;
 use quorum_data::without_images;
 use std::collections::HashMap;
 

@@ -29,7 +29,8 @@ pub enum PrepareError {
 }
 
 impl PrepareError {
-    pub(super) fn data(key: &'static str, source: DataError) -> Self {
+    #[doc(hidden)]
+    pub fn data(key: &'static str, source: DataError) -> Self {
         Self::Data { key, source: Box::new(source) }
     }
 }

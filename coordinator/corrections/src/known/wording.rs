@@ -1,9 +1,9 @@
 //! Decides whether an earlier run asked the present question in other words, or asked something else.
 
 use super::reviews::{Reviewed, is_own};
-use crate::prepare::error::PrepareError;
-use crate::prepare::paths::file_of;
-use crate::prepare::stored_run::StoredRun;
+use crate::error::PrepareError;
+use crate::paths::file_of;
+use crate::stored_run::StoredRun;
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Choices;
 use quorum_core::shell;

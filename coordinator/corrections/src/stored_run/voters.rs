@@ -1,8 +1,8 @@
 //! What a run stores to know a voter again. Its settings are those of the run's configuration.
 
 use super::StoredRun;
-use crate::prepare::error::PrepareError;
-use crate::prepare::model::hash_model;
+use crate::error::PrepareError;
+use crate::model_hash::hash_model;
 use quorum_core::fusion::voter::Voter;
 use quorum_model::Checkpoint;
 use quorum_store::ledger::VOTER_KEYS;

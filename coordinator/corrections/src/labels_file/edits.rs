@@ -3,9 +3,9 @@
 use super::lineage::Descent;
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
-use crate::prepare::decisions::last_decisions;
-use crate::prepare::error::PrepareError;
-use crate::prepare::stored_run::{RowIndex, saved_at};
+use crate::decisions::last_decisions;
+use crate::error::PrepareError;
+use crate::stored_run::{RowIndex, saved_at};
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
 use quorum_core::text::count;

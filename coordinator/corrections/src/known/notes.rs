@@ -1,8 +1,8 @@
 //! Tells the user which known labels were read, and which a run leaves unused.
 
 use super::Found;
-use crate::prepare::decisions::last_decisions;
-use crate::prepare::paths::{file_of, run_beside};
+use crate::decisions::last_decisions;
+use crate::paths::{file_of, run_beside};
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, shell};

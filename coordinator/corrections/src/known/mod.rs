@@ -10,7 +10,8 @@ mod wording;
 
 pub use super::decisions::last_decisions;
 pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
-pub(super) use reviews::adapt;
+#[doc(hidden)]
+pub use reviews::adapt;
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 pub use tables::MODEL_LABELLED;
 
@@ -192,7 +193,8 @@ fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
 }
 
 /// Gives a resumed run the labels that it began with. Returns notes on those that came since.
-pub(super) fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> Result<Vec<String>, PrepareError> {
+#[doc(hidden)]
+pub fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> Result<Vec<String>, PrepareError> {
     reviewed::restore(dir, history, inputs)?;
     let answers = |labels: &[KnownLabel]| {
         Vec::from_iter(last_decisions(labels).into_values().map(|label| (label.item.clone(), label.answer.clone())))

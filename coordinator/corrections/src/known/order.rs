@@ -1,6 +1,6 @@
 //! Puts labels from files, journals and their copies in ledgers into the order in which they were decided. Pure.
 
-use crate::prepare::decisions::merge_decisions;
+use crate::decisions::merge_decisions;
 use quorum_labels::known::{KnownLabel, Origin};
 use std::collections::{HashMap, HashSet};
 

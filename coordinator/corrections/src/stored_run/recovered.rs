@@ -1,10 +1,10 @@
 //! Identifies the rows of an older run, which stored only one digest of all its data.
 
 use super::{RowIndex, RowKey, StoredRun};
-use crate::prepare::error::PrepareError;
-use crate::prepare::labels_table::Table;
-use crate::prepare::paths::file_beside;
-use crate::prepare::viewing::looked_at;
+use crate::error::PrepareError;
+use crate::labels_table::Table;
+use crate::paths::file_beside;
+use crate::viewing::looked_at;
 use quorum_core::{TaskKind, config};
 use quorum_data::template::Template;
 use quorum_data::{Dataset, without_images};

@@ -1,8 +1,8 @@
 //! Reads known labels from a column of the data, a table or class folders.
 
 use super::Found;
-use crate::prepare::data::open;
-use crate::prepare::matching::{Matches, RowKeys, match_lines, read_keys};
+use crate::data::open;
+use crate::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Label;
 use quorum_core::config::DataSection;

@@ -38,11 +38,13 @@ impl RowKey {
     }
 
     /// What messages call the row.
-    pub(crate) fn name(&self) -> String {
+    #[doc(hidden)]
+    pub fn name(&self) -> String {
         self.image.clone().or_else(|| self.id.clone()).unwrap_or_else(|| format!("row {}", self.row))
     }
 
-    pub(crate) fn has_names_of(&self, other: &Self) -> bool {
+    #[doc(hidden)]
+    pub fn has_names_of(&self, other: &Self) -> bool {
         self.id == other.id && self.image == other.image
     }
 }
@@ -71,7 +73,8 @@ impl RowIndex {
     }
 
     /// Indexes the rows of `data`, also by the content that they had under earlier `wordings` of their question.
-    pub(crate) fn with_wordings(data: &Dataset, wordings: &[String]) -> Self {
+    #[doc(hidden)]
+    pub fn with_wordings(data: &Dataset, wordings: &[String]) -> Self {
         let mut index = Self::new(RowKey::list(data));
         for wording in wordings {
             for record in data.records() {
@@ -84,11 +87,13 @@ impl RowIndex {
     }
 
     /// In row order.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &RowKey> {
+    #[doc(hidden)]
+    pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
         self.keys.values()
     }
 
-    pub(crate) fn by_row(&self, row: u64) -> Option<&RowKey> {
+    #[doc(hidden)]
+    pub fn by_row(&self, row: u64) -> Option<&RowKey> {
         self.keys.get(&row)
     }
 

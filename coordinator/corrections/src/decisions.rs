@@ -14,11 +14,7 @@ fn identity(label: &KnownLabel) -> impl Eq + std::hash::Hash {
 }
 
 /// The `decisions` and those `copies` that were not `undone`, oldest first and each once.
-pub(super) fn merge_decisions(
-    copies: &[KnownLabel],
-    decisions: &[KnownLabel],
-    undone: &[KnownLabel],
-) -> Vec<KnownLabel> {
+pub fn merge_decisions(copies: &[KnownLabel], decisions: &[KnownLabel], undone: &[KnownLabel]) -> Vec<KnownLabel> {
     let undone: HashSet<_> = undone.iter().map(identity).collect();
     let all = copies.iter().filter(|copy| !undone.contains(&identity(copy))).chain(decisions);
     let mut seen = HashSet::new();

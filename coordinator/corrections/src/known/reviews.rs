@@ -3,11 +3,11 @@
 use super::Found;
 use super::notes::{check_listed, describe};
 use super::order::Source;
-use crate::prepare::decisions::{last_decisions, merge_decisions};
-use crate::prepare::error::PrepareError;
-use crate::prepare::labels_file::LabelsFile;
-use crate::prepare::paths::{file_of, find_run, run_beside};
-use crate::prepare::stored_run::{RowIndex, RowKey, StoredRun};
+use crate::decisions::{last_decisions, merge_decisions};
+use crate::error::PrepareError;
+use crate::labels_file::LabelsFile;
+use crate::paths::{file_of, find_run, run_beside};
+use crate::stored_run::{RowIndex, RowKey, StoredRun};
 use quorum_core::text::count;
 use quorum_core::{config, shell};
 use quorum_data::dataset::read_fields;
@@ -71,7 +71,8 @@ pub fn read_review(run: &StoredRun, inputs: &RunInputs) -> Result<Vec<KnownLabel
 
 impl StoredRun {
     /// The earlier wordings of its question.
-    pub(crate) fn wordings(&self) -> Result<Vec<String>, PrepareError> {
+    #[doc(hidden)]
+    pub fn wordings(&self) -> Result<Vec<String>, PrepareError> {
         Ok(self.json(WORDINGS)?.unwrap_or_default())
     }
 }
@@ -105,7 +106,7 @@ fn read_run(
 }
 
 /// Moves stored labels to the present rows, and to the present list, which may have made an answer a synonym.
-pub(crate) fn adapt(inputs: &RunInputs, rows: &RowIndex, labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
+pub fn adapt(inputs: &RunInputs, rows: &RowIndex, labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
     let mut labels = rows.place(labels);
     for label in &mut labels {
         let record = rows.by_item(&label.item).and_then(|key| inputs.training_record(key.row));

@@ -1,8 +1,8 @@
 //! What each revision of a labels' file held when it was written. Only a cell that differs from that is a person's.
 
-use crate::prepare::error::PrepareError;
-use crate::prepare::labels_table::cells::Cells;
-use crate::prepare::stored_run::{RowKey, StoredRun};
+use crate::error::PrepareError;
+use crate::labels_table::cells::Cells;
+use crate::stored_run::{RowKey, StoredRun};
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};

@@ -1,10 +1,10 @@
 //! Collects the rows of reviewed runs that the data lacks, so that their labels serve new images.
 
 use super::Gathered;
-use crate::prepare::decisions::last_decisions;
-use crate::prepare::error::PrepareError;
-use crate::prepare::paths::file_of;
-use crate::prepare::stored_run::{ModelFiles, StoredRun};
+use crate::decisions::last_decisions;
+use crate::error::PrepareError;
+use crate::paths::file_of;
+use crate::stored_run::{ModelFiles, StoredRun};
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::{Voter, endpoint};
 use quorum_data::without_images;

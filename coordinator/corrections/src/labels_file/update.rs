@@ -1,9 +1,9 @@
 //! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
 
 use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine};
-use crate::prepare::decisions::last_decisions;
-use crate::prepare::error::PrepareError;
-use crate::prepare::stored_run::{RowIndex, RowKey};
+use crate::decisions::last_decisions;
+use crate::error::PrepareError;
+use crate::stored_run::{RowIndex, RowKey};
 use quorum_core::shell;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
