@@ -10,6 +10,8 @@ pub mod data;
 pub mod decisions;
 mod error;
 pub mod field_table;
+#[doc(hidden)]
+pub mod history;
 pub mod known;
 pub mod labels_file;
 mod labels_table;

@@ -5,6 +5,7 @@ use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
 use crate::decisions::last_decisions;
 use crate::error::PrepareError;
+use crate::history::CellReading;
 use crate::stored_run::{RowIndex, saved_at};
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
@@ -21,7 +22,7 @@ pub struct Edits {
     pub labels: Vec<KnownLabel>,
     pub notes: Vec<String>,
     /// The changed cells, also those that a later decision overrules.
-    cells: Vec<(Descent, String)>,
+    cells: Vec<(Descent, CellReading)>,
     /// The lines whose label was cleared, or marked as open.
     pub(super) cleared: BTreeSet<usize>,
     /// The lines whose change is no correction, for the notes.
@@ -58,12 +59,13 @@ impl LabelsFile {
             };
             let Some(text) = self.changed_text(&line, inputs, &vocabulary).map_err(at)? else {
                 let cell = self.table.get(line.index, "label");
-                if cell.as_deref().map(str::trim) != line.written.label.as_deref().map(str::trim) {
+                if cell.as_deref().map(str::trim) != line.history.written.label.as_deref().map(str::trim) {
                     edits.rewritten.push(line.index);
                 }
                 continue;
             };
-            if self.revisions.all[line.descent.revision].taken.get(&line.descent.row) == Some(&text) {
+            let reading = CellReading::from_text(text.clone());
+            if !line.history.is_new(&reading, |last| last == text) {
                 continue;
             }
             let read = read_label(&line, &text, inputs, rows, &vocabulary, &mut edits.respellings);
@@ -74,10 +76,10 @@ impl LabelsFile {
             if *answers.entry(label.item.clone()).or_insert_with(|| label.answer.clone()) != label.answer {
                 return Err(at("an earlier line gives the same image another label; give both the same".into()));
             }
-            edits.cells.push((line.descent, text));
+            edits.cells.push((line.descent, reading));
             match known.get(label.item.as_str()) {
                 Some(last) if last.answer == label.answer => {}
-                Some(last) if last.answer != line.written.label && last.decided > saved => {
+                Some(last) if last.answer != line.history.written.label && last.decided > saved => {
                     edits.overruled.push(line.index)
                 }
                 last => edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label }),
@@ -96,26 +98,28 @@ impl LabelsFile {
             return Ok(());
         }
         reviewed::append(&self.dir, initial, edits.labels.clone())?;
-        for (descent, text) in &edits.cells {
-            self.revisions.all[descent.revision].taken.insert(descent.row, text.clone());
+        for (descent, reading) in &edits.cells {
+            if let Some(history) = self.revisions.all[descent.revision].cells.get_mut(&descent.row) {
+                history.record(reading.clone());
+            }
         }
         self.revisions.save(&self.dir)
     }
 
     fn vocabulary<'a>(&'a self, inputs: &'a RunInputs) -> Vocabulary<'a> {
         let listed = inputs.config.data.choices.iter().filter_map(|names| Some(names.first()?.as_str()));
-        let written = Vec::from_iter(self.lines().filter_map(|line| line.written.label.as_deref()));
+        let written = Vec::from_iter(self.lines().filter_map(|line| line.history.written.label.as_deref()));
         let mut in_use = AnswersInUse::count(written.iter().copied());
         for cell in self.lines().filter_map(|line| self.table.get(line.index, "label")) {
             if let Some(meant) = strip_new_marker(&cell) {
                 in_use.allow(meant);
             }
         }
-        let intact = self.lines().filter(|line| self.table.get(line.index, "label") == line.written.label);
+        let intact = self.lines().filter(|line| self.table.get(line.index, "label") == line.history.written.label);
         Vocabulary {
             in_use,
             answers: listed.chain(written).collect(),
-            intact: intact.filter_map(|line| line.written.label.as_deref()).collect(),
+            intact: intact.filter_map(|line| line.history.written.label.as_deref()).collect(),
         }
     }
 
@@ -129,7 +133,7 @@ impl LabelsFile {
         if self.table.is_nested(line.index, "label") {
             return Err("a row has one label; write it as text".into());
         }
-        let written = line.written.label.as_deref().unwrap_or_default();
+        let written = line.history.written.label.as_deref().unwrap_or_default();
         let cell = self.table.get(line.index, "label").unwrap_or_default().trim().to_owned();
         let is_other_answer =
             cell != written && vocabulary.answers.contains(cell.as_str()) && vocabulary.intact.contains(written);
@@ -137,7 +141,7 @@ impl LabelsFile {
             return Ok(Some(cell));
         }
         let list = &inputs.config.data;
-        let written_id = line.written.label_id.as_deref().unwrap_or_default();
+        let written_id = line.history.written.label_id.as_deref().unwrap_or_default();
         let id = self.table.get(line.index, "label_id").filter(|_| self.has_ids);
         let Some(id) = id.filter(|id| !may_become(written_id, id)) else { return Ok(None) };
         let position = list.choice_ids.iter().position(|listed| may_become(listed, &id));
@@ -204,7 +208,7 @@ fn read_label(
         item: key.item.clone(),
         image_hash: key.image_hash.clone(),
         origin: Origin::Picked,
-        shown: line.written.label.clone(),
+        shown: line.history.written.label.clone(),
         ..label
     }))
 }

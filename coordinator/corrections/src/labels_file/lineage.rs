@@ -93,7 +93,8 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
     }
     let mut comparisons = Vec::new();
     for (revision, written) in revisions.all.iter().enumerate() {
-        let Some((&row, cells)) = rows.iter().find_map(|row| written.cells.get_key_value(row)) else { continue };
+        let Some((&row, history)) = rows.iter().find_map(|row| written.cells.get_key_value(row)) else { continue };
+        let cells = &history.written;
         let own_source = cells.source(&written.credit).unwrap_or_default();
         comparisons.push(Comparison {
             descent: Descent { revision, row },

@@ -14,6 +14,7 @@ pub use revisions::{REVISIONS, Revisions};
 pub use rewritten::may_become;
 
 use super::error::PrepareError;
+use super::history::CellHistory;
 use super::labels_table::Table;
 use super::paths::file_beside;
 use super::stored_run::{RowKey, StoredRun};
@@ -50,7 +51,7 @@ struct TracedLine<'a> {
     index: usize,
     descent: Descent,
     key: &'a RowKey,
-    written: &'a Cells,
+    history: &'a CellHistory<Cells>,
 }
 
 impl LabelsFile {
@@ -86,8 +87,8 @@ impl LabelsFile {
     fn lines(&self) -> impl Iterator<Item = TracedLine<'_>> {
         self.descents.iter().enumerate().filter_map(|(index, descent)| {
             let descent = (*descent)?;
-            let written = &self.revisions.all[descent.revision].cells[&descent.row];
-            Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], written })
+            let history = &self.revisions.all[descent.revision].cells[&descent.row];
+            Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], history })
         })
     }
 }

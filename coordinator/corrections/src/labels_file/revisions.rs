@@ -1,6 +1,7 @@
 //! What each revision of a labels' file held when it was written. Only a cell that differs from that is a person's.
 
 use crate::error::PrepareError;
+use crate::history::{CellHistory, CellReading};
 use crate::labels_table::cells::Cells;
 use crate::stored_run::{RowKey, StoredRun};
 use quorum_store::rundir::journal::{read_lines, write_lines};
@@ -13,13 +14,48 @@ pub const REVISIONS: &str = "revisions.json";
 /// The first revision is kept, and this many of the newest.
 const KEPT: usize = 32;
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredRevision", into = "StoredRevision")]
 pub(super) struct Revision {
     pub credit: String,
     /// By index in [`Revisions::rows`].
-    pub cells: BTreeMap<usize, Cells>,
-    /// What a person wrote over them, as far as the journal has taken it up.
-    pub taken: BTreeMap<usize, String>,
+    pub cells: BTreeMap<usize, CellHistory<Cells>>,
+}
+
+/// A revision as [`REVISIONS`] holds it. Few cells are ever edited, so their readings stand apart.
+#[derive(Serialize, Deserialize)]
+struct StoredRevision {
+    credit: String,
+    cells: BTreeMap<usize, Cells>,
+    /// The text that was read last from each edited cell.
+    taken: BTreeMap<usize, String>,
+}
+
+impl From<StoredRevision> for Revision {
+    fn from(mut stored: StoredRevision) -> Self {
+        let mut cells = BTreeMap::new();
+        for (row, written) in stored.cells {
+            let mut history = CellHistory::new(written);
+            if let Some(text) = stored.taken.remove(&row) {
+                history.record(CellReading::from_text(text));
+            }
+            cells.insert(row, history);
+        }
+        Self { credit: stored.credit, cells }
+    }
+}
+
+impl From<Revision> for StoredRevision {
+    fn from(revision: Revision) -> Self {
+        let mut stored = Self { credit: revision.credit, cells: BTreeMap::new(), taken: BTreeMap::new() };
+        for (row, history) in revision.cells {
+            if let Some(reading) = history.last_reading() {
+                stored.taken.insert(row, reading.cell.clone());
+            }
+            stored.cells.insert(row, history.written);
+        }
+        stored
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -56,13 +92,13 @@ impl Revisions {
     /// Adds a revision, which [`Self::publish`] then writes.
     pub fn push(&mut self, credit: String, lines: Vec<(RowKey, Cells)>) {
         let mut indices: HashMap<RowKey, usize> = self.rows.iter().cloned().zip(0..).collect();
-        let mut revision = Revision { credit, cells: BTreeMap::new(), taken: BTreeMap::new() };
+        let mut revision = Revision { credit, cells: BTreeMap::new() };
         for (key, cells) in lines {
             let index = *indices.entry(key).or_insert_with_key(|key| {
                 self.rows.push(key.clone());
                 self.rows.len() - 1
             });
-            revision.cells.insert(index, cells);
+            revision.cells.insert(index, CellHistory::new(cells));
         }
         if self.all.last() != Some(&revision) {
             self.all.push(revision);

@@ -54,7 +54,8 @@ impl LabelsFile {
                 key: RowKey { id: names.id.clone(), image: names.image.clone(), ..line.key.clone() },
                 is_renamed: renamed.is_some(),
                 runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
-                stays_cleared: edits.cleared.contains(&line.index) && (!cells.by_person || cells == *line.written),
+                stays_cleared: edits.cleared.contains(&line.index)
+                    && (!cells.by_person || cells == line.history.written),
                 cells,
             });
         }
@@ -67,8 +68,8 @@ impl LabelsFile {
 
     /// The models' last label for a row that the data no longer has.
     fn last_by_models(&self, line: &TracedLine) -> Cells {
-        let mut written = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
-        written.rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
+        let histories = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
+        histories.map(|history| &history.written).rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
     }
 
     fn apply(&mut self, change: &Change, credit: &str) {

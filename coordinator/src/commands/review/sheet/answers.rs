@@ -1,11 +1,11 @@
 //! What the cells of one line say: a confirmation, an answer or nothing.
 
 use super::cells::{AT_RANDOM, CONFIRMATIONS, format_label_cell, is_answer};
-use super::history::LineHistory;
 use crate::commands::review::state::ReviewState;
 use crate::forms::sheet::normalize_keyword;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
+use quorum_corrections::history::LineHistory;
 use quorum_data::Record;
 use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling};
 use quorum_preflight::prepare::labels_file::may_become;
@@ -36,12 +36,12 @@ pub(super) struct MatchedLine<'a> {
 impl MatchedLine<'_> {
     /// The word that the person was told to confirm with.
     pub fn confirmation(&self) -> &str {
-        self.line.entry.written.as_ref().map_or(CONFIRMATIONS[0], |written| &written.confirmation)
+        self.line.entry.history.written.as_ref().map_or(CONFIRMATIONS[0], |written| &written.confirmation)
     }
 
     /// Whether a person seems to have changed the cell `pseudo_label`.
     pub fn is_typed_over(&self) -> bool {
-        let answer = match &self.line.entry.written {
+        let answer = match &self.line.entry.history.written {
             Some(written) => written.label.answer.clone(),
             None => self.state.current_answer(self.record),
         };
@@ -57,7 +57,7 @@ impl MatchedLine<'_> {
 
     /// Whether `pseudo_label` was changed to another answer of the run, which no spreadsheet does.
     fn has_other_answer(&self) -> bool {
-        self.line.entry.written.is_some()
+        self.line.entry.history.written.is_some()
             && self.is_typed_over()
             && is_answer(self.state, self.record, &self.line.pseudo_label)
     }
@@ -69,7 +69,7 @@ impl MatchedLine<'_> {
 
     /// The label that the line was written with. Without a record of that, the cell must still be one of the run's.
     fn find_shown_label(&self) -> Option<KnownLabel> {
-        if let Some(written) = &self.line.entry.written {
+        if let Some(written) = &self.line.entry.history.written {
             return Some(KnownLabel::new(self.record, written.label.answer.clone(), written.label.origin));
         }
 
@@ -93,7 +93,7 @@ impl MatchedLine<'_> {
     }
 
     fn origin(&self) -> Origin {
-        match &self.line.entry.written {
+        match &self.line.entry.history.written {
             Some(written) => written.label.origin,
             None if normalize_keyword(&self.line.chosen) == AT_RANDOM => Origin::Random,
             None => Origin::Doubtful,

@@ -2,12 +2,12 @@
 
 use super::answers::{MatchedLine, SheetLine, strip_text_marker};
 use super::cells::{CONFIRMATIONS, images_dir};
-use super::history::{CellReading, SavedFile, SheetHistory};
 use crate::commands::review::state::ReviewState;
 use crate::forms::sheet::{self, ITEM, normalize_keyword};
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
+use quorum_corrections::history::{CellReading, SavedFile, SheetHistory};
 use quorum_data::Record;
 use quorum_labels::known::{AnswersInUse, KnownLabel, Respellings, strip_new_marker};
 use quorum_preflight::prepare::labels_file::may_become;
@@ -132,7 +132,7 @@ fn list_items_with_images(state: &ReviewState) -> HashSet<String> {
 /// What a line's row can be recognised by.
 fn make_row_keys(line: &SheetLine) -> RowKeys {
     let mut keys = RowKeys { item: Some(line.entry.item.clone()), ..RowKeys::default() };
-    if let Some(written) = &line.entry.written {
+    if let Some(written) = &line.entry.history.written {
         keys.image_hash = written.image_hash.clone();
         keys.question = Some(written.question.clone());
     }
@@ -186,7 +186,7 @@ impl SheetImport {
                 continue;
             }
             ensure!(
-                line.entry.written.is_some() || former_items.contains(&line.entry.item),
+                line.entry.history.written.is_some() || former_items.contains(&line.entry.item),
                 "line {}: item {:?} is not of this run; restore the cell, or give the run that the file was written \
                  for",
                 line.number,
@@ -243,11 +243,12 @@ impl SheetImport {
         if keeps_pseudo_label && row.is_typed_over() {
             self.remark(ImportRemark::TypedOver, line);
         }
-        if line.entry.is_outdated(cell, &self.file) || (!is_blank && self.was_read(row)) {
+        let decisions = self.decisions.get(&row.record.content()).copied().unwrap_or(0);
+        let mut reading = CellReading { cell: cell.to_owned(), file: Some(self.file.clone()), decisions };
+        if !line.entry.history.is_new(&reading, |last| !is_blank && self.means_the_same(row, last)) {
             return Ok(());
         }
 
-        let mut decisions = self.decisions.get(&row.record.content()).copied().unwrap_or(0);
         if let Some(label) = row.read(cell, &self.in_use)? {
             let decided = row.state.review.guess(row.record.row).filter(|guess| guess.by_person);
             match decided {
@@ -255,7 +256,7 @@ impl SheetImport {
                 Some(_) if !self.is_latest(row, decisions) => self.remark(ImportRemark::Superseded, line),
                 _ => {
                     self.accept_label(row, cell, label);
-                    decisions += 1;
+                    reading.decisions += 1;
                 }
             }
         } else if !is_blank {
@@ -264,8 +265,7 @@ impl SheetImport {
         }
 
         let mut entry = line.entry.clone();
-        entry.readings.retain(|reading| reading.cell != cell);
-        entry.readings.push(CellReading { cell: cell.to_owned(), file: self.file.clone(), decisions });
+        entry.history.record(reading);
         self.history.put(entry);
         Ok(())
     }
@@ -302,11 +302,10 @@ impl SheetImport {
         Ok(())
     }
 
-    /// Whether the cell says what it said when the line was last read.
-    fn was_read(&self, row: &MatchedLine) -> bool {
-        let Some(last) = row.line.entry.readings.last() else { return false };
+    /// Whether the row's cell says what it said when it held the text `last`.
+    fn means_the_same(&self, row: &MatchedLine, last: &str) -> bool {
         let cell = row.cell();
-        if may_become(&last.cell, cell) {
+        if may_become(last, cell) {
             return true;
         }
         // Adding `new:` is how a person insists on an answer that was read before.
@@ -314,17 +313,18 @@ impl SheetImport {
             return false;
         }
         let answer = self.try_read_answer(row, cell);
-        answer.is_some() && answer == self.try_read_answer(row, &last.cell)
+        answer.is_some() && answer == self.try_read_answer(row, last)
     }
 
     /// Whether a new cell is known to be later than the last of the row's `decisions`. A sheet is written with
     /// undecided rows only, so at its first reading the decision counts as the later one.
     fn is_latest(&self, row: &MatchedLine, decisions: usize) -> bool {
         let entry = &row.line.entry;
-        let Some(last) = entry.readings.last() else { return false };
-        let is_same_sheet = !entry.sheet.is_empty() || last.file.path == self.file.path;
+        let Some(last) = entry.history.last_reading() else { return false };
+        let Some(last_file) = &last.file else { return false };
+        let is_same_sheet = !entry.sheet.is_empty() || last_file.path == self.file.path;
         let is_edit = !last.cell.is_empty() && !self.is_older_than_journal;
-        let is_current_copy = is_same_sheet && self.file.modified >= last.file.modified;
+        let is_current_copy = is_same_sheet && self.file.modified >= last_file.modified;
         let has_no_decision_since = last.decisions == decisions;
         is_current_copy && (has_no_decision_since || is_edit)
     }

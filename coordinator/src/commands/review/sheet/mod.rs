@@ -2,16 +2,15 @@
 
 mod answers;
 mod cells;
-mod history;
 mod import;
 
 use super::state::ReviewState;
 use crate::forms::sheet::{self, ITEM};
 use anyhow::{Context, ensure};
 use cells::{AT_RANDOM, CONFIRMATIONS, format_label_cell, images_dir, is_answer};
-use history::{LineHistory, SheetHistory};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
+use quorum_corrections::history::{LineHistory, SheetHistory};
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{KnownLabel, NONE_OF_THESE, Origin};
 use quorum_output::{Inputs, Output};

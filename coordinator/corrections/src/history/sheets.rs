@@ -1,59 +1,36 @@
-//! What each line of a sheet was written with, and what has been read from it. The file itself tells neither, since
-//! spreadsheets rewrite cells and people read a sheet many times.
+//! The histories of the answer cells of all review sheets of a run.
 
+use super::CellHistory;
+use crate::error::PrepareError;
+use crate::matching::item_as_letters;
 use quorum_data::Record;
 use quorum_labels::known::KnownLabel;
-use quorum_preflight::prepare::matching::item_as_letters;
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use quorum_store::rundir::reviewed::REVIEW;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 /// One line of one sheet.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct LineHistory {
+pub struct LineHistory {
     /// The sheet's id. Empty for sheets without the column `sheet`.
     pub sheet: String,
     /// The row's item, spelled in letters as on the sheet.
     pub item: String,
-    /// `None` if the run has no record of writing the line.
-    pub written: Option<WrittenLine>,
-    /// Each different cell that was read, oldest first.
-    pub readings: Vec<CellReading>,
+    /// Its `written` is `None` if the run has no record of writing the line.
+    #[serde(flatten)]
+    pub history: CellHistory<Option<WrittenLine>>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct WrittenLine {
+pub struct WrittenLine {
     /// The decision that a confirmation stands for.
     pub label: KnownLabel,
     pub image_hash: Option<String>,
     pub question: String,
     /// The word that the command asked for as a confirmation.
     pub confirmation: String,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct CellReading {
-    pub cell: String,
-    pub file: SavedFile,
-    /// The number of decisions on the row, once the cell had been read.
-    pub decisions: usize,
-}
-
-/// A sheet's file as it was saved at one time.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SavedFile {
-    pub path: String,
-    pub modified: SystemTime,
-}
-
-impl SavedFile {
-    pub fn inspect(path: &Path) -> std::io::Result<Self> {
-        let modified = path.metadata()?.modified()?.max(SystemTime::UNIX_EPOCH);
-        Ok(Self { path: path.canonicalize()?.display().to_string(), modified })
-    }
 }
 
 impl LineHistory {
@@ -65,26 +42,18 @@ impl LineHistory {
             question: record.question.clone(),
             confirmation: confirmation.into(),
         };
-        Self { sheet: sheet.into(), item, written: Some(written), readings: Vec::new() }
-    }
-
-    /// Whether the cell comes from a copy of the sheet that is older than the one that was read last.
-    pub fn is_outdated(&self, cell: &str, file: &SavedFile) -> bool {
-        let Some(last) = self.readings.last() else { return false };
-        let was_read = cell.is_empty() || self.readings.iter().any(|reading| reading.cell == cell);
-        let is_other_copy = file.path != last.file.path || file.modified < last.file.modified;
-        was_read && is_other_copy
+        Self { sheet: sheet.into(), item, history: CellHistory::new(Some(written)) }
     }
 }
 
-pub(super) struct SheetHistory {
+pub struct SheetHistory {
     path: PathBuf,
     /// By item, with the oldest sheet first.
     entries: BTreeMap<String, Vec<LineHistory>>,
 }
 
 impl SheetHistory {
-    pub fn load(run: &Path) -> anyhow::Result<Self> {
+    pub fn load(run: &Path) -> Result<Self, PrepareError> {
         let mut history = Self { path: run.join(REVIEW).join("sheets.jsonl"), entries: BTreeMap::new() };
         if history.path.is_file() {
             for entry in read_lines(&history.path, "a line of a sheet; correct or remove it")? {
@@ -94,7 +63,7 @@ impl SheetHistory {
         Ok(history)
     }
 
-    pub fn save(&self) -> anyhow::Result<()> {
+    pub fn save(&self) -> Result<(), PrepareError> {
         Ok(write_lines(&self.path, self.entries.values().flatten())?)
     }
 
