@@ -3,7 +3,7 @@
 
 use anyhow::{Context, bail, ensure};
 use quorum_data::Record;
-use quorum_data::dataset::workbook_as_csv;
+use quorum_data::dataset::{CsvExpectation, SavedCsv, workbook_as_csv};
 use quorum_output::{Inputs, Output};
 pub(crate) use quorum_preflight::prepare::matching::ITEM_LETTERS as LETTERS;
 use quorum_store::record::escape::csv;
@@ -61,39 +61,34 @@ pub(crate) fn copy_images(record: &Record, item: &str, dir: &Path) -> anyhow::Re
     Ok(files.join("; "))
 }
 
-struct CsvRow {
-    /// Counted from 1.
-    line: usize,
-    cells: Vec<String>,
-}
-
-impl CsvRow {
-    /// The position of each column, if this row is a header that names them all.
-    fn locate_columns(&self, columns: &[&[&str]]) -> Option<Vec<usize>> {
-        let mut positions = Vec::new();
-        for names in columns {
-            let position = self.cells.iter().position(|cell| names.contains(&normalize_keyword(cell).as_str()))?;
-            positions.push(position);
-        }
-        Some(positions)
+/// The position of each column, if `cells` are a header that names them all.
+fn locate_columns(cells: &[String], columns: &[&[&str]]) -> Option<Vec<usize>> {
+    let mut positions = Vec::new();
+    for names in columns {
+        let position = cells.iter().position(|cell| names.contains(&normalize_keyword(cell).as_str()))?;
+        positions.push(position);
     }
+    Some(positions)
 }
 
 /// The line numbers and cells of the rows below the header.
 /// Each column has its name, then other spellings; the first column is [`ITEM`].
 pub(crate) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyhow::Result<Vec<(usize, [String; N])>> {
     ensure!(!bytes.starts_with(ZIP), "this workbook cannot be read; save it as CSV");
-    let text = decode_text(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let Some((positions, rows)) = find_table(&text, &columns) else {
+    let is_header = |cells: &[String]| locate_columns(cells, &columns).is_some();
+    let expected = CsvExpectation { is_header: &is_header, header_rows: usize::MAX, reads_windows_1252: false };
+    let Some(file) = SavedCsv::read(bytes, &expected) else {
         let names = columns.map(|names| format!("`{}`", names[0])).join(" and ");
         bail!(
             "no line names the columns {names}; restore the header, or name a file that does not exist to get a new one"
         );
     };
 
+    let positions = locate_columns(&file.rows[file.header].cells, &columns).context("its header cannot be read")?;
+
     let mut lines = Vec::new();
-    for row in rows {
-        let cell_in = |column: usize| row.cells.get(positions[column]).cloned().unwrap_or_default();
+    for row in &file.rows[file.header + 1..] {
+        let cell_in = |column: usize| row.cells.get(positions[column]).map(|cell| tidy_cell(cell)).unwrap_or_default();
         let cells: [String; N] = std::array::from_fn(cell_in);
         let is_repeated_header = normalize_keyword(&cells[0]) == ITEM;
         if !is_repeated_header {
@@ -109,45 +104,7 @@ pub(crate) fn normalize_keyword(cell: &str) -> String {
     cell.trim_matches(|c: char| !is_visible(c) || matches!(c, '\'' | '"' | '.')).to_lowercase()
 }
 
-/// Decodes UTF-16 (Excel's "Unicode Text") or, lossily, any ASCII-compatible encoding.
-fn decode_text(bytes: &[u8]) -> String {
-    // UTF-16 begins with a byte order mark, or with an ASCII character, of which one byte is zero.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => decode_utf16(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    text.replace('\u{feff}', "")
-}
-
-fn decode_utf16(bytes: &[u8], read_unit: fn([u8; 2]) -> u16) -> String {
-    let (pairs, _) = bytes.as_chunks();
-    let units: Vec<u16> = pairs.iter().copied().map(read_unit).collect();
-    String::from_utf16_lossy(&units)
-}
-
-fn parse_rows(text: &str, delimiter: u8) -> Vec<CsvRow> {
-    let reader =
-        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let mut rows = Vec::new();
-    // Flexible reading of valid UTF-8 from memory cannot fail.
-    for record in reader.into_records().flatten() {
-        // A record's position is before the empty lines that precede it.
-        let line = record.position().map_or(0, csv::Position::line) as usize;
-        let offset = record.position().map_or(0, csv::Position::byte) as usize;
-        let empty_lines = text.bytes().skip(offset).take_while(|byte| *byte == b'\n').count();
-        rows.push(CsvRow { line: line + empty_lines, cells: record.iter().map(str::to_owned).collect() });
-    }
-    rows
-}
-
-/// Tries each usual delimiter until a row names all columns. Returns their positions, and the rows below that one.
-fn find_table(text: &str, columns: &[&[&str]]) -> Option<(Vec<usize>, Vec<CsvRow>)> {
-    for &delimiter in b",;\t|" {
-        let mut rows = parse_rows(text, delimiter).into_iter();
-        if let Some(positions) = rows.find_map(|row| row.locate_columns(columns)) {
-            return Some((positions, rows.collect()));
-        }
-    }
-    None
+/// A cell with plain line breaks, and without the byte order marks of files that were joined.
+fn tidy_cell(cell: &str) -> String {
+    cell.replace("\r\n", "\n").replace('\r', "\n").replace('\u{feff}', "")
 }

@@ -51,6 +51,8 @@ pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
 pub use class_folders::may_be_unsorted;
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
+#[doc(hidden)]
+pub use formats::{CsvExpectation, SavedCsv, SavedRow};
 pub use formats::{Worksheet, read_worksheet, workbook_as_csv};
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};

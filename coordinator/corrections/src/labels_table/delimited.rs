@@ -1,7 +1,7 @@
 //! A CSV file that keeps its delimiter, line ends and other columns. It is always written as UTF-8.
 
 use super::{Column, Line, text};
-use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
+use quorum_data::dataset::{CsvExpectation, SavedCsv};
 use quorum_store::record::escape::guard_cell;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -28,22 +28,17 @@ pub(super) struct Delimited {
 impl Delimited {
     /// The header is the first row that has the column `labels`.
     pub fn read(bytes: &[u8], known: Vec<Column>, labels: &str, lines: &mut Vec<Line>) -> io::Result<Self> {
-        let mark = Encoding::for_bom(bytes);
-        let wide = mark.filter(|(encoding, _)| *encoding != UTF_8).map(|(encoding, _)| encoding.decode(bytes).0);
-        let bytes = wide.as_ref().map_or(bytes.strip_prefix(BOM).unwrap_or(bytes), |text| text.as_bytes());
-        let find_header = |&delimiter: &u8| {
-            let header = rows(bytes, delimiter).take(TITLE_ROWS).position(|row| column(&row, labels).is_some())?;
-            Some((delimiter, header))
-        };
+        let is_header = |cells: &[String]| column(cells, labels).is_some();
+        let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, reads_windows_1252: true };
         let no_header = || io::Error::other(format!("it has no column `{labels}`"));
-        let (delimiter, header) = b",;\t|".iter().find_map(find_header).ok_or_else(no_header)?;
-        let has_returns = bytes.split(|byte| *byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r"));
+        let saved = SavedCsv::read(bytes, &expected).ok_or_else(no_header)?;
+        let header = saved.header;
         let file = Self {
-            delimiter,
-            terminator: if has_returns { csv::Terminator::CRLF } else { csv::Terminator::Any(b'\n') },
-            is_marked: mark.is_some() || str::from_utf8(bytes).is_err(),
+            delimiter: saved.delimiter,
+            terminator: if saved.has_returns { csv::Terminator::CRLF } else { csv::Terminator::Any(b'\n') },
+            is_marked: saved.needs_mark,
             known,
-            rows: rows(bytes, delimiter).collect(),
+            rows: saved.rows.into_iter().map(|row| row.cells).collect(),
             header,
         };
         let columns = file.columns();
@@ -92,14 +87,6 @@ impl Delimited {
         }
         writer.into_inner().map_err(csv::IntoInnerError::into_error)
     }
-}
-
-fn rows(bytes: &[u8], delimiter: u8) -> impl Iterator<Item = Vec<String>> {
-    let reader = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(bytes);
-    // Excel passes the bytes of untouched cells through, and saves typed ones as Windows-1252.
-    let decode = |cell: &[u8]| str::from_utf8(cell).map_or_else(|_| WINDOWS_1252.decode(cell).0.into(), str::to_owned);
-    // Flexible reading of bytes from memory cannot fail.
-    reader.into_byte_records().flatten().map(move |record| record.iter().map(decode).collect())
 }
 
 /// The exact name comes first, since a person may have added `Label` beside `label`.

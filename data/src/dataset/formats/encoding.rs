@@ -33,11 +33,11 @@ impl TextFile {
         let io = |e| DataError::io(path, e);
         let mut this = Self { path: path.to_path_buf(), converted: None, note: None };
         let mut reader = this.reader(0).map_err(io)?;
-        let encoding = match reader.fill_buf().map_err(io)? {
-            [0xff, 0xfe, ..] | [_, 0, ..] => UTF_16LE,
-            [0xfe, 0xff, ..] | [0, _, ..] => UTF_16BE,
-            start if start.starts_with(BOM) || !rules.dialects => UTF_8,
-            _ => detect(reader).map_err(io)?.ok_or_else(|| DataError::Format {
+        let start = reader.fill_buf().map_err(io)?;
+        let encoding = match find_utf16(start) {
+            Some(encoding) => encoding,
+            None if start.starts_with(BOM) || !rules.dialects => UTF_8,
+            None => detect(reader).map_err(io)?.ok_or_else(|| DataError::Format {
                 path: path.to_path_buf(),
                 format: "text",
                 reason: "its encoding is not UTF-8, UTF-16 or Windows-1252; save it as UTF-8".into(),
@@ -60,6 +60,15 @@ impl TextFile {
 
     pub fn reader(&self, offset: u64) -> io::Result<BufReader<At>> {
         Ok(BufReader::with_capacity(1 << 16, At(self.file()?, offset)))
+    }
+}
+
+/// UTF-16 begins with a byte order mark, or with an ASCII character, of which one byte is zero.
+pub(super) fn find_utf16(start: &[u8]) -> Option<&'static Encoding> {
+    match start {
+        [0xff, 0xfe, ..] | [_, 0, ..] => Some(UTF_16LE),
+        [0xfe, 0xff, ..] | [0, _, ..] => Some(UTF_16BE),
+        _ => None,
     }
 }
 

@@ -15,6 +15,7 @@ mod sheet;
 mod webdataset;
 mod whole;
 
+pub use self::csv::{CsvExpectation, SavedCsv, SavedRow};
 pub(super) use encoding::TextFile;
 pub use sheet::{Worksheet, read_worksheet, workbook_as_csv};
 

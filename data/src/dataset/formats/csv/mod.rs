@@ -1,16 +1,20 @@
 //! CSV and TSV, separated by commas, semicolons, tabs or bars. Cells are text; an empty one is absent.
 
+mod dialect;
 mod records;
+mod saved;
 
-use super::encoding::{BOM, TextFile};
+pub use saved::{CsvExpectation, SavedCsv, SavedRow};
+
+use super::encoding::TextFile;
 use super::grid::{self, HEADER_ROWS, Names};
 use super::{Header, Opened, Projection, Reread, Row, Sink, TableReader};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::error::DataError;
 use crate::fault::Fault;
+use dialect::{Candidate, DELIMITERS, Split};
 use records::{CsvRecord, Dialect, Position, Records};
-use std::cmp::Reverse;
 use std::io::{self, BufRead};
 use std::path::Path;
 use std::sync::Arc;
@@ -32,25 +36,23 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let text = TextFile::open(path, options.rules())?;
     let tidy = options.rules().dialects;
     let first = text.reader(0).map_err(io)?.fill_buf().map_err(io)?.to_vec();
-    let unmarked = first.strip_prefix(BOM).unwrap_or(&first);
     let tabs = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("tsv") || e.eq_ignore_ascii_case("tab"));
-    // The first wins a tie.
-    let (delimiters, offset) = match unmarked {
-        [b's', b'e', b'p', b'=', declared, b'\r' | b'\n', ..] => (vec![*declared], first.len() - unmarked.len() + 5),
-        _ if tabs && !tidy => (vec![b'\t'], 0),
-        _ if tabs => (b"\t,;|".to_vec(), 0),
-        _ => (b",;\t|".to_vec(), 0),
+    let delimiters: &[u8] = match (tabs, tidy) {
+        (true, false) => b"\t",
+        (true, true) => b"\t,;|",
+        (false, _) => DELIMITERS,
     };
-    let mut tried = Vec::new();
-    for delimiter in delimiters {
-        let dialect = Dialect { delimiter, max: options.max_row_bytes(), stray_quotes: tidy };
-        let start = Position { offset: offset as u64, line: 1 };
+    let find_header = |split: Split| {
+        let dialect = Dialect { delimiter: split.delimiter, max: options.max_row_bytes(), stray_quotes: tidy };
+        let start = Position { offset: split.offset as u64, line: 1 };
         let mut csv =
             Csv { text: text.clone(), dialect, tidy, trims: options.rules().rows, start, names: Names::default() };
-        tried.push((csv.find_header(options).map_err(io)?, csv));
-    }
-    tried.sort_by_key(|(known, csv)| Reverse((*known, csv.names.0.len())));
-    let (_, mut csv) = tried.swap_remove(0);
+        let known = csv.find_header(options)?;
+        let rank = (known, csv.names.0.len());
+        Ok(Some(Candidate { header: csv, rank }))
+    };
+    let found = dialect::guess(&first, delimiters, find_header).map_err(io)?;
+    let mut csv = found.ok_or_else(|| io(io::Error::other("it has no header")))?;
     let mut below = Vec::new();
     if tidy {
         below = csv.records().map_err(io)?.nth(1).and_then(|record| record.ok()?.1.ok()).unwrap_or_default();
