@@ -48,18 +48,20 @@ impl crate::template::Shown {
     }
 }
 
-/// These take rows and cells as plain numbers.
 impl Schema {
     /// The row of an image's first cell. Its other cells follow.
+    #[deprecated = "use `first_cell_in`, whose types keep rows and cells apart"]
     pub fn first_cell(&self, image_row: u64) -> u64 {
         self.first_cell_in(InputRow(image_row)).0
     }
 
     /// The row of the input that a cell belongs to.
+    #[deprecated = "use `row_with`, whose types keep rows and cells apart"]
     pub fn image_row(&self, cell: u64) -> u64 {
         self.row_with(CellNumber(cell)).0
     }
 
+    #[deprecated = "use `question_in`, whose types keep rows and cells apart"]
     pub fn question_of(&self, cell: u64) -> &Arc<FieldQuestion> {
         self.question_in(CellNumber(cell))
     }
@@ -67,6 +69,7 @@ impl Schema {
 
 impl crate::Dataset {
     /// The cells of a row of [`Self::input_rows`], in the schema's order. Without a schema, the row itself.
+    #[deprecated = "use `cells_in`, whose types keep rows and cells apart"]
     pub fn cells_of(&self, input_row: u64) -> &[Record] {
         self.cells_in(InputRow(input_row))
     }

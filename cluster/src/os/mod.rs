@@ -67,6 +67,15 @@ pub fn cpu_model() -> Option<String> {
     Some(system.cpus().first()?.brand().to_owned()).filter(|name| !name.is_empty())
 }
 
+/// The most bytes that this process can allocate: its RAM, or less under `ulimit -v`.
+#[doc(hidden)]
+pub fn memory_ceiling() -> u64 {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the call only writes the struct that it is given.
+    let is_known = unsafe { libc::getrlimit(libc::RLIMIT_AS, &mut limit) } == 0;
+    memory().total.min(if is_known { limit.rlim_cur } else { u64::MAX })
+}
+
 /// The RAM that this process may use.
 pub fn memory() -> Memory {
     let mut system = System::new();

@@ -7,5 +7,8 @@ use std::path::Path;
 /// Opens a data set and leaves its images on disk.
 pub fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
     quorum_data::progress::report_to(quorum_cluster::logging::notify);
-    Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
+    // A stored run must open as it did.
+    let is_limited = !section.schema.is_empty() && section.behaviours().whole_values;
+    let memory = is_limited.then(quorum_cluster::os::memory_ceiling);
+    Dataset::open(Path::new(path), &OpenOptions { memory, ..OpenOptions::from(section).lazy() })
 }

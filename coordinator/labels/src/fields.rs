@@ -1,9 +1,11 @@
 //! Reads a voter's text for one cell of a schema. Pure.
 
 use super::inputs::RunInputs;
+use crate::known::find_listed_form;
+use crate::reply::is_refusal_for_value;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::{ABSENT, ColumnFormat, FieldQuestion};
+use quorum_data::schema::{self, ABSENT, ColumnFormat, FieldQuestion, text_key};
 
 /// How a ballot records one answer.
 pub(super) struct Reading {
@@ -13,37 +15,50 @@ pub(super) struct Reading {
 }
 
 impl RunInputs {
-    /// The canonical label that a text gives a cell, also by the plural of a listed name.
-    pub(super) fn read_cell(&self, record: &Record, text: &str, format: ColumnFormat) -> Option<String> {
-        let question = record.field.as_ref()?;
-        question.read(text, format).or_else(|| self.grader(Some(record)).choice(text))
+    /// The listed value that a text gives in another form, such as its plural. A sign or a bound makes another value.
+    pub(super) fn find_listed_value(&self, record: &Record, question: &FieldQuestion, text: &str) -> Option<String> {
+        let name = find_listed_form(self, record, text)?;
+        let signs = |text: &str| text_key(text).replace(|c: char| c.is_alphanumeric() || "%*".contains(c), "");
+        // The record may be of an earlier schema.
+        (signs(text) == signs(&name) && question.choices().contains(&name)).then_some(name)
     }
 }
 
 /// Reads a voter's answer to a cell. A number or a date stays as it was written, because only its whole column shows
-/// what it means. A field that may not be null cannot be voted absent.
+/// what it means. A field that may not be null cannot be voted absent. The error says why it is no vote.
 pub(super) fn read_answer(
     inputs: &RunInputs,
     record: &Record,
     question: &FieldQuestion,
     text: &str,
-) -> Option<Reading> {
-    let label = inputs.read_cell(record, text, ColumnFormat::default())?;
+) -> Result<Reading, String> {
     let field = &question.field;
-    if label == ABSENT {
-        return field.is_nullable.then(|| Reading { key: label.clone(), spelling: label });
+    let label = read_label(inputs, record, question, text)?;
+    if label == ABSENT && !field.is_nullable {
+        return Err("it found no value, and the schema does not allow null".to_owned());
     }
-    if field.is_free_text() {
-        return Some(Reading { key: question.key(&label), spelling: label });
-    }
-    let spelling = if field.is_open() { text.to_owned() } else { label.clone() };
-    Some(Reading { key: label, spelling })
+    let spelling = if field.has_formats() && label != ABSENT { text.to_owned() } else { label.clone() };
+    let key = if label == ABSENT { label } else { question.key(&label) };
+    Ok(Reading { key, spelling })
 }
 
-/// Why a text is no vote on a cell.
-pub(super) fn describe_misfit(question: &FieldQuestion, text: &str) -> String {
-    match question.read(text, ColumnFormat::default()) {
-        Some(_) => "it found no value, and the schema does not allow null".to_owned(),
-        None => format!("`{}` is not {}", printable(text, 80), printable(&question.field.describe_type(), 200)),
+fn read_label(inputs: &RunInputs, record: &Record, question: &FieldQuestion, text: &str) -> Result<String, String> {
+    let field = &question.field;
+    let quoted = || printable(text, 80);
+    if !field.reads_whole_values() {
+        let label = question.read(text, ColumnFormat::default()).or_else(|| inputs.grader(Some(record)).choice(text));
+        return label.ok_or_else(|| format!("`{}` is not {}", quoted(), printable(&field.describe_type(), 200)));
+    }
+    match question.interpret(text, ColumnFormat::default()) {
+        schema::Reading::Value(_) if field.is_free_text() && is_refusal_for_value(text) => {
+            Err(format!("it refused: {}", quoted()))
+        }
+        schema::Reading::Value(label) | schema::Reading::Doubtful(label) => Ok(label),
+        schema::Reading::Absent | schema::Reading::Blank => Ok(question.absent_label().to_owned()),
+        schema::Reading::Unknown => Err(format!("it could not tell: {}", quoted())),
+        schema::Reading::Failed(why) if field.is_open() => Err(printable(&why, 400)),
+        schema::Reading::Failed(why) => {
+            inputs.find_listed_value(record, question, text).ok_or_else(|| printable(&why, 400))
+        }
     }
 }

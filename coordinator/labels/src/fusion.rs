@@ -17,6 +17,9 @@ pub struct Fusion {
     /// Number of rows that a person labelled.
     #[serde(default)]
     pub known_labels: usize,
+    /// With a schema: what was assumed in reading the voters' numbers and dates, as lines for a person.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
 }
 
 /// Voter weights for the rows of one question, or for all rows whose questions do not recur.

@@ -22,7 +22,7 @@ pub fn low_coverage(rows: impl IntoIterator<Item = f32>) -> Option<String> {
     (coverage < LOW_COVERAGE).then(|| {
         format!(
             "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own \
-             words with `coordinator answer` without --choices, then add them as synonyms or ask for the name only",
+             words with `quorum answer` without --choices, then add them as synonyms or ask for the name only",
             100.0 * coverage
         )
     })
@@ -140,7 +140,18 @@ impl Scores {
 
 /// The vote of a single response that gives this answer.
 pub(crate) fn vote_alone(answer: &str, grader: &Grader) -> VoteRecord {
-    vote_with(&[Some(answer.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader)
+    let rule = VoteRule { min_votes: 1, ..VoteRule::default() };
+    let vote_for = |text: &str| vote_with(&[Some(text.to_owned())], &rule, grader);
+    let mut vote = vote_for(answer);
+    if vote.clusters.is_empty() && !answer.trim().is_empty() {
+        // A field's label, such as `€`, may be no answer to a grader.
+        vote = vote_for(&blake3::hash(answer.as_bytes()).to_hex());
+    }
+    // A vote abbreviates a long answer, but a label is needed whole.
+    if let Some(cluster) = vote.clusters.first_mut() {
+        answer.clone_into(&mut cluster.example);
+    }
+    vote
 }
 
 #[cfg(test)]

@@ -57,6 +57,9 @@ pub struct Ballot {
     /// Why there is no answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether the voter gave a typed number, which says nothing about how it writes numbers in texts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_typed: bool,
 }
 
 /// The pool stage's result for a teacher answer.

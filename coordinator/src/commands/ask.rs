@@ -94,7 +94,11 @@ fn write_question(given: &DataSection, question: &str, images: &[PathBuf], dir: 
     let row = serde_json::json!({"problem": question, "images": names});
     fs::write(&file, format!("{row}\n")).with_context(unwritable)?;
     // A schema would replace the question.
-    Ok(DataSection { schema: String::new(), ..make_rendered_data_section(given, &file, !images.is_empty()) })
+    Ok(DataSection {
+        schema: String::new(),
+        locale: String::new(),
+        ..make_rendered_data_section(given, &file, !images.is_empty())
+    })
 }
 
 /// Reads an image file and checks that it decodes.

@@ -247,6 +247,8 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     typed_words::remember(&cli.run, bare_data);
     if !cli.ignored.has("schema") {
         cli.run.read_schema()?;
+    } else {
+        cli.run.locale = None;
     }
     for warning in cli.ignored.warnings() {
         quorum_cluster::logging::notify(&format!("warning: {warning}"));

@@ -23,6 +23,7 @@ pub(super) fn make_general_config(run: &RunConfig) -> RunConfig {
     config.data.choices.clear();
     config.data.choice_ids.clear();
     config.data.schema.clear();
+    config.data.locale.clear();
     config.eval.scores = false;
     config.eval.questions = 0;
     config.eval.samples = 1;

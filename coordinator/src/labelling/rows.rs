@@ -180,7 +180,7 @@ impl LabelTable {
 
             let mut image = join_cells(schema, &cells, &self.credit);
             image.insert("row".into(), schema.row_with(first.cell()).0.into());
-            image.insert("id".into(), first.input.id.clone().into());
+            image.entry("id").or_insert_with(|| first.input.id.clone().into());
             image.insert("image".into(), first.input.image.clone().into());
             let error = first.input.error.clone().or_else(|| self.explain_gaps(schema, lines));
             image.insert("error".into(), error.into());

@@ -13,7 +13,7 @@ use choices::ChoiceFile;
 use clap::Args;
 use quorum_cluster::logging::LogSpec;
 use quorum_core::shell;
-use schema::SchemaFile;
+use schema::{SchemaFile, parse_locale};
 use std::path::PathBuf;
 
 /// What a run takes.
@@ -43,6 +43,10 @@ pub struct RunOptions {
     /// description is its question. Fields are voted, rewarded and graded one by one.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
+    /// How the images, voters' files and your labels write the schema's numbers and dates, such as de-DE or en-US
+    /// (data.locale). Without it, 1.234 and 03/04/2026 are read as the other cells of their column show.
+    #[arg(long, value_name = "LOCALE", value_parser = parse_locale)]
+    pub locale: Option<String>,
     /// What [`Self::read_schema`] found in that file.
     #[arg(skip)]
     pub(crate) schema_file: Option<SchemaFile>,
@@ -184,7 +188,10 @@ impl RunOptions {
     /// Reads the file of `--schema`, which requests then include.
     pub(crate) fn read_schema(&mut self) -> anyhow::Result<()> {
         self.schema_file = match &self.schema {
-            Some(file) => Some(SchemaFile::read(file).with_context(|| format!("--schema {}", shell::path(file)))?),
+            Some(file) => Some(
+                SchemaFile::read(file, self.locale.as_deref())
+                    .with_context(|| format!("--schema {}", shell::path(file)))?,
+            ),
             None => None,
         };
         Ok(())

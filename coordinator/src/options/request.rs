@@ -83,6 +83,9 @@ impl RunOptions {
             set.extend(choices.settings());
             set.push(format!("{scoring_key}=true"));
         }
+        if let Some(locale) = &self.locale {
+            set.push(format_text_setting("data.locale", locale));
+        }
         if self.int8 {
             set.push("model.int8=true".to_owned());
         }

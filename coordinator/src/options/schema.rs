@@ -1,7 +1,7 @@
 //! `--schema FILE`, and the settings that follow from it.
 
 use anyhow::Context;
-use quorum_core::config::SHORT_ANSWERS;
+use quorum_core::config::{DataSection, SHORT_ANSWERS};
 use quorum_data::schema::Schema;
 use std::path::Path;
 
@@ -14,10 +14,15 @@ pub struct SchemaFile {
 }
 
 impl SchemaFile {
-    pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
+    pub(super) fn read(file: &Path, locale: Option<&str>) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(file).context("cannot read it as UTF-8 text")?;
         let compact = Schema::compact(&text).map_err(anyhow::Error::msg)?;
-        let schema = Schema::load(&compact).map_err(anyhow::Error::msg)?;
+        let data = DataSection {
+            schema: compact.clone(),
+            locale: locale.unwrap_or_default().into(),
+            ..DataSection::default()
+        };
+        let schema = Schema::load(&(&data).into()).map_err(anyhow::Error::msg)?;
         Ok(Self { schema, compact })
     }
 
@@ -45,4 +50,8 @@ impl SchemaFile {
         }
         settings
     }
+}
+
+pub(super) fn parse_locale(name: &str) -> Result<String, String> {
+    Schema::check_locale(name).map(|()| name.to_owned())
 }

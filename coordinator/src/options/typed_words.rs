@@ -27,6 +27,7 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
     add("data.test", "--test", options.test.is_some());
     add("data.choices", "--choices", options.choices.is_some());
     add("data.schema", "--schema", options.schema.is_some());
+    add("data.locale", "--locale", options.locale.is_some());
     add("teacher.voters", "--voter", !options.voter.is_empty());
     if let Some(data) = bare_data {
         add("data.train", &shell::path(data), true);

@@ -10,7 +10,7 @@ use crate::options::RunOptions;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::fusion::voter::{self, Voter};
-use quorum_core::{RunConfig, vote};
+use quorum_core::{RunConfig, shell, vote};
 use quorum_data::Record;
 use quorum_labels::ballot::Ballots;
 use quorum_labels::inputs::RunInputs;
@@ -43,6 +43,12 @@ impl VoterKind {
         if ledger.is_file() && Ledger::begun(&ledger)? {
             return Ok(Self::Run);
         }
+        ensure!(
+            !holds_answers(path),
+            "--voter {}: this folder has JSON files, but no model; join their answers into one .jsonl file, with a line \
+             for each image that has its name under `image`",
+            shell::path(path)
+        );
         Ok(Self::Local(Box::new(LocalVoter::open(voter, config, options)?)))
     }
 
@@ -55,6 +61,15 @@ impl VoterKind {
             Self::Local(_) => 3,
         }
     }
+}
+
+/// Whether a folder has JSON files, and no model's configuration or weights.
+fn holds_answers(folder: &Path) -> bool {
+    let files = Vec::from_iter(folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
+    let has_ending = |endings: &[&str]| {
+        files.iter().any(|file| endings.iter().any(|ending| file.extension() == Some(ending.as_ref())))
+    };
+    has_ending(&["json"]) && !has_ending(&["safetensors", "gguf", "bin", "pt"]) && !folder.join("config.json").exists()
 }
 
 struct OpenVoter {

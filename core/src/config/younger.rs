@@ -108,6 +108,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.max_new_tokens", "0")],
     &[("replay.share", "0.0"), ("replay.sources", "['own', 'bundled']")],
     &[("forgetting.check", "true"), ("forgetting.questions", "''")],
+    &[("data.locale", "''")],
 ];
 
 /// Parses a legacy value.

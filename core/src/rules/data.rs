@@ -1,6 +1,6 @@
 //! The versions of `data.rules`: how files and choices are read.
 
-pub(crate) const NEWEST: u32 = 3;
+pub(crate) const NEWEST: u32 = 4;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
 /// no run can have begun with it.
@@ -27,6 +27,10 @@ pub struct DataRules {
     pub(crate) speaks_choices: bool,
     /// A model is refused if a sub-folder holds an adapter that would not be applied.
     pub refuses_inner_adapters: bool,
+    /// Fields: a value, a reply and a schema are read whole or not at all, a typed cell stays typed, and a column's
+    /// format needs several cells to show it.
+    #[doc(hidden)]
+    pub whole_values: bool,
 }
 
 impl DataRules {
@@ -42,6 +46,7 @@ impl DataRules {
             rows: version >= 3,
             speaks_choices: version >= 3,
             refuses_inner_adapters: version >= 3,
+            whole_values: version >= 4,
         }
     }
 
@@ -55,7 +60,7 @@ pub(crate) fn is_known(version: u32) -> bool {
     (1..=NEWEST).contains(&version)
 }
 
-/// Version 3 has the digest of version 2, so that stored tables and comparisons stay valid under it.
+/// Later versions have the digest of version 2, so that stored tables and comparisons stay valid under them.
 pub(crate) fn version_in_digest(version: u32) -> u32 {
     version.min(2)
 }

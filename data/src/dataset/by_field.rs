@@ -3,20 +3,30 @@
 use super::{CellSource, Dataset, OpenOptions};
 use crate::error::DataError;
 use crate::record::Record;
-use crate::schema::{InputRow, Schema};
+use crate::schema::{InputRow, Schema, SchemaSource};
 use std::path::Path;
 
 /// The question with which the images are read. The schema's own may hold anything, such as a list of options.
 const PLACEHOLDER: &str = "Read these fields from the image.";
+/// What labelling needs for a cell, in bytes, with a few voters.
+const CELL_BYTES: u64 = 7 << 10;
 
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
     pub(super) fn open_cells(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
-        let schema = Schema::load(&options.schema).map_err(|reason| DataError::Schema { reason })?;
+        let source =
+            SchemaSource { text: options.schema.clone(), rules: options.rules, locale: options.locale.clone() };
+        let schema = Schema::load(&source).map_err(|reason| DataError::Schema { reason })?;
         let mut plain = OpenOptions { template: PLACEHOLDER.to_owned(), schema: String::new(), ..options.clone() };
         plain.columns.answer = "none".to_owned();
         plain.columns.response = "none".to_owned();
+        if schema.has_field("id") {
+            let others = plain.columns.id.split('|').filter(|name| !name.eq_ignore_ascii_case("id"));
+            plain.columns.id = Vec::from_iter(others.chain(["none"])).join("|");
+        }
         let mut images = Self::open(path, &plain)?;
+        check_memory(&schema, images.len(), options.memory)?;
+        images.notes.extend(schema.notes.iter().cloned());
         images.skip_where(|record| record.images.is_empty().then(|| "it has no image to read fields from".to_owned()));
         if let Some(first) = images.skipped_rows.first().filter(|_| images.is_empty()) {
             return Err(DataError::NoRecords {
@@ -83,6 +93,22 @@ impl Dataset {
     pub fn row_noun(&self) -> &'static str {
         if self.source.is_some() { "cell" } else { "row" }
     }
+}
+
+fn check_memory(schema: &Schema, images: usize, memory: Option<u64>) -> Result<(), DataError> {
+    let per_image: u64 = schema.questions.iter().map(|question| CELL_BYTES + 2 * question.text().len() as u64).sum();
+    let needed = per_image * images as u64;
+    let Some(memory) = memory.filter(|memory| needed > *memory) else { return Ok(()) };
+    let gibibytes = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+    let reason = format!(
+        "its {} fields and tags for each of {images} images need about {:.1} GiB of memory, and there are {:.1}; use \
+         fewer tags, or at most {} images at a time",
+        schema.questions.len(),
+        gibibytes(needed),
+        gibibytes(memory),
+        memory / per_image
+    );
+    Err(DataError::Schema { reason })
 }
 
 fn split_into_cells(image: &Record, schema: &Schema, prompt: &str) -> Vec<Record> {

@@ -1,19 +1,18 @@
 //! With a schema, an image's labels are in the columns that are named as the fields.
 
-use super::{Dataset, Values, read_values};
+use super::{Dataset, FieldCell, FieldValues};
 use crate::error::DataError;
-use crate::schema::{ABSENT, CellLabels, ColumnFormat, FieldQuestion, Schema, SchemaField};
+use crate::schema::{ABSENT, CellLabels, ColumnFormat, FieldQuestion, Reading, Schema, SchemaField};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// One field's columns in one file.
+/// One field's column in one file.
 struct FieldColumn<'a> {
+    /// The field's place in the schema.
+    at: usize,
     field: &'a SchemaField,
     questions: &'a [Arc<FieldQuestion>],
-    table: &'a Values,
-    /// Where its values are in a row of the table, and its confidences, if it has any.
-    at: usize,
-    confidences_at: Option<usize>,
+    is_there: bool,
     format: ColumnFormat,
 }
 
@@ -33,8 +32,6 @@ impl Dataset {
     /// Makes each record's answer the object of its labelled fields.
     fn read_field_columns(&mut self, schema: &Schema) -> Result<(), DataError> {
         let fields = Vec::from_iter(schema.fields.iter().map(|field| field.name.clone()));
-        let confidences = Vec::from_iter(schema.fields.iter().map(|field| field.confidence_column()));
-        let names = Vec::from_iter(fields.iter().chain(&confidences).map(String::as_str));
         let no_columns = || {
             let reason = format!(
                 "it has no labels; give a table with the column `image` and a column for each field ({})",
@@ -46,19 +43,27 @@ impl Dataset {
             return Err(no_columns());
         }
         for file in self.files.clone() {
-            let table = read_values(&file.path, &names)?;
-            if !table.found[..fields.len()].contains(&true) {
+            let table = FieldValues::read(&file.path, schema)?;
+            let lacking = table.list_missing_fields();
+            if lacking.len() == fields.len() {
                 return Err(no_columns());
             }
-            let lacking = fields.iter().zip(&table.found).filter(|(_, found)| !**found);
-            for note in lacking.map(|(name, _)| format!("there is no column `{name}`, so that field has no labels")) {
-                self.notes.extend((!self.notes.contains(&note)).then_some(note));
+            let mut notes = table.notes.clone();
+            notes
+                .extend(lacking.iter().map(|name| format!("there is no column `{name}`, so that field has no labels")));
+            let mut columns = Vec::new();
+            for (at, (field, questions)) in schema.by_field(&schema.questions).enumerate() {
+                let (format, assumptions) = table.infer_format(at, field);
+                notes.extend(assumptions);
+                columns.push(FieldColumn { at, field, questions, is_there: !lacking.contains(&&*field.name), format });
             }
-            let columns = FieldColumn::list(schema, &table);
-            for line in 0..table.rows.len() {
+            notes.retain(|note| !self.notes.contains(note));
+            self.notes.extend(notes);
+            for line in 0..table.lines().len() {
                 let row = file.first + line as u64;
                 let Ok(at) = self.records.binary_search_by_key(&row, |record| record.row) else { continue };
-                let labels: Result<Vec<CellLabels>, String> = columns.iter().map(|column| column.read(line)).collect();
+                let labels: Result<Vec<CellLabels>, String> =
+                    columns.iter().map(|column| column.read(&table, line)).collect();
                 let labels = labels.map_err(|why| DataError::FieldLabels { reason: self.describe_row(row, &why) })?;
                 self.records[at].answer = schema.to_object(&labels.concat());
             }
@@ -68,37 +73,32 @@ impl Dataset {
     }
 }
 
-impl<'a> FieldColumn<'a> {
-    fn list(schema: &'a Schema, table: &'a Values) -> Vec<Self> {
-        let mut columns = Vec::new();
-        for (at, (field, questions)) in schema.by_field(&schema.questions).enumerate() {
-            let texts = table.rows.iter().filter_map(|row| row[at].as_str());
-            let confidences_at = Some(schema.fields.len() + at).filter(|&at| table.found[at]);
-            let shown = ColumnFormat::infer(field, texts);
-            // Only `label` writes confidences beside the values.
-            let format = if confidences_at.is_some() { shown.or(ColumnFormat::OWN) } else { shown };
-            columns.push(Self { field, questions, table, at, confidences_at, format });
-        }
-        columns
-    }
-
-    /// The field's labels in a line. A blank is "absent" where the field allows null, unless the table has confidences
-    /// and that is blank too. Any other blank is no label.
-    fn read(&self, line: usize) -> Result<CellLabels, String> {
-        let row = &self.table.rows[line];
-        let value = &row[self.at];
-        let is_known = self.table.found[self.at] && self.confidences_at.is_none_or(|at| !row[at].is_null());
-        if value.is_null() && !(self.field.is_nullable && is_known) {
-            return Ok(vec![None; self.questions.len()]);
-        }
+impl FieldColumn<'_> {
+    /// The field's labels in a line. An empty cell is "absent" where the field allows null, and otherwise no label.
+    fn read(&self, table: &FieldValues, line: usize) -> Result<CellLabels, String> {
+        let value = match table.cell(self.at, line) {
+            FieldCell::Filled(value) => value,
+            FieldCell::Empty if self.is_there && self.field.is_nullable => &Value::Null,
+            FieldCell::Empty | FieldCell::Failed(_) => return Ok(vec![None; self.questions.len()]),
+        };
         let name = &self.field.name;
         let texts = self.field.split(value).map_err(|why| format!("column `{name}`: {why}"))?;
-        let read = |(question, text): (&Arc<FieldQuestion>, String)| match question.read(&text, self.format) {
+        self.questions.iter().zip(texts).map(|(question, text)| self.read_cell(question, &text, value)).collect()
+    }
+
+    fn read_cell(&self, question: &FieldQuestion, text: &str, value: &Value) -> Result<Option<String>, String> {
+        if self.field.reads_whole_values() {
+            match question.interpret(text, self.format) {
+                Reading::Unknown => return Ok(None),
+                Reading::Failed(why) => return Err(format!("column `{}`: {why}", self.field.name)),
+                _ => {}
+            }
+        }
+        match question.read(text, self.format) {
             Some(label) if self.field.allows(&label) => Ok(Some(label)),
             Some(label) if label == ABSENT => Ok(None),
             _ => Err(self.describe_misfit(value)),
-        };
-        self.questions.iter().zip(texts).map(read).collect()
+        }
     }
 
     fn describe_misfit(&self, value: &Value) -> String {

@@ -84,7 +84,7 @@ pub struct Fields<const N: usize> {
 /// The file or one of its rows cannot be read.
 pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Result<Fields<N>, DataError> {
     let mut rows = Vec::new();
-    let scanned = scan_columns(path, &requested, |cells, found, kind| {
+    let scanned = scan_columns(path, &requested, formats::IMPLIED, |cells, found, kind| {
         let field = |name: &String| Field::from_cell(cells.column(name), kind);
         rows.push(std::array::from_fn(|at| found[at].as_ref().map(field).unwrap_or_default()));
     })?;
@@ -110,9 +110,18 @@ pub struct Values {
 /// # Errors
 /// The file or one of its rows cannot be read.
 pub fn read_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
+    read_values_as(path, names, formats::IMPLIED)
+}
+
+/// As [`read_values`]. Decimals, timestamps, long integers and a workbook's percentages keep their meaning too.
+pub(super) fn read_typed_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
+    read_values_as(path, names, formats::TYPED)
+}
+
+fn read_values_as(path: &Path, names: &[&str], role: &'static str) -> Result<Values, DataError> {
     let mut rows = Vec::new();
     let requested = Vec::from_iter(names.iter().map(std::slice::from_ref));
-    let scanned = scan_columns(path, &requested, |cells, found, kind| {
+    let scanned = scan_columns(path, &requested, role, |cells, found, kind| {
         let value =
             |name: &Option<String>| name.as_ref().map_or(Value::Null, |name| to_value(cells.column(name), kind));
         rows.push(found.iter().map(value).collect());
@@ -143,24 +152,28 @@ struct Scanned {
 fn scan_columns(
     path: &Path,
     requested: &[&[&str]],
+    role: &'static str,
     mut on_row: impl FnMut(&Cell, &[Option<String>], Kind),
 ) -> Result<Scanned, DataError> {
     let kind = kind_of(path).unwrap_or(Kind::Jsonl);
     let (mut table, mut header) = formats::open(path, kind, &OpenOptions::default())?;
     let mut columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
     if label_studio::is_export(&columns)
-        && let Some(annotations) = Annotations::read(&*table)?
+        && let Some(annotations) = Annotations::read(&*table, columns.iter().any(|name| name == "predictions"))?
     {
         header.columns.clear();
         columns.clone_from(&annotations.columns);
         table = Box::new(annotations);
     }
     let find = |name: &&str| {
-        let loosely = || columns.iter().find(|column| folded(column) == folded(name)).cloned();
+        let loosely = || columns.iter().find(|column| folded(strip_formula_guard(column)) == folded(name)).cloned();
         spelled(name, &header.columns, true).or_else(loosely)
     };
     let found = Vec::from_iter(requested.iter().map(|names| names.iter().find_map(find)));
-    let projection = Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), formats::IMPLIED)));
+    let mut projection = Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), role)));
+    // A field may have the name of another column that is asked for.
+    projection.sort_unstable();
+    projection.dedup();
     let mut lines = Vec::new();
     let mut failure = None;
     table.scan(&projection, &mut |row| {

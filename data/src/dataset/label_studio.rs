@@ -9,6 +9,9 @@ use std::ops::ControlFlow;
 /// The columns in which labels are looked for by default. In a task's data, they are not an annotator's.
 const LABEL_COLUMNS: [&str; 2] = ["label", "answer"];
 
+/// The column that is filled in where a person has submitted the form, as in Label Studio's own flat exports.
+pub(super) const ANNOTATION_ID: &str = "annotation_id";
+
 type NamedCells = Vec<(String, Cell)>;
 
 /// Whether a table with these columns is such an export.
@@ -31,24 +34,38 @@ pub(super) struct Annotations {
 
 impl Annotations {
     /// `None` if the table only has the same column names, or is damaged. Reading it as it is then says why.
-    pub fn read(table: &dyn TableReader) -> Result<Option<Self>, DataError> {
+    pub fn read(table: &dyn TableReader, has_predictions: bool) -> Result<Option<Self>, DataError> {
         let mut rows = Vec::new();
+        let mut predicted = NamedCells::new();
         let mut are_tasks = true;
-        table.scan(&[("data", formats::IMPLIED), ("annotations", formats::IMPLIED)], &mut |row| {
+        let projection = ["data", "annotations", "predictions"].map(|name| (name, formats::IMPLIED));
+        table.scan(&projection[..if has_predictions { 3 } else { 2 }], &mut |row| {
             let line = row.line.unwrap_or(row.number + 1);
             let Some(task) = row.cells.ok().filter(|task| !task.column("data").fields().is_empty()) else {
                 are_tasks = false;
                 return ControlFlow::Break(());
             };
-            for answers in list_submitted(&task) {
-                rows.push(Annotation { line, data: task.column("data").fields().to_vec(), answers });
+            let data = task.column("data").fields();
+            let submitted = list_submitted(&task);
+            if submitted.is_empty() {
+                rows.push(Annotation { line, data: data.to_vec(), answers: NamedCells::new() });
+            }
+            for answers in submitted {
+                let id = (ANNOTATION_ID.to_owned(), Cell::number(rows.len()));
+                rows.push(Annotation { line, data: [data, &[id]].concat(), answers });
+            }
+            for answer in list_predicted(&task) {
+                if predicted.iter().all(|(name, _)| *name != answer.0) {
+                    predicted.push(answer);
+                }
             }
             ControlFlow::Continue(())
         })?;
-        Ok(are_tasks.then(|| Self::new(rows)))
+        Ok(are_tasks.then(|| Self::new(rows, &predicted)))
     }
 
-    fn new(mut rows: Vec<Annotation>) -> Self {
+    /// A control that was `predicted` is a column, even if nobody has filled it in.
+    fn new(mut rows: Vec<Annotation>, predicted: &NamedCells) -> Self {
         let controls = list_names(rows.iter().flat_map(|row| &row.answers));
         for row in &mut rows {
             row.data.retain(|(name, _)| !controls.contains(name) && !LABEL_COLUMNS.contains(&&*name.to_lowercase()));
@@ -58,7 +75,7 @@ impl Annotations {
                 row.answers.push((LABEL_COLUMNS[0].into(), answer.unwrap_or_default()));
             }
         }
-        let columns = list_names(rows.iter().flat_map(|row| row.data.iter().chain(&row.answers)));
+        let columns = list_names(rows.iter().flat_map(|row| row.data.iter().chain(&row.answers)).chain(predicted));
         Self { rows, columns }
     }
 }
@@ -85,7 +102,7 @@ fn list_names<'a>(cells: impl Iterator<Item = &'a (String, Cell)>) -> Vec<String
     names
 }
 
-/// The answers of each annotation that counts. A task without any has one empty list, so that it still is a row.
+/// The answers of each annotation that counts.
 fn list_submitted(task: &Cell) -> Vec<NamedCells> {
     let is_set = |annotation: &Cell, flag: &str| annotation.column(flag).as_str() == Some("true");
     let mut annotations = Vec::from_iter(task.column("annotations").items());
@@ -93,11 +110,17 @@ fn list_submitted(task: &Cell) -> Vec<NamedCells> {
     if annotations.iter().any(|annotation| is_set(annotation, "ground_truth")) {
         annotations.retain(|annotation| is_set(annotation, "ground_truth"));
     }
-    if annotations.is_empty() {
-        return vec![NamedCells::new()];
-    }
-    let read_answers = |annotation: &Cell| annotation.column("result").items().iter().filter_map(read_answer).collect();
     annotations.into_iter().map(read_answers).collect()
+}
+
+/// The answers of the task's predictions, and of those that its annotations began from.
+fn list_predicted(task: &Cell) -> NamedCells {
+    let starts = task.column("annotations").items().iter().map(|annotation| annotation.column("prediction"));
+    task.column("predictions").items().iter().chain(starts).flat_map(read_answers).collect()
+}
+
+fn read_answers(annotation: &Cell) -> NamedCells {
+    annotation.column("result").items().iter().filter_map(read_answer).collect()
 }
 
 fn read_answer(result: &Cell) -> Option<(String, Cell)> {

@@ -19,6 +19,7 @@ mod classes;
 mod columns;
 mod digest;
 mod field_labels;
+mod field_values;
 mod fields;
 mod folder;
 mod formats;
@@ -50,6 +51,7 @@ pub use crate::skipped::Skipped;
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
 pub use class_folders::may_be_unsorted;
+pub use field_values::{FieldCell, FieldValues};
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 #[doc(hidden)]
 pub use formats::{CsvExpectation, SavedCsv, SavedRow};

@@ -43,6 +43,11 @@ pub struct OpenOptions {
     pub choices: ChoiceList,
     /// As `data.schema`.
     pub schema: String,
+    /// As `data.locale`.
+    pub locale: String,
+    /// The bytes that the cells of a schema may take, if there is a limit.
+    #[doc(hidden)]
+    pub memory: Option<u64>,
 }
 
 impl OpenOptions {
@@ -98,6 +103,8 @@ impl From<&DataSection> for OpenOptions {
             lazy: false,
             choices: ChoiceList { answers: section.choices.clone(), ids: section.choice_ids.clone() },
             schema: section.schema.clone(),
+            locale: section.locale.clone(),
+            memory: None,
         }
     }
 }

@@ -4,21 +4,30 @@
 //! A cell's label is text in a canonical form, which [`FieldQuestion::read`] gives and [`SchemaField::to_json`] types.
 
 mod cell;
-mod date;
 mod kinds;
-mod number;
+mod lenient;
+mod limits;
 mod object;
 mod parse;
+mod read;
+mod reply;
 #[cfg(test)]
 mod tests;
-mod value;
 
 pub use cell::{CellNumber, InputRow};
+pub(crate) use kinds::restore_identifier;
+pub use kinds::{NO_TAGS, text_key};
 pub use object::{CellLabels, ObjectText};
-pub use value::{ColumnFormat, is_ambiguous, text_key};
+pub use read::date::{read_month, write_short_year_as_read};
+pub(crate) use read::number::write_label as write_number_label;
+pub use read::{ColumnFormat, ColumnNote, Reading, WrittenCell, is_ambiguous};
+pub use reply::ReplyFields;
 
 use kinds::Behaviour;
+use limits::ValueLimits;
 use quorum_core::config::DataSection;
+use quorum_core::rules::DataRules;
+use read::locale::Locale;
 use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -34,6 +43,8 @@ pub struct Schema {
     pub fields: Vec<Arc<SchemaField>>,
     /// Those of one field follow one another.
     pub questions: Vec<Arc<FieldQuestion>>,
+    /// Which of its keywords are not followed.
+    pub(crate) notes: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +54,13 @@ pub struct SchemaField {
     pub question: String,
     pub kind: FieldKind,
     pub is_nullable: bool,
+    /// Whether the schema lists the required fields, and this is none of them.
+    is_optional: bool,
     behaviour: Behaviour,
+    limits: ValueLimits,
+    locale: Option<Arc<Locale>>,
+    /// False under older rules, by which [`lenient`] reads what models write.
+    reads_whole_values: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +74,8 @@ pub enum FieldKind {
     Enumeration(Vec<Value>),
     /// Any of these.
     Tags(Vec<String>),
+    /// A date with a time of day.
+    DateTime,
 }
 
 /// The type of a field's column in a table.
@@ -79,8 +98,23 @@ pub struct FieldQuestion {
     cells_per_row: u64,
 }
 
+/// The settings that a schema is made from.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SchemaSource {
+    pub text: String,
+    pub rules: u32,
+    pub locale: String,
+}
+
+impl From<&DataSection> for SchemaSource {
+    fn from(data: &DataSection) -> Self {
+        Self { text: data.schema.clone(), rules: data.rules, locale: data.locale.clone() }
+    }
+}
+
 impl Schema {
-    fn new(fields: Vec<SchemaField>) -> Self {
+    fn new(fields: Vec<SchemaField>, notes: Vec<String>) -> Self {
         let fields = Vec::from_iter(fields.into_iter().map(Arc::new));
         let cells_per_row = fields.iter().map(|field| field.count_questions() as u64).sum();
         let mut questions = Vec::new();
@@ -91,30 +125,67 @@ impl Schema {
                 questions.push(Arc::new(question));
             }
         }
-        Self { fields, questions }
+        Self { fields, questions, notes }
     }
 
     /// The schema of these settings, if they have a valid one.
     pub fn from_section(data: &DataSection) -> Option<Self> {
-        if data.schema.is_empty() { None } else { Self::load(&data.schema).ok() }
+        if data.schema.is_empty() { None } else { Self::load(&data.into()).ok() }
     }
 
-    /// As [`Self::parse`]. Settings hold a schema as text, so the last one is kept, and a process parses its own once.
+    /// Reads a schema by the newest rules.
     ///
     /// # Errors
-    /// As for [`Self::parse`].
+    /// The text is no flat JSON Schema. The message names the field and the fix.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        parse::parse(text, DataSection::default().behaviours(), None)
+    }
+
+    /// Settings hold a schema as text, so the last one is kept, and a process parses its own once.
+    ///
+    /// # Errors
+    /// As for [`Self::parse`], or the locale is unknown.
     #[doc(hidden)]
-    pub fn load(text: &str) -> Result<Self, String> {
-        static LAST: Mutex<Option<(String, Schema)>> = Mutex::new(None);
+    pub fn load(source: &SchemaSource) -> Result<Self, String> {
+        static LAST: Mutex<Option<(SchemaSource, Schema)>> = Mutex::new(None);
         let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((source, schema)) = &*last
-            && source == text
+        if let Some((known, schema)) = &*last
+            && known == source
         {
             return Ok(schema.clone());
         }
-        let schema = Self::parse(text)?;
-        *last = Some((text.to_owned(), schema.clone()));
+        let locale = if source.locale.is_empty() { None } else { Some(Locale::parse(&source.locale)?) };
+        let schema = parse::parse(&source.text, DataRules::new(source.rules), locale.map(Arc::new))?;
+        *last = Some((source.clone(), schema.clone()));
         Ok(schema)
+    }
+
+    /// A schema's text without its layout.
+    ///
+    /// # Errors
+    /// It is not JSON.
+    #[doc(hidden)]
+    pub fn compact(text: &str) -> Result<String, String> {
+        parse::read_json(text).map(|file| file.to_string())
+    }
+
+    /// # Errors
+    /// The value of `data.locale` names no locale.
+    #[doc(hidden)]
+    pub fn check_locale(name: &str) -> Result<(), String> {
+        Locale::parse(name).map(drop)
+    }
+
+    /// Whether a field takes the name of a table's column, which may be in any case.
+    #[doc(hidden)]
+    pub fn has_field(&self, column: &str) -> bool {
+        self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(column))
+    }
+
+    /// False under the older rules that a stored run may have.
+    #[doc(hidden)]
+    pub fn reads_whole_values(&self) -> bool {
+        self.fields.iter().all(|field| field.reads_whole_values())
     }
 
     /// Pairs each field with its part of `cells`, which has an item for each question.
@@ -191,7 +262,44 @@ impl SchemaField {
     /// # Errors
     /// It is a list or an object where one value belongs, or has a tag that the schema lacks.
     pub fn split(&self, value: &Value) -> Result<Vec<String>, String> {
-        self.behaviour.split(value)
+        if self.reads_whole_values { self.split_whole(value) } else { lenient::split(self, value) }
+    }
+
+    /// As [`Self::split`], by the newest rules.
+    ///
+    /// # Errors
+    /// As for [`Self::split`].
+    #[doc(hidden)]
+    pub fn split_whole(&self, value: &Value) -> Result<Vec<String>, String> {
+        let value = reply::unwrap_value(value, !self.tags().is_empty());
+        let texts = self.behaviour.split(&value)?;
+        if !self.tags().is_empty() && !value.is_null() {
+            let tags = self.to_json(&Vec::from_iter(texts.iter().map(|text| Some(text.as_str())))).unwrap_or_default();
+            self.limits.check(&tags).map_err(|why| format!("{} {why}", read::quote(&tags.to_string())))?;
+        }
+        Ok(texts)
+    }
+
+    /// False under the older rules that a stored run may have.
+    #[doc(hidden)]
+    pub fn reads_whole_values(&self) -> bool {
+        self.reads_whole_values
+    }
+
+    /// Whether its values can be written in several ways, among which a [`ColumnFormat`] chooses.
+    #[doc(hidden)]
+    pub fn has_formats(&self) -> bool {
+        !self.behaviour.notations().is_empty()
+    }
+
+    /// A label as a table has it. A tag's label, and one without a value, stay as they are.
+    #[doc(hidden)]
+    pub fn show_label(&self, label: &str) -> String {
+        match self.to_json(&[Some(label)]).filter(|_| self.tags().is_empty()) {
+            Some(Value::Number(number)) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
+            Some(value) => kinds::plain_text(&value),
+            None => label.to_owned(),
+        }
     }
 
     /// The typed value of its questions' labels. `None` if one of them is missing or is no value of the type.
@@ -234,6 +342,9 @@ impl FieldQuestion {
 
     /// What two of its canonical labels must share to be the same answer.
     pub fn key(&self, label: &str) -> String {
+        if self.field.is_free_text() && !self.field.reads_whole_values {
+            return lenient::text_key(label);
+        }
         self.field.behaviour.key(label)
     }
 }

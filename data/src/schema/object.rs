@@ -1,7 +1,7 @@
 //! The JSON object of all fields: the prompt that asks a model for it, and its text. Pure.
 
 use super::kinds::{PUNCTUATION_TOKENS, SCALAR_TOKENS, TEXT_TOKENS};
-use super::{ABSENT, ColumnFormat, Schema, SchemaField, is_ambiguous};
+use super::{ABSENT, ColumnFormat, FieldQuestion, Schema, SchemaField, is_ambiguous};
 use serde_json::{Map, Value};
 use std::ops::Range;
 
@@ -49,21 +49,37 @@ impl Schema {
 
     /// The labels that an object gives. A value that does not fit its field, or can be read in two ways, gives none.
     pub fn read_object(&self, object: &Map<String, Value>) -> CellLabels {
+        let format = if self.reads_whole_values() { ColumnFormat::default() } else { ColumnFormat::OWN };
+        self.read_values(object, |question, text| question.read(text, format))
+    }
+
+    /// The labels of an object that [`Self::to_object`] gave, as text.
+    pub fn read_labels(&self, json: &str) -> CellLabels {
+        let object = serde_json::from_str(json).unwrap_or_default();
+        if !self.reads_whole_values() {
+            return self.read_object(&object);
+        }
+        let read = |question: &FieldQuestion, text: &str| {
+            question.take_as_written(text).or_else(|| question.read(text, ColumnFormat::default()))
+        };
+        self.read_values(&object, read)
+    }
+
+    fn read_values(
+        &self,
+        object: &Map<String, Value>,
+        read: impl Fn(&FieldQuestion, &str) -> Option<String>,
+    ) -> CellLabels {
         let mut labels = Vec::new();
         for (field, questions) in self.by_field(&self.questions) {
             let value = field.find_in(object).filter(|value| field.is_nullable || !value.is_null());
             let texts = value.and_then(|value| field.split(value).ok()).unwrap_or_default();
             for (at, question) in questions.iter().enumerate() {
-                let label = texts.get(at).and_then(|text| question.read(text, ColumnFormat::OWN));
+                let label = texts.get(at).and_then(|text| read(question, text));
                 labels.push(label.filter(|label| field.allows(label)));
             }
         }
         labels
-    }
-
-    /// The labels of an object that [`Self::to_object`] gave, as text.
-    pub fn read_labels(&self, json: &str) -> CellLabels {
-        self.read_object(&serde_json::from_str(json).unwrap_or_default())
     }
 
     /// Each field's typed value; `None` where a label is missing.

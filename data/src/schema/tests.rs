@@ -1,4 +1,5 @@
-//! Schemas as Pydantic writes them, and values as receipts, models and spreadsheets do.
+//! Schemas as Pydantic writes them, and values as the older rules of stored runs read them. The newest rules have their
+//! tests in `tests/suite/fields`.
 
 use super::*;
 
@@ -20,7 +21,8 @@ const PYDANTIC: &str = r##"{
 }"##;
 
 fn question(name: &str) -> Arc<FieldQuestion> {
-    Schema::parse(PYDANTIC).unwrap().questions.into_iter().find(|question| question.field.name == name).unwrap()
+    let stored = DataSection { schema: PYDANTIC.into(), rules: 3, ..DataSection::default() };
+    Schema::from_section(&stored).unwrap().questions.into_iter().find(|question| question.field.name == name).unwrap()
 }
 
 /// Reads each text of a column in the format that the column shows. `-` stands for no value.
@@ -75,7 +77,7 @@ fn what_is_not_flat_is_refused_by_name() {
         (json!({"a": {"$ref": "other.json"}}), "not in the file"),
         (json!({"a": {"anyOf": [text, {"type": "boolean"}]}}), "several types"),
         (json!({"a": {"enum": ["x", "X"]}}), "there twice"),
-        (json!({"ID": text}), "rename it"),
+        (json!({"Image": text}), "rename it"),
         (json!({"a": text, "a_confidence": text}), "rename it"),
         (json!({"a b": text, "a_b": text}), "ask the same"),
         (many.into(), "it has 65 fields; give at most 64"),
@@ -178,6 +180,8 @@ fn a_value_survives_being_split_read_and_typed() {
 
 #[test]
 fn texts_are_the_same_apart_from_case_spaces_and_punctuation() {
+    let text_key = |text| question("company").key(text);
+    assert_eq!(text_key("A-1"), text_key("A1"));
     assert_eq!(text_key("SANYU SUPPLY SDN. BHD."), text_key("SanyuSupplySdnBhd"));
     for [a, b] in [["A+", "A-"], ["1.5 kg", "15 kg"], ["Williams", "William"]] {
         assert_ne!(text_key(a), text_key(b));
@@ -209,7 +213,7 @@ fn labels_are_read_from_the_columns_of_the_fields() {
         let path = dir.path().join("test.csv");
         let lines = String::from_iter(lines.iter().map(|line| format!("a.png;{line}\n")));
         std::fs::write(&path, format!("image;{header}\n{lines}")).unwrap();
-        let options = crate::OpenOptions { schema: PYDANTIC.to_owned(), ..Default::default() };
+        let options = crate::OpenOptions { schema: PYDANTIC.to_owned(), rules: 3, ..Default::default() };
         let mut data = crate::Dataset::open(&path, &options).unwrap();
         data.find_labels().map_err(|error| error.to_string())?;
         assert!(data.notes().iter().any(|note| note.contains("no column `stars`")));

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod bundled;
+mod fields;
 mod folders;
 mod photos;

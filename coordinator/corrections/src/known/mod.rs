@@ -1,5 +1,6 @@
 //! Reads `teacher.known_labels`: tables, class folders, and the reviews of earlier runs.
 
+mod carry;
 mod earlier;
 mod fields;
 mod notes;
@@ -9,6 +10,7 @@ mod tables;
 mod wording;
 
 pub use super::decisions::last_decisions;
+pub use carry::{Misfits, take_misfits};
 pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
 #[doc(hidden)]
 pub use reviews::adapt;
@@ -142,6 +144,10 @@ fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
     }
     let is_present = |label: &KnownLabel| all.rows.by_item(&label.item).is_some();
     (all.present, all.absent) = order::merge_sources(sources, is_present).into_iter().partition(is_present);
+    // They are stored with the run, for a later schema that allows them again.
+    let misfits = take_misfits(inputs, &all.rows, &mut all.present);
+    all.absent.extend(misfits.labels);
+    all.notes.extend(misfits.warning);
     Ok(all)
 }
 

@@ -1,6 +1,7 @@
 //! Reads known labels from an earlier run or a review's journal. They find their rows by content alone.
 
 use super::Found;
+use super::carry::{follow_names, name_fields, warn_of_lost_fields};
 use super::notes::{check_listed, describe};
 use super::order::Source;
 use crate::decisions::{last_decisions, merge_decisions};
@@ -16,7 +17,7 @@ use quorum_labels::known::{KnownLabel, Origin};
 use quorum_store::ledger::{ABSENT_LABELS, History, Ledger, WORDINGS};
 use quorum_store::rundir::LEDGER;
 use quorum_store::rundir::reviewed::{self, JOURNAL};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -90,23 +91,35 @@ fn read_run(
     rows: &RowIndex,
     notes: &mut Vec<String>,
 ) -> Result<Source, PrepareError> {
+    let mut reworded = BTreeSet::new();
+    let mut carry = |labels: Vec<KnownLabel>| {
+        let mut labels = name_fields(run, labels);
+        reworded.extend(follow_names(inputs, rows, &mut labels));
+        adapt(inputs, rows, labels)
+    };
     let mut source = Source {
-        copies: adapt(inputs, rows, copies(&run.dir, &run.history)?),
-        decisions: adapt(inputs, rows, reviewed::decisions(&run.dir)?),
-        undone: adapt(inputs, rows, reviewed::undone(&run.dir)?),
+        copies: carry(copies(&run.dir, &run.history)?),
+        decisions: carry(reviewed::decisions(&run.dir)?),
+        undone: carry(reviewed::undone(&run.dir)?),
         ..Source::default()
     };
     if let Some(file) = file {
         let edits = file.edits(inputs, rows, &source.labels())?;
         source.file = run.labels_file().map(|path| path.display().to_string());
-        source.cells = adapt(inputs, rows, edits.labels);
+        source.cells = carry(edits.labels);
         notes.extend(edits.notes);
+    }
+    for field in reworded {
+        notes.push(format!(
+            "warning: `{field}` asks another question now; its labels are used as if both mean the same"
+        ));
     }
     Ok(source)
 }
 
 /// Moves stored labels to the present rows, and to the present list, which may have made an answer a synonym.
-pub fn adapt(inputs: &RunInputs, rows: &RowIndex, labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
+pub fn adapt(inputs: &RunInputs, rows: &RowIndex, mut labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
+    follow_names(inputs, rows, &mut labels);
     let mut labels = rows.place(labels);
     for label in &mut labels {
         let record = rows.by_item(&label.item).and_then(|key| inputs.training_record(key.row));
@@ -179,7 +192,10 @@ impl Reviewed {
                 false => format!("nobody has labelled a row of this run; do so with {review}"),
             }));
         }
-        notes.extend(self.warn_of_other_questions(&labels, rows));
+        notes.extend(match inputs.train().schema() {
+            Some(_) => warn_of_lost_fields(&labels, rows),
+            None => self.warn_of_other_questions(&labels, rows),
+        });
         if source.is_own {
             notes.push(format!("it keeps a person's labels of {}", count(last_decisions(&labels).len() as u64, "row")));
             return Ok((source, notes));

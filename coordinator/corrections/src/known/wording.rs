@@ -25,6 +25,10 @@ pub(super) fn adopt(
     wordings: &mut Vec<String>,
 ) -> Result<Option<String>, PrepareError> {
     let run = &reviewed.run;
+    // Fields are known by their names.
+    if inputs.train().schema().is_some() && !run.config.data.schema.is_empty() && !reviewed.is_vouched_for() {
+        return Ok(None);
+    }
     let Some((then, now)) = run.rows.sole_question().zip(sole_question(inputs)) else { return Ok(None) };
     let earlier = run.wordings()?;
     let is_new = then != now && !wordings.iter().any(|known| known == then) && !earlier.contains(&now);

@@ -1,20 +1,25 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
+use super::field_edits::{CellChange, ComparedCell, find_changes};
 use super::lineage::Descent;
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
 use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::history::CellReading;
-use crate::stored_run::{RowIndex, saved_at};
+use crate::stored_run::{RowIndex, RowKey, saved_at};
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
+use quorum_data::schema::FieldQuestion;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, strip_new_marker};
+use quorum_labels::known::{
+    AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, refuse_as_ambiguous, strip_new_marker,
+};
 use quorum_store::rundir::reviewed;
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 /// What a person has changed since a review last read the file.
 #[derive(Default)]
@@ -52,23 +57,36 @@ impl LabelsFile {
         let saved = Some(saved_at(&self.path));
         let mut edits = Edits::default();
         let mut answers = HashMap::new();
+        let mut field_changes = self.find_field_changes();
         for line in self.lines() {
             let at = |why: String| {
                 let number = self.table.line_number(line.index);
                 PrepareError::Unfit(format!("{}, line {number}: {why}", shell::path(&self.path)))
             };
-            let Some(text) = self.changed_text(&line, inputs, &vocabulary).map_err(at)? else {
-                let cell = self.table.get(line.index, "label");
-                if cell.as_deref().map(str::trim) != line.history.written.label.as_deref().map(str::trim) {
-                    edits.rewritten.push(line.index);
+            let question = self.table.question(line.index);
+            let change = match field_changes.remove(&line.index) {
+                Some(change) => change,
+                None => self.find_change(&line, inputs, &vocabulary).map_err(at)?,
+            };
+            let text = match (change, question) {
+                (CellChange::Typed(text), _) => text,
+                (CellChange::Unclear(text), Some(question)) => {
+                    return Err(at(refuse_as_ambiguous(question, &text).to_string()));
                 }
-                continue;
+                (CellChange::None, _) => continue,
+                _ => {
+                    edits.rewritten.push(line.index);
+                    continue;
+                }
             };
             let reading = CellReading::from_text(text.clone());
             if !line.history.is_new(&reading, |last| last == text) {
                 continue;
             }
-            let read = read_label(&line, &text, inputs, rows, &vocabulary, &mut edits.respellings);
+            let read = match question {
+                Some(question) => read_field_label(&line, question, &text, inputs, rows),
+                None => read_label(&line, &text, inputs, rows, &vocabulary, &mut edits.respellings),
+            };
             let Some(label) = read.map_err(at)? else {
                 edits.cleared.insert(line.index);
                 continue;
@@ -121,6 +139,39 @@ impl LabelsFile {
             answers: listed.chain(written).collect(),
             intact: intact.filter_map(|line| line.history.written.label.as_deref()).collect(),
         }
+    }
+
+    /// With a schema, the change in each line. A field's whole column shows how its cells are to be read.
+    fn find_field_changes(&self) -> HashMap<usize, CellChange> {
+        let mut columns = HashMap::<usize, Vec<TracedLine>>::new();
+        for line in self.lines() {
+            if let Some(question) = self.table.question(line.index) {
+                columns.entry(question.index).or_default().push(line);
+            }
+        }
+        let mut changes = HashMap::new();
+        for lines in columns.values() {
+            let Some(question) = self.table.question(lines[0].index) else { continue };
+            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
+            let found = find_changes(question, &Vec::from_iter(cells), self.table.has_types());
+            changes.extend(lines.iter().map(|line| line.index).zip(found));
+        }
+        changes
+    }
+
+    /// Without a schema, the change in a line.
+    fn find_change(
+        &self,
+        line: &TracedLine,
+        inputs: &RunInputs,
+        vocabulary: &Vocabulary,
+    ) -> Result<CellChange, String> {
+        if let Some(text) = self.changed_text(line, inputs, vocabulary)? {
+            return Ok(CellChange::Typed(text));
+        }
+        let cell = self.table.get(line.index, "label");
+        let is_intact = cell.as_deref().map(str::trim) == line.history.written.label.as_deref().map(str::trim);
+        Ok(if is_intact { CellChange::None } else { CellChange::Rewritten })
     }
 
     /// What a person wrote in place of the line's label or its id.
@@ -186,16 +237,9 @@ fn read_label(
     respellings: &mut Respellings,
 ) -> Result<Option<KnownLabel>, String> {
     let key = rows.find(line.key).unwrap_or(line.key);
-    let record = Record {
-        row: key.row,
-        id: key.id.clone(),
-        question: key.question.clone(),
-        choices: key.choices.clone(),
-        field: inputs.train().schema().map(|schema| schema.question_of(line.key.row).clone()),
-        ..Record::default()
-    };
+    let record = make_record(key);
     let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
-    let label = match vocabulary.answers.contains(text) && !has_options && record.field.is_none() {
+    let label = match vocabulary.answers.contains(text) && !has_options {
         true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),
         false => inputs
             .known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)
@@ -204,13 +248,48 @@ fn read_label(
     if let Some(label) = &label {
         respellings.observe(inputs, &record, text, label);
     }
-    Ok(label.map(|label| KnownLabel {
+    Ok(label.map(|label| place_label(label, line, key)))
+}
+
+/// The same for a field. The file's schema says which field a column is, and the present one may allow more values.
+fn read_field_label(
+    line: &TracedLine,
+    question: &Arc<FieldQuestion>,
+    text: &str,
+    inputs: &RunInputs,
+    rows: &RowIndex,
+) -> Result<Option<KnownLabel>, String> {
+    let key = rows.find(line.key).unwrap_or(line.key);
+    let read = |question: &Arc<FieldQuestion>| {
+        let record = Record { field: Some(question.clone()), ..make_record(key) };
+        let restored = question.choices().into_iter().filter(|name| !text.is_empty() && may_become(name, text));
+        let restored = Vec::from_iter(restored);
+        inputs.known_label(&record, if let [name] = &restored[..] { name } else { text }, Origin::Given)
+    };
+    let questions = inputs.train().schema().map_or(&[][..], |schema| &schema.questions);
+    let present = questions.iter().find(|present| present.name() == question.name());
+    let label = read(question).or_else(|why| present.and_then(|present| read(present).ok()).ok_or(why))?;
+    Ok(label.map(|label| place_label(label, line, key)))
+}
+
+fn make_record(key: &RowKey) -> Record {
+    Record {
+        row: key.row,
+        id: key.id.clone(),
+        question: key.question.clone(),
+        choices: key.choices.clone(),
+        ..Record::default()
+    }
+}
+
+fn place_label(label: KnownLabel, line: &TracedLine, key: &RowKey) -> KnownLabel {
+    KnownLabel {
         item: key.item.clone(),
         image_hash: key.image_hash.clone(),
         origin: Origin::Picked,
         shown: line.history.written.label.clone(),
         ..label
-    }))
+    }
 }
 
 /// A spreadsheet also rewrites what a person types, such as the listed `8-12` to `12-Aug`.

@@ -1,5 +1,6 @@
 //! Traces each line of a labels' file to the row and the revision that it was written for. It needs no images.
 
+use super::field_edits::{ComparedCell, may_be_unchanged};
 use super::revisions::Revisions;
 use super::rewritten::may_become;
 use crate::labels_table::Table;
@@ -100,7 +101,10 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
             descent: Descent { revision, row },
             has_marks: source.as_ref().is_none_or(|source| may_become(own_source, source))
                 && confidence.as_ref().is_none_or(|confidence| has_confidence(cells, confidence)),
-            has_label: may_become(cells.label.as_deref().unwrap_or_default(), &label),
+            has_label: match table.question(line) {
+                Some(question) => may_be_unchanged(question, &ComparedCell::new(table, line, cells)),
+                None => may_become(cells.label.as_deref().unwrap_or_default(), &label),
+            },
             by_person: cells.by_person,
         });
     }

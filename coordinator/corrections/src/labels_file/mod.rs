@@ -1,6 +1,7 @@
 //! The file that `quorum label` wrote beside its run: reads what a person changed in it, and updates it in place.
 
 mod edits;
+mod field_edits;
 mod lineage;
 mod revisions;
 mod rewritten;
@@ -68,8 +69,8 @@ impl LabelsFile {
                 shell::path(&path)
             ))
         };
-        let schema = Some(&run.config.data.schema).filter(|text| !text.is_empty());
-        let schema = schema.map(|text| Schema::parse(text)).transpose().map_err(unusable)?;
+        let data = &run.config.data;
+        let schema = if data.schema.is_empty() { None } else { Some(Schema::load(&data.into()).map_err(unusable)?) };
         let table = Table::read(&path, schema).map_err(|error| unusable(error.to_string()))?;
         let revisions = Revisions::load(run)?;
         let descents = lineage::trace(&table, &revisions).map_err(unusable)?;

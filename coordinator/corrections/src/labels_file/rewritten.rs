@@ -1,23 +1,10 @@
 //! What spreadsheets and data frames make of a cell that nobody touches. Pure.
 
 use encoding_rs::{MACINTOSH, WINDOWS_1252};
+use quorum_data::schema::read_month;
 
 /// What pandas reads as a missing value.
 const MISSING: [&str; 7] = ["na", "n/a", "#n/a", "nan", "null", "none", "<na>"];
-const MONTHS: [&str; 12] = [
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-];
 /// The serial numbers that spreadsheets give the days from 1927 to 2099.
 const DAYS: std::ops::Range<u32> = 10_000..73_051;
 
@@ -39,7 +26,7 @@ pub fn may_become(written: &str, cell: &str) -> bool {
     }
 }
 
-/// The values that a text may stand for: a comma separates thousands or decimals.
+/// The values that a text may stand for: a comma or a point separates thousands or decimals.
 fn values(text: &str) -> Vec<f64> {
     let mut text = text.replace(['$', '€', '£', '\u{a0}'], "").trim().to_owned();
     if let Some(debit) = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
@@ -47,8 +34,15 @@ fn values(text: &str) -> Vec<f64> {
     }
     let scale = if text.ends_with('%') { 0.01 } else { 1.0 };
     let text = text.trim_end_matches(['%', ' ']);
-    let has_thousands = text.split(',').skip(1).all(|group| group.bytes().take_while(u8::is_ascii_digit).count() == 3);
-    let readings = [Some(text.replace(',', ".")), has_thousands.then(|| text.replace(',', ""))];
+    let has_thousands = |mark: char| {
+        let is_group = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
+        text.split(mark).skip(1).all(is_group) && (mark == ',' || !text.trim_start_matches('-').starts_with('0'))
+    };
+    let readings = [
+        Some(text.replace(',', ".")),
+        has_thousands(',').then(|| text.replace(',', "")),
+        has_thousands('.').then(|| text.replace('.', "").replace(',', ".")),
+    ];
     let values = readings.into_iter().filter_map(|reading| reading?.parse::<f64>().ok());
     values.filter(|value| value.is_finite()).map(|value| value * scale).collect()
 }
@@ -74,7 +68,7 @@ fn is_same_number(written: &str, cell: &str) -> bool {
 
 /// A text that a spreadsheet takes for a date or a time.
 struct Date {
-    /// Its numbers and its month in order, with years as two digits.
+    /// Its numbers and its month in order.
     parts: Vec<u32>,
     /// Its separators, with `0` for each number and `m` for a month's name.
     shape: String,
@@ -89,10 +83,10 @@ impl Date {
                 |c: char| c.is_ascii_digit() != first.is_ascii_digit() || c.is_alphabetic() != first.is_alphabetic();
             let (part, after) = rest.split_at(rest.find(differs).unwrap_or(rest.len()));
             if first.is_ascii_digit() {
-                date.parts.push(part.parse::<u32>().ok().filter(|n| *n < 100 || (1900..2100).contains(n))? % 100);
+                date.parts.push(part.parse::<u32>().ok().filter(|n| *n < 100 || (1900..2100).contains(n))?);
                 date.shape.push('0');
             } else if first.is_alphabetic() {
-                date.parts.push(month(part)?);
+                date.parts.push(read_month(part)?);
                 date.shape.push('m');
             } else if part.chars().all(|c| "-/.:, ".contains(c)) {
                 date.shape.push_str(part);
@@ -105,15 +99,9 @@ impl Date {
     }
 }
 
-fn month(word: &str) -> Option<u32> {
-    let english = match word {
-        "mrz" | "mär" => "mar",
-        "mai" => "may",
-        "okt" => "oct",
-        "dez" => "dec",
-        word => word,
-    };
-    (1..).zip(MONTHS).find(|(_, name)| english.len() >= 3 && name.starts_with(english)).map(|(number, _)| number)
+/// A spreadsheet may shorten a year or spell it out, but does not change its century.
+fn is_same_part(old: u32, new: u32) -> bool {
+    old == new || old.min(new) < 100 && old % 100 == new % 100
 }
 
 fn is_same_date(written: &str, cell: &str) -> bool {
@@ -123,10 +111,12 @@ fn is_same_date(written: &str, cell: &str) -> bool {
         return !is_decimal && cell.parse().is_ok_and(|day| DAYS.contains(&day));
     };
     if old.shape == new.shape {
-        return old.parts == new.parts && (old.parts.len() > 2 || old.shape.contains([':', 'm']));
+        let are_same = old.parts.iter().zip(&new.parts).all(|(old, new)| is_same_part(*old, *new));
+        return are_same && (old.parts.len() > 2 || old.shape.contains([':', 'm']));
     }
     let is_spelled_out = new.parts.len() > 2 || new.shape.contains('m');
-    let mut take = |part: &u32| new.parts.iter().position(|own| own == part).map(|at| new.parts.remove(at));
+    let mut take =
+        |part: &u32| new.parts.iter().position(|own| is_same_part(*part, *own)).map(|at| new.parts.remove(at));
     is_spelled_out && old.parts.iter().all(|part| take(part).is_some())
 }
 
@@ -146,12 +136,12 @@ mod tests {
 
     #[test]
     fn a_spreadsheets_rewriting_is_told_from_a_correction() {
-        let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
+        let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|1.859>1859|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
             1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
             -ve>=-ve|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
-            4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
+            4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|2050-03-24>1950-03-24|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
         for (pairs, expected) in [(rewritten, true), (corrected, false)] {
             for pair in pairs.split('|') {
                 let (written, cell) = pair.split_once('>').unwrap();

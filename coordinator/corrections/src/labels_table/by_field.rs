@@ -3,14 +3,14 @@
 
 use super::cells::{A_PERSON, Cells};
 use super::{Column, Line, row_number, text};
-use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Schema, SchemaField, is_ambiguous};
+use quorum_data::schema::{ColumnType, FieldQuestion, InputRow, Schema, SchemaField};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
-/// The columns that all cells of a line have in common.
-const SHARED: [&str; 4] = ["id", "image", "error", "image_hash"];
+/// In a cell's line: the label that a blank stands for there.
+pub(crate) const BLANK_LABEL: &str = "blank_label";
 /// In `source`, before the names of the fields that a person labelled.
 const BY_PERSON: &str = "; a person: ";
 
@@ -18,6 +18,7 @@ const BY_PERSON: &str = "; a person: ";
 pub fn field_columns(schema: &Schema) -> Vec<Column> {
     let plain = |name: &str| Column { name: name.to_owned(), column_type: ColumnType::Text };
     let mut columns = vec![Column { column_type: ColumnType::Whole, ..plain("row") }, plain("id"), plain("image")];
+    columns.retain(|column| !schema.has_field(&column.name));
     for field in &schema.fields {
         columns.push(Column { name: field.name.clone(), column_type: field.column_type() });
         columns.push(Column { name: field.confidence_column(), column_type: ColumnType::Real });
@@ -62,8 +63,14 @@ fn join(schema: &Schema, cells: &[Line]) -> Line {
         None => (!by_person.is_empty()).then(|| A_PERSON.to_owned()),
     };
     line.insert("source".into(), source.into());
-    line.extend(SHARED.iter().filter_map(|name| Some((name.to_string(), cells.first()?.get(*name)?.clone()))));
+    line.extend(cells.first().into_iter().flat_map(|first| copy_shared(schema, first)));
     line
+}
+
+/// The columns that all cells of a line have in common. A field called `id` takes that column's place.
+fn copy_shared(schema: &Schema, line: &Line) -> Line {
+    let names = ["id", "image", "error", "image_hash"].into_iter().filter(|name| !schema.has_field(name));
+    names.filter_map(|name| Some((name.to_owned(), line.get(name)?.clone()))).collect()
 }
 
 pub(super) struct ByField {
@@ -75,20 +82,17 @@ pub(super) struct ByField {
 
 impl ByField {
     pub fn new(schema: Schema, lines: Vec<Line>) -> io::Result<Self> {
-        let mut formats = Vec::new();
         for field in &schema.fields {
             // Without this check, all of its cells would count as cleared.
             if !lines.iter().any(|line| line.contains_key(&field.name)) {
                 return Err(io::Error::other(format!("it has no column `{}` of plain values", field.name)));
             }
-            let texts = lines.iter().filter_map(|line| line.get(&field.name)?.as_str());
-            formats.push(ColumnFormat::infer(field, texts).or(ColumnFormat::OWN));
         }
         let mut cells = Vec::new();
         for line in &lines {
-            for ((field, questions), format) in schema.by_field(&schema.questions).zip(&formats) {
-                let labels = read_labels(line, field, questions, *format);
-                cells.extend(questions.iter().zip(labels).map(|(one, label)| split_cell(&schema, line, one, label)));
+            for (field, questions) in schema.by_field(&schema.questions) {
+                let texts = split_value(line, field, questions.len());
+                cells.extend(questions.iter().zip(texts).map(|(one, text)| split_cell(&schema, line, one, text)));
             }
         }
         Ok(Self { schema, lines, cells })
@@ -97,6 +101,10 @@ impl ByField {
     /// The index of the file's line that has this cell.
     pub fn line_of(&self, cell: usize) -> usize {
         cell / self.schema.questions.len()
+    }
+
+    pub fn question_of(&self, cell: usize) -> &Arc<FieldQuestion> {
+        &self.schema.questions[cell % self.schema.questions.len()]
     }
 
     /// The file's lines with what has changed in `cells` since they were read.
@@ -118,30 +126,22 @@ fn filled<'a>(line: &'a Line, column: &str) -> Option<&'a Value> {
     line.get(column).filter(|value| text(value).is_some_and(|text| !text.trim().is_empty()))
 }
 
-/// The label of each of a field's cells. What is no value of the field's type stays as it is, and is refused later.
-fn read_labels(
-    line: &Line,
-    field: &SchemaField,
-    questions: &[Arc<FieldQuestion>],
-    format: ColumnFormat,
-) -> Vec<Option<String>> {
-    let Some(value) = filled(line, &field.name) else {
-        // Beside a confidence, a blank says that the image lacks the field.
-        let is_absent = field.is_nullable && filled(line, &field.confidence_column()).is_some();
-        let read = |question: &Arc<FieldQuestion>| question.read(ABSENT, format).filter(|_| is_absent);
-        return questions.iter().map(read).collect();
-    };
-    let Ok(texts) = field.split(value) else { return vec![text(value); questions.len()] };
-    let read = |(question, text): (&Arc<FieldQuestion>, String)| {
-        Some(question.read(&text, format).filter(|label| !is_ambiguous(label)).unwrap_or(text))
-    };
-    questions.iter().zip(texts).map(read).collect()
+/// The text of each of a field's cells. It is read only once it is known what was written there.
+fn split_value(line: &Line, field: &SchemaField, cells: usize) -> Vec<Option<String>> {
+    let Some(value) = filled(line, &field.name) else { return vec![None; cells] };
+    match field.split_whole(value) {
+        Ok(texts) => texts.into_iter().map(Some).collect(),
+        Err(_) => vec![text(value); cells],
+    }
 }
 
 fn split_cell(schema: &Schema, line: &Line, question: &FieldQuestion, label: Option<String>) -> Line {
-    let mut cell = Line::from_iter(SHARED.iter().filter_map(|name| Some((name.to_string(), line.get(*name)?.clone()))));
-    let first_cell = row_number(line).filter(|&row| row <= u64::from(u32::MAX)).map(|row| schema.first_cell(row));
-    cell.insert("row".into(), first_cell.map(|first| first + question.index as u64).into());
+    let mut cell = copy_shared(schema, line);
+    let row = row_number(line).filter(|&row| row <= u64::from(u32::MAX)).map(InputRow);
+    cell.insert("row".into(), row.map(|row| question.cell_in(row).0).into());
+    // Beside a confidence, a blank says that the image lacks the field.
+    let is_absent = question.field.is_nullable && filled(line, &question.field.confidence_column()).is_some();
+    cell.insert(BLANK_LABEL.into(), is_absent.then(|| question.absent_label()).into());
     cell.insert("question".into(), question.text().into());
     cell.insert("label".into(), label.into());
     // The file has no confidence or source for a single tag.

@@ -9,11 +9,12 @@ mod workbook;
 use by_field::ByField;
 use delimited::Delimited;
 use parquet_file::ParquetFile;
-use quorum_data::schema::{ColumnType, Schema};
+use quorum_data::schema::{ColumnType, FieldQuestion, Schema};
 use serde_json::{Map, Value};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use workbook::Workbook;
 
 /// The columns of a file without a schema.
@@ -88,6 +89,16 @@ impl Table {
     /// A cell as text, unless it is blank.
     pub fn get(&self, line: usize, column: &str) -> Option<String> {
         text(self.lines[line].get(column)?).filter(|text| !text.trim().is_empty())
+    }
+
+    /// With a schema, what a line's cell asks.
+    pub fn question(&self, line: usize) -> Option<&Arc<FieldQuestion>> {
+        self.by_field.as_ref().map(|by_field| by_field.question_of(line))
+    }
+
+    /// Whether its format keeps numbers as numbers.
+    pub fn has_types(&self) -> bool {
+        !matches!(self.format, Format::Csv(_))
     }
 
     /// Whether a cell holds a list or an object.

@@ -51,6 +51,13 @@ impl RowKeys {
     }
 }
 
+/// Whether a column of this name says which row a line is about, or is one of Label Studio's own.
+pub(crate) fn is_key_column(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let others = ["item", "annotator", "created_at", "updated_at", "lead_time"];
+    KEYS.concat().contains(&name.as_str()) || OTHER_NAMES.split(' ').chain(others).any(|key| key == name)
+}
+
 fn image_names(field: &Field) -> Option<String> {
     joined(field.items.iter().map(|item| item.text.clone())).or_else(|| field.text.clone())
 }

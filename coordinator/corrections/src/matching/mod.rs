@@ -10,6 +10,7 @@ mod resolve;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use keys::is_key_column;
 pub use keys::{ITEM_LETTERS, KEYS, RowKeys, item_as_letters, read_keys};
 
 use quorum_cluster::foreign::printable;

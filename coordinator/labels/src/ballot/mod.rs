@@ -5,14 +5,14 @@ mod proposals;
 pub use proposals::Proposals;
 
 use super::evaluate::Graded;
-use super::fields::{Reading, describe_misfit, read_answer};
+use super::fields::{Reading, read_answer};
 use super::inputs::RunInputs;
 use super::reply::find_value;
 pub use super::teacher_answer::Ballot;
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Grader;
 use quorum_data::Record;
-use quorum_data::schema::SchemaField;
+use quorum_data::schema::{ABSENT, SchemaField};
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -49,11 +49,12 @@ impl Ballot {
         let mut first_misfit = None;
         for (text, probability) in raw_answers {
             let text = strip_full_stop(&text);
-            let Some(Reading { key, spelling }) = reader.read(text) else {
-                if first_misfit.is_none() && !text.is_empty() {
-                    first_misfit = reader.describe_misfit(text);
+            let Reading { key, spelling } = match reader.read(text) {
+                Ok(reading) => reading,
+                Err(misfit) => {
+                    first_misfit = first_misfit.or(misfit.filter(|_| !text.is_empty()));
+                    continue;
                 }
-                continue;
             };
             match tallies.iter_mut().find(|tally| tally.key == key) {
                 Some(tally) => tally.add(spelling, probability),
@@ -108,7 +109,12 @@ impl Ballot {
         if value.is_null() && !field.is_nullable {
             return abstain("it gave no answer");
         }
-        cells.iter().zip(texts).map(|(cell, text)| Self::from_answers(inputs, cell, [(text, probability)])).collect()
+        let is_typed = value.is_number() && field.has_formats() && field.reads_whole_values();
+        // An empty string is a blank, as it is in a table.
+        let is_blank = |text: &String| text.trim().is_empty() && field.reads_whole_values();
+        let texts = texts.into_iter().map(|text| if is_blank(&text) { ABSENT.to_owned() } else { text });
+        let vote = |(cell, text)| Self { is_typed, ..Self::from_answers(inputs, cell, [(text, probability)]) };
+        cells.iter().zip(texts).map(vote).collect()
     }
 
     /// Keeps the whole response if the student is trained on reasoning.
@@ -131,21 +137,21 @@ impl<'a> AnswerReader<'a> {
         Self { inputs, record, grader: inputs.grader(Some(record)), has_choices: !inputs.choices(record).is_empty() }
     }
 
-    fn read(&self, text: &str) -> Option<Reading> {
+    /// The error says why the text is no answer, unless the row has no field or choices to fit.
+    fn read(&self, text: &str) -> Result<Reading, Option<String>> {
         if let Some(question) = &self.record.field {
-            return read_answer(self.inputs, self.record, question, text);
+            // What is left of `...` without its full stops says nothing.
+            return if text.is_empty() {
+                Err(None)
+            } else {
+                read_answer(self.inputs, self.record, question, text).map_err(Some)
+            };
         }
-        let spelling = if self.has_choices { find_choice(&self.grader, text)? } else { text.to_owned() };
-        let key = self.grader.read(&spelling)?.key;
-        Some(Reading { key, spelling })
-    }
-
-    /// Why [`Self::read`] refused a text. `None` if the row has no field or choices to fit.
-    fn describe_misfit(&self, text: &str) -> Option<String> {
-        match &self.record.field {
-            Some(question) => Some(describe_misfit(question, text)),
-            None => self.has_choices.then(|| format!("`{}` is none of the choices", printable(text, 80))),
-        }
+        let misfit = || self.has_choices.then(|| format!("`{}` is none of the choices", printable(text, 80)));
+        let spelling =
+            if self.has_choices { find_choice(&self.grader, text).ok_or_else(misfit)? } else { text.to_owned() };
+        let key = self.grader.read(&spelling).ok_or_else(misfit)?.key;
+        Ok(Reading { key, spelling })
     }
 }
 

@@ -45,6 +45,9 @@ pub struct KnownLabel {
     /// The file, column or folder that it was read from. A decision in a review's journal has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// With a schema: the name of its field, and of its tag, which outlasts a reworded description.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
 }
 
 impl KnownLabel {
@@ -60,6 +63,7 @@ impl KnownLabel {
             image_hash: record.image_hash(),
             decided: None,
             source: None,
+            field: record.field.as_ref().map(|question| question.name()),
         }
     }
 }

@@ -10,7 +10,7 @@ mod vote;
 use crate::checked::{Checked, keep_response};
 use crate::evaluate::{Graded, average};
 use crate::inputs::RunInputs;
-use crate::reply::find_object;
+use crate::reply::find_fields;
 use crate::reward::{Due, group_rewards};
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::group::Group;
@@ -22,8 +22,8 @@ use vote::vote_by_field;
 /// The labels that each answer gives. One without a JSON object gives none.
 fn read_answers(schema: &Schema, answers: &[Option<String>]) -> Vec<CellLabels> {
     let read = |answer: &Option<String>| {
-        let object = answer.as_deref().and_then(|text| find_object(text).ok());
-        schema.read_object(&object.unwrap_or_default())
+        let fields = answer.as_deref().and_then(|text| find_fields(schema, text).ok());
+        schema.read_object(&fields.unwrap_or_default().values)
     };
     answers.iter().map(read).collect()
 }

@@ -12,10 +12,13 @@ pub use markup::strip_markup;
 
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
+use quorum_data::schema::{ReplyFields, Schema};
 use serde_json::{Map, Value};
 
 /// How many characters of a reply a message quotes.
 const QUOTED: usize = 80;
+/// In words.
+const LONGEST_REFUSAL: usize = 40;
 
 /// The regular expression of a constant pattern, compiled on first use.
 macro_rules! pattern {
@@ -35,9 +38,49 @@ pub fn find_object(reply: &str) -> Result<Map<String, Value>, String> {
     let text = strip_markup(reply);
     match markup::find_json(markup::strip_fence(&text)) {
         Some(Value::Object(object)) => Ok(object),
-        _ if refusal::is_refusal(&text) => Err(describe_refusal(&text)),
-        _ => Err(format!("`{}` is no JSON object", printable(&text, QUOTED))),
+        _ => Err(describe_no_object(&text)),
     }
+}
+
+/// The values that a reply gives the fields of a schema.
+///
+/// # Errors
+/// As for [`find_object`].
+#[doc(hidden)]
+pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> {
+    if !schema.reads_whole_values() {
+        let object = find_object(reply)?;
+        let values =
+            schema.fields.iter().filter_map(|field| Some((field.name.clone(), field.find_in(&object)?.clone())));
+        return Ok(ReplyFields { values: values.collect(), faults: Vec::new() });
+    }
+    let text = strip_markup(reply);
+    let Some(mut fields) = schema.read_reply(&text) else { return Err(describe_no_object(&text)) };
+    for field in schema.fields.iter().filter(|field| field.is_free_text()) {
+        if let Some(text) =
+            fields.values.get(&field.name).and_then(Value::as_str).filter(|text| is_refusal_for_value(text))
+        {
+            fields.faults.push(describe_refusal(text));
+            fields.values.shift_remove(&field.name);
+        }
+    }
+    Ok(fields)
+}
+
+fn describe_no_object(text: &str) -> String {
+    if refusal::is_refusal(text) {
+        describe_refusal(text)
+    } else {
+        format!("`{}` is no JSON object", printable(text, QUOTED))
+    }
+}
+
+/// Whether a text field's value is a model's refusal. A title such as `I Can't Help Myself` is none, and neither is a
+/// long text that happens to have such words.
+pub(crate) fn is_refusal_for_value(text: &str) -> bool {
+    let words = text.split_whitespace().count();
+    let capitalised = text.split_whitespace().filter(|word| word.starts_with(char::is_uppercase)).count();
+    words <= LONGEST_REFUSAL && 2 * capitalised <= words && refusal::is_refusal(text)
 }
 
 /// What a local model's response gives as the value of a text field, without a sentence around it. Other rows'

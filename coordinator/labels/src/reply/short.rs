@@ -75,7 +75,7 @@ fn find_in_frame(text: &str) -> Option<&str> {
 }
 
 /// Removes Markdown or quotation marks around the whole answer.
-fn strip_emphasis(text: &str) -> String {
+pub(super) fn strip_emphasis(text: &str) -> String {
     let text = text.trim();
     for mark in ["**", "__", "*", "`", "\""] {
         let inner = text.trim_end_matches('.').strip_prefix(mark).and_then(|rest| rest.strip_suffix(mark));

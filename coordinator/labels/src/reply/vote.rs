@@ -12,6 +12,7 @@ const SHORT_TOKENS: u32 = 32;
 
 /// A longer reply is not searched for a listed answer, in bytes.
 const LONGEST_PROSE: usize = 4000;
+const DEEPEST_MARKUP: usize = 4;
 
 impl Ballot {
     /// Builds a ballot from the reply of a chat endpoint.
@@ -38,7 +39,10 @@ fn read_whole_reply(inputs: &RunInputs, record: &Record, text: &str) -> Result<B
     let vote_for = |answer: &str| Ballot::from_answers(inputs, record, [(answer.to_owned(), 1.0)]);
     let choices = inputs.choices(record);
     let wants_json = choices.is_empty() && record.question.to_lowercase().contains("json");
-    let text = unwrap_answer(inputs, text, wants_json)?;
+    let mut text = unwrap_answer(inputs, text, wants_json)?;
+    if inputs.config.data.behaviours().whole_values && !wants_json {
+        text = unwrap_further(inputs, text, |text| !choices.is_empty() && vote_for(text).answer().is_some());
+    }
 
     let as_written = vote_for(&text);
     // A list may have an answer such as `I cannot tell`.
@@ -85,6 +89,18 @@ fn find_free_answer(text: &str, token_limit: u32, wants_json: bool) -> Result<St
             token_limit.max(SHORT_TOKENS)
         )),
     }
+}
+
+/// Takes an answer out of the markup that stands inside other markup, as in `{"answer": "\\boxed{pear}"}`.
+fn unwrap_further(inputs: &RunInputs, mut text: String, is_listed: impl Fn(&str) -> bool) -> String {
+    for _ in 0..DEEPEST_MARKUP {
+        let bare = short::strip_emphasis(&text);
+        match unwrap_answer(inputs, &bare, false) {
+            Ok(inner) if inner != bare && !inner.is_empty() && !is_listed(&text) => text = inner,
+            _ => break,
+        }
+    }
+    text
 }
 
 /// Takes the answer out of its box, tags, code fence or JSON object. The error says why there is none.

@@ -24,11 +24,15 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
     }
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
     let rules = &table.config.pool;
+    let names = Vec::from_iter(voters.into_iter().map(|voter| voter.name));
+    let assumptions =
+        table.pools.iter().flat_map(|pool| pool.values.describe_assumptions(&pool.rows, &names)).collect();
     Ok(Fusion {
         questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, threads)).collect(),
         by_hand: fixed.iter().map(Option::is_some).collect(),
-        voters: voters.into_iter().map(|voter| voter.name).collect(),
+        voters: names,
         known_labels: 0,
+        assumptions,
     })
 }
 

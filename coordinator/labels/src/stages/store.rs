@@ -153,13 +153,19 @@ impl Writer<'_> {
     /// Each voter's likeliest answer, or why it has none.
     fn shorten_ballots(&self, row: &Row) -> Vec<Ballot> {
         let mut ballots = Vec::new();
-        for (stored, numbered) in row.stored.ballots.iter().zip(&row.ballots) {
+        for (voter, (stored, numbered)) in row.stored.ballots.iter().zip(&row.ballots).enumerate() {
             let first = if self.table.config.pool.keeps_spellings() {
                 stored.answers.first().cloned()
             } else {
                 numbered.answers.first().map(|&(answer, p)| (self.name(row, answer).to_owned(), p))
             };
-            ballots.push(Ballot { answers: Vec::from_iter(first), error: stored.error.clone(), ..Ballot::default() });
+            let misfit =
+                if numbered.answers.is_empty() { self.pool.values.explain_misfit(voter, stored) } else { None };
+            ballots.push(Ballot {
+                answers: Vec::from_iter(first),
+                error: stored.error.clone().or(misfit),
+                ..Ballot::default()
+            });
         }
         ballots
     }

@@ -204,9 +204,9 @@ impl<'a> Row<'a> {
     }
 
     fn number_answers(&mut self, inputs: &RunInputs, values: &ValueReader, answers: &mut Answers) {
-        for (voter, ballot) in self.stored.ballots.iter().enumerate() {
+        for (ballot, labels) in self.stored.ballots.iter().zip(values.read_all(&self.stored.ballots)) {
             let features = decode_features(&ballot.features);
-            self.ballots.push(Ballot { answers: answers.number_all(&values.read(voter, ballot)), features });
+            self.ballots.push(Ballot { answers: answers.number_all(&labels), features });
         }
         if let Some(scores) = &self.stored.scores {
             self.own = answers.number_all(&scores.answers);

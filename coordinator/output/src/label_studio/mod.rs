@@ -7,6 +7,8 @@ use crate::{Inputs, Output, require_one_image};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use controls::Control;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use quorum_cluster::foreign::printable;
+use quorum_cluster::logging::notify;
 use quorum_core::shell;
 use quorum_data::{Dataset, ImageBytes};
 use serde_json::{Value, json};
@@ -37,6 +39,13 @@ impl LabelStudioTasks {
             Some(schema) => schema.fields.iter().map(|field| Control::for_field(field)).collect(),
             None => vec![Control::for_label(choices)],
         };
+        if let Some(choice) = controls.iter().find_map(Control::find_variable) {
+            notify(&format!(
+                "warning: Label Studio takes the `$` in the answer `{}` for a variable, and shows another text; put a \
+                 space after the `$` in your list, or use `quorum review`",
+                printable(choice, 80)
+            ));
+        }
         let images = locate_images(data)?;
         let folder = find_common_folder(images.values());
         // Label Studio serves only from folders below its document root.

@@ -2,7 +2,7 @@
 
 use super::PrepareError;
 use super::identity::{make_first_writes, new_run_id};
-use super::known::adapt;
+use super::known::{adapt, take_misfits};
 use super::looked_at;
 use super::stored_run::{Answers, RowIndex, RowKey, StoredRun};
 use quorum_cluster::foreign::printable;
@@ -74,7 +74,9 @@ impl Standing {
     /// Its journal cannot be read.
     pub fn read(dir: &Path, inputs: &RunInputs, rows: &RowIndex) -> Result<Self, PrepareError> {
         let mut decisions = adapt(inputs, rows, reviewed::decisions(dir)?);
-        let labels = merge_decisions(&inputs.known_labels, &decisions, &adapt(inputs, rows, reviewed::undone(dir)?));
+        let mut labels =
+            merge_decisions(&inputs.known_labels, &decisions, &adapt(inputs, rows, reviewed::undone(dir)?));
+        take_misfits(inputs, rows, &mut labels);
         decisions.retain(|label| rows.by_item(&label.item).is_some());
         Ok(Self { labels, decisions })
     }

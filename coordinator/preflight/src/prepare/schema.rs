@@ -3,11 +3,15 @@
 use super::PrepareError;
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
+use quorum_data::schema::Schema;
 
 /// # Errors
 /// The first such setting.
 pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
     let data = &config.data;
+    if !data.locale.is_empty() {
+        check_locale(data).map_err(|why| PrepareError::Unfit(format!("data.locale (--locale): {why}")))?;
+    }
     if data.schema.is_empty() {
         return Ok(());
     }
@@ -32,4 +36,14 @@ pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
         Some((_, message)) => Err(PrepareError::Unfit(message.to_owned())),
         None => Ok(()),
     }
+}
+
+fn check_locale(data: &DataSection) -> Result<(), String> {
+    if data.schema.is_empty() {
+        return Err("it applies to the numbers and dates of --schema; give one, or remove it".into());
+    }
+    if !data.behaviours().whole_values {
+        return Err("it needs today's data.rules; remove that setting, or start a new run".into());
+    }
+    Schema::check_locale(&data.locale)
 }

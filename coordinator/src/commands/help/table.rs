@@ -34,7 +34,7 @@ const COMMON: &[(&str, &str)] = &[
     ("train", "model data question choices schema voter known-labels recipe set workers int8 out"),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
-    ("label", "to question choices schema voter known-labels set workers device int8 json"),
+    ("label", "to question choices schema locale voter known-labels set workers device int8 json"),
     ("compare", "data question step pseudo-labels judgements csv by-labels judge-url judge-model int8 json"),
     ("ask", "model image step short-answers choices set device int8"),
     ("answer", "model data question short-answers choices schema to step samples set workers int8"),
@@ -57,7 +57,7 @@ pub fn is_common(path: &str, option: &str) -> bool {
 
 /// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [
-    ("Model and data", &[INPUTS, "schema", VOTERS]),
+    ("Model and data", &[INPUTS, "schema locale", VOTERS]),
     ("Configuration", &[SETTINGS]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
@@ -99,31 +99,42 @@ pub fn split_names(lists: &'static [&'static str]) -> impl Iterator<Item = &'sta
 const COMMANDS: &[Usage] = &[
     Usage {
         path: "train",
-        shown: &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
+        shown: &[
+            INPUTS,
+            "schema locale",
+            VOTERS,
+            SETTINGS,
+            SAMPLING,
+            LEARNER,
+            SERVERS,
+            LIFETIME,
+            MONITORING,
+            "out continue",
+        ],
         unlisted: &["resume run-dir"],
         example: TRAIN_EXAMPLE,
     },
     Usage {
         path: "resume",
         shown: &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
-        unlisted: &[INPUTS, VOTERS, SETTINGS, "resume int8 schema"],
+        unlisted: &[INPUTS, VOTERS, SETTINGS, "resume int8 schema locale"],
         example: "resume runs/mine",
     },
     Usage {
         path: "data",
-        shown: &[INPUTS, "schema", SETTINGS],
+        shown: &[INPUTS, "schema locale", SETTINGS],
         unlisted: &[],
         example: "data show --model my-model --data questions.jsonl",
     },
     Usage {
         path: "data show",
-        shown: &[INPUTS, "schema", SETTINGS],
+        shown: &[INPUTS, "schema locale", SETTINGS],
         unlisted: &[],
         example: "data show --model my-model --data questions.jsonl --limit 3",
     },
     Usage {
         path: "plan",
-        shown: &[INPUTS, "schema", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
+        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
         unlisted: &["out resume answers-only insecure engine-launch"],
         example: "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     },
@@ -141,14 +152,14 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "answer",
-        shown: &["model data question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
+        shown: &["model data question short-answers choices schema locale progress", SETTINGS, SAMPLING, SERVERS],
         unlisted: &["test"],
         example: "answer runs/mine --data questions.jsonl --to answers.csv",
     },
     Usage {
         path: "label",
         shown: &[
-            "model data question short-answers choices schema insecure progress",
+            "model data question short-answers choices schema locale insecure progress",
             VOTERS,
             SETTINGS,
             SAMPLING,
@@ -160,13 +171,13 @@ const COMMANDS: &[Usage] = &[
     Usage { path: "review", shown: &["data"], unlisted: &[], example: "review labels.csv" },
     Usage {
         path: "eval",
-        shown: &["model test question short-answers choices schema progress", SETTINGS, SAMPLING, SERVERS],
+        shown: &["model test question short-answers choices schema locale progress", SETTINGS, SAMPLING, SERVERS],
         unlisted: &[],
         example: "eval runs/mine --test test.jsonl",
     },
     Usage {
         path: "compare",
-        shown: &["data question schema set progress", SAMPLING, SERVERS],
+        shown: &["data question schema locale set progress", SAMPLING, SERVERS],
         unlisted: &["model config test short-answers"],
         example: "compare runs/mine --data held-out.jsonl",
     },
@@ -233,7 +244,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "chaos",
         shown: &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        unlisted: &[VOTERS, "schema out resume answers-only engine-url"],
+        unlisted: &[VOTERS, "schema locale out resume answers-only engine-url"],
         example: "chaos --workers 2 --set run.steps=20 --kills 10",
     },
     Usage { path: "certs", shown: &[], unlisted: &[], example: "certs certs --host coordinator.example" },
@@ -241,7 +252,7 @@ const COMMANDS: &[Usage] = &[
     Usage { path: "report", shown: &["data"], unlisted: &[], example: "report runs/mine --to report.html" },
     Usage {
         path: "config",
-        shown: &[INPUTS, "schema", VOTERS, SETTINGS],
+        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS],
         unlisted: &["out ranks resume answers-only insecure int8"],
         example: "config --explain rollout.group_size",
     },

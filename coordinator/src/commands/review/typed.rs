@@ -48,9 +48,14 @@ impl ReviewState {
     /// # Errors
     /// It is no answer, or it may be a slip and the person has not `confirmed` it.
     pub(super) fn read_answer(&self, record: &Record, text: &str, confirmed: bool) -> anyhow::Result<Option<String>> {
-        if record.field.is_some() {
+        if let Some(question) = &record.field {
+            let is_offered = self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text);
+            if is_offered && let Some(label) = question.take_as_written(text) {
+                return Ok(Some(label));
+            }
             let label = self.inputs.known_label_among(self.inputs.answers_in_use(), record, text, Origin::Picked)?;
-            return Ok(label.with_context(|| format!("`{text}` is no value; skip the field instead"))?.answer);
+            let advice = if question.field.is_free_text() { format!(", or type `new: {text}`") } else { String::new() };
+            return Ok(label.with_context(|| format!("`{text}` is no value; skip the field instead{advice}"))?.answer);
         }
 
         let listed = self.inputs.choices(record).synonyms();

@@ -5,28 +5,24 @@ use quorum_data::Record;
 use quorum_data::schema::Schema;
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::reply::{find_object, strip_markup};
-use serde_json::{Map, Value};
+use quorum_labels::reply::{find_fields, strip_markup};
+use serde_json::Value;
 
-/// A ballot on the whole image, whose answer is the object without any keys that the schema lacks.
+/// A ballot on the whole image, whose answer is the object without any keys that the schema lacks. Its error
+/// says why a field is missing from it.
 pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
-    let object = match find_object(reply) {
-        Ok(object) => object,
+    let fields = match find_fields(schema, reply) {
+        Ok(fields) => fields,
         Err(why) => return Ballot::abstention(why),
     };
-
-    let mut known_fields = Map::new();
-    for field in &schema.fields {
-        if let Some(value) = field.find_in(&object) {
-            known_fields.insert(field.name.clone(), value.clone());
-        }
-    }
-    let whole = Ballot { answers: vec![(Value::Object(known_fields).to_string(), 1.0)], ..Ballot::default() };
-
+    let fault = fields.faults.first().map(|fault| printable(fault, 300));
+    let answers = vec![(Value::Object(fields.values).to_string(), 1.0)];
+    let whole = Ballot { answers, error: fault, ..Ballot::default() };
     let by_field = split_by_field(inputs, schema, image, &whole);
     if by_field.values().all(|ballot| ballot.answer().is_none()) {
         let excerpt = printable(&strip_markup(reply), 80);
-        return Ballot::abstention(format!("`{excerpt}` has no field of the schema's types"));
+        let why = whole.error.unwrap_or_else(|| format!("`{excerpt}` has no field of the schema's types"));
+        return Ballot::abstention(why);
     }
     whole
 }

@@ -5,6 +5,7 @@ use super::table::{is_missing_number, parse_probability};
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
+use quorum_data::dataset::FieldCell;
 use quorum_data::schema::Schema;
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
@@ -14,6 +15,7 @@ use serde_json::Value;
 pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     let table = FieldTable::read(source, schema, inputs.train()).map_err(anyhow::Error::msg)?;
     let mut notes = vec![format!("its fields vote, {}", table.matches.describe_keys())];
+    notes.extend(table.values.notes.iter().cloned());
     let mut ballots = Ballots::new();
     for (index, (field, questions)) in schema.by_field(&schema.questions).enumerate() {
         let Some(column) = table.column(index) else {
@@ -24,19 +26,24 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
         for (image, lines) in &table.matches.rows {
             let line = lines[0];
             check_lines_agree(&table, lines, &column, &field.name)?;
-            let value = column[line];
             let confidence = match &confidences {
                 Some(confidences) => read_confidence(confidences[line]).with_context(|| table.name_line(line))?,
                 None => Some(1.0),
             };
-            // Where a file has confidences, a blank without one is a failure, and not the vote "absent".
-            if value.is_null() && confidence.is_none() {
-                continue;
-            }
-
             let first_cell = questions[0].index;
             let cells = &inputs.train().cells_in(image.input_row())[first_cell..first_cell + questions.len()];
-            let field_ballots = Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0));
+            let field_ballots = match (table.values.cell(index, line), confidence) {
+                (FieldCell::Filled(value), _) => {
+                    Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0))
+                }
+                (FieldCell::Empty, Some(confidence)) => {
+                    Ballot::from_value(inputs, field, cells, &Value::Null, confidence)
+                }
+                (FieldCell::Failed(why), _) if schema.reads_whole_values() => {
+                    vec![Ballot::abstention(why); cells.len()]
+                }
+                _ => continue,
+            };
             ballots.extend(cells.iter().map(|cell| cell.row).zip(field_ballots));
         }
     }

@@ -10,6 +10,12 @@ const SHOWN: usize = 5;
 const WIDEST: usize = 400;
 
 pub fn lines(fusion: &Fusion) -> Vec<String> {
+    let mut lines = describe_weights(fusion);
+    lines.extend(fusion.assumptions.iter().map(|line| printable(line, WIDEST)));
+    lines
+}
+
+fn describe_weights(fusion: &Fusion) -> Vec<String> {
     let warn = |weighed| fusion.describe_suspects(weighed).into_iter().map(|suspect| format!("warning: {suspect}"));
     if fusion.voters.len() < 2 {
         return fusion.questions.iter().flat_map(warn).take(SHOWN).map(|line| printable(&line, WIDEST)).collect();

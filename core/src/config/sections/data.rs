@@ -81,6 +81,9 @@ pub struct DataSection {
     pub choice_ids: Vec<String>,
     /// A flat JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
     pub schema: String,
+    /// How the numbers and dates of a schema's fields are written, as a language and a country such as "de-DE"
+    /// (`--locale`). Empty = infer it from each column.
+    pub locale: String,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
@@ -104,7 +107,7 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files and choices are read, from 1 to 3.
+    /// Version of the rules by which files and choices are read, from 1 to 4.
     /// A run keeps the version that it began with.
     pub rules: u32,
 }
@@ -150,6 +153,7 @@ impl Default for DataSection {
             choices: Vec::new(),
             choice_ids: Vec::new(),
             schema: String::new(),
+            locale: String::new(),
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),

@@ -2,17 +2,21 @@
 //! the limit before it is read and the offset of each image in the file is known.
 
 use super::features::{self, Features};
-use super::{Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, TableReader, guarded, read_range, reread_ranges};
+use super::{
+    Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, TYPED, TableReader, guarded, read_range, reread_ranges,
+};
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::{head, quoted};
 use crate::dataset::stored::MAX_INLINE_BYTES;
 use crate::error::DataError;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Date32Type, Float32Type, Float64Type};
+use arrow_array::types::{
+    Date32Type, Decimal128Type, Float32Type, Float64Type, TimestampMicrosecondType, TimestampNanosecondType,
+};
 use arrow_array::{Array, RecordBatch, downcast_integer_array};
 use arrow_ipc::reader::{read_dictionary, read_record_batch};
-use arrow_schema::{DataType, SchemaRef};
+use arrow_schema::{DataType, SchemaRef, TimeUnit};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::error::Error;
@@ -102,6 +106,23 @@ fn outline(of: &DataType) -> Cell {
     }
 }
 
+/// A decimal, or a timestamp without a time zone.
+fn read_typed(array: &dyn Array, i: usize) -> Option<Cell> {
+    let moment = match array.data_type() {
+        DataType::Decimal128(..) => {
+            return Some(Cell::number(array.as_primitive::<Decimal128Type>().value_as_string(i)));
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, None) => {
+            array.as_primitive::<TimestampMicrosecondType>().value_as_datetime(i)
+        }
+        DataType::Timestamp(TimeUnit::Nanosecond, None) => {
+            array.as_primitive::<TimestampNanosecondType>().value_as_datetime(i)
+        }
+        _ => None,
+    };
+    moment.map(|moment| Cell::Text(moment.to_string()))
+}
+
 impl TableReader for Arrow {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         guarded(&self.path, FORMAT, || {
@@ -162,7 +183,11 @@ impl RowConverter<'_> {
         for (field, array) in batch.schema_ref().fields().iter().zip(batch.columns()) {
             let name = field.name();
             let Some((_, role)) = projection.iter().find(|(w, _)| w == name || head(w) == name) else { continue };
-            let cell = self.cell(array, index).or_else(|| [SAMPLED, IMPLIED].contains(role).then_some(Cell::Null));
+            let cell = self.cell(array, index).or_else(|| match *role {
+                SAMPLED | IMPLIED => Some(Cell::Null),
+                TYPED => read_typed(array, index),
+                _ => None,
+            });
             let unread = || format!("column `{}` has type {}; cast it to text", quoted(name), field.data_type());
             cells.push((name.clone(), cell.ok_or_else(unread)?));
         }

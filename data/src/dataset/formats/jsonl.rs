@@ -4,13 +4,15 @@ use super::encoding::{BOM, TextFile};
 use super::items::Items;
 use super::lines::Lines;
 use super::object::Keys;
-use super::{Header, Opened, Projection, Reread, Row, Sink, TableReader, nan, read_range, whole};
+use super::{Header, Opened, Projection, Reread, Row, Sink, TYPED, TableReader, nan, read_range, whole};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::error::DataError;
 use crate::fault::Fault;
 use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::HashMap;
 use std::io::{self, BufRead};
 use std::path::Path;
 use std::sync::Arc;
@@ -96,11 +98,13 @@ impl TableReader for Json {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let io = |e| DataError::io(&self.text.path, e);
         let names: Arc<[String]> = projection.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let is_typed = projection.iter().any(|(_, role)| *role == TYPED);
         for object in self.objects().map_err(io)? {
             let Unparsed { number, line, offset, text } = object.map_err(io)?;
             let range = offset..offset + text.as_ref().map_or(0, Vec::len) as u64;
             let cells = text.ok_or_else(|| Fault::too_long(self.max)).and_then(|text| {
-                parse(Keys::Only(&names), &text).map_err(|e| {
+                let row = parse(Keys::Only(&names), &text);
+                row.map(|row| if is_typed { restore_long_integers(row, &text) } else { row }).map_err(|e| {
                     let hint = if e.is_eof() { "; one line must hold the whole object" } else { "" };
                     Fault::new(Fault::BAD_SYNTAX, format!("not a JSON object ({e}{hint})"))
                 })
@@ -128,4 +132,20 @@ fn is_list(start: &[u8]) -> bool {
 
 fn parse(keys: Keys, text: &[u8]) -> Result<Cell, serde_json::Error> {
     nan::read(keys, text).map(|object| Value::Object(object.0).into())
+}
+
+/// An integer of more than 64 bits is parsed as a rounded number. This gives it its digits back, as a text.
+fn restore_long_integers(row: Cell, text: &[u8]) -> Cell {
+    let Cell::Map(mut fields) = row else { return row };
+    let is_rounded = |cell: &Cell| matches!(cell, Cell::Number(number) if number.contains('e'));
+    if fields.iter().any(|(_, cell)| is_rounded(cell))
+        && let Ok(written) = serde_json::from_slice::<HashMap<String, &RawValue>>(text)
+    {
+        for (name, cell) in fields.iter_mut().filter(|(_, cell)| is_rounded(cell)) {
+            if let Some(digits) = written.get(name).map(|raw| raw.get()).filter(|raw| !raw.contains(['.', 'e', 'E'])) {
+                *cell = Cell::Text(digits.to_owned());
+            }
+        }
+    }
+    Cell::Map(fields)
 }

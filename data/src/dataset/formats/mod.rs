@@ -53,6 +53,8 @@ pub(super) const SAMPLED: &str = "sampled";
 
 /// The role of a column that no key names. It may have any type.
 pub(super) const IMPLIED: &str = "implied";
+/// The role of a field's column, whose cells keep all that the file knows of their values.
+pub(super) const TYPED: &str = "field";
 
 /// An open data file.
 pub(super) trait TableReader {

@@ -2,11 +2,12 @@
 //! Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
-use super::{Header, Opened, Projection, Row, Sink, TableReader, guarded};
+use super::{Header, Opened, Projection, Row, Sink, TYPED, TableReader, guarded};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::quoted;
 use crate::error::DataError;
+use crate::schema::write_number_label;
 use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -23,17 +24,37 @@ const MAX_ROWS: u32 = 1 << 20;
 /// Rows by their numbers, counted from 0.
 type Rows = BTreeMap<u32, Vec<Cell>>;
 
+/// The sheet of a workbook that has its table.
+#[derive(Default)]
+struct FoundSheet {
+    name: String,
+    rows: Rows,
+    /// What the cells show whose format is a part of their value, by row and column.
+    shown: BTreeMap<(u32, usize), String>,
+}
+
+/// A row with its cells as they are shown.
+fn show_row(number: u32, cells: &[Cell], shown: &BTreeMap<(u32, usize), String>) -> Vec<Cell> {
+    let show = |(column, cell): (usize, &Cell)| match shown.get(&(number, column)) {
+        Some(text) => Cell::Text(text.clone()),
+        None if *cell == Cell::NaN => Cell::Text("#VALUE!".into()),
+        None => cell.clone(),
+    };
+    cells.iter().enumerate().map(show).collect()
+}
+
 struct Sheet {
     path: PathBuf,
     names: Names,
     rows: Vec<(u32, Vec<Cell>)>,
+    shown: BTreeMap<(u32, usize), String>,
 }
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut notes = Vec::new();
-    let rows = guarded(path, "an Excel workbook", || {
+    let FoundSheet { rows, shown, .. } = guarded(path, "an Excel workbook", || {
         check_archive(path, &mut notes)?;
-        first_sheet(path, options, &mut notes).map(|(_, rows)| rows)
+        first_sheet(path, options, &mut notes)
     })?;
     let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
     let mut rows = rows.into_iter().skip(above);
@@ -41,7 +62,10 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
     rows.iter_mut().filter(|_| options.rules().rows).for_each(|(_, cells)| grid::trim(cells));
     let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
-    Ok((Box::new(Sheet { path: path.to_path_buf(), names, rows }), Header { columns, notes, decimal_comma: false }))
+    Ok((
+        Box::new(Sheet { path: path.to_path_buf(), names, rows, shown }),
+        Header { columns, notes, decimal_comma: false },
+    ))
 }
 
 /// A workbook's sheet as CSV. Empty rows are kept, so that lines have the numbers of their rows.
@@ -64,14 +88,12 @@ pub struct Worksheet {
 pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
     guarded(path, "an Excel workbook", || {
         check_archive(path, &mut Vec::new())?;
-        let (name, rows) = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
+        let FoundSheet { name, rows, shown } = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
         let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
         let last = rows.keys().next_back().copied().unwrap_or(0);
         for number in 0..=last.min(MAX_ROWS) {
-            let cells = rows.get(&number).into_iter().flatten();
-            writer.write_record(
-                cells.map(|cell| if *cell == Cell::NaN { "#VALUE!" } else { cell.as_str().unwrap_or_default() }),
-            )?;
+            let cells = show_row(number, rows.get(&number).map_or(&[], Vec::as_slice), &shown);
+            writer.write_record(cells.iter().map(|cell| cell.as_str().unwrap_or_default()))?;
         }
         Ok(Worksheet { name, csv: String::from_utf8(writer.into_inner()?)? })
     })
@@ -80,8 +102,10 @@ pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
 impl TableReader for Sheet {
     fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         self.names.check(&self.path, projection)?;
+        let is_typed = projection.iter().any(|(_, role)| *role == TYPED);
         let _ = (0..).zip(&self.rows).try_for_each(|(number, (at, cells))| {
-            let cells = Ok(self.names.row(cells.clone(), projection));
+            let cells = if is_typed { show_row(*at, cells, &self.shown) } else { cells.clone() };
+            let cells = Ok(self.names.row(cells, projection));
             sink(Row { number, line: Some(u64::from(*at) + 1), cells, reread: None })
         });
         Ok(())
@@ -108,20 +132,25 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-/// The sheet's name and rows. If no sheet has an expected column, the first that is not empty.
-fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<(String, Rows), Box<dyn Error>> {
+/// If no sheet has an expected column, the first that is not empty.
+fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<FoundSheet, Box<dyn Error>> {
     let mut book: Xlsx<_> = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
-    let mut name = "";
-    let mut best = Rows::new();
+    let mut best = FoundSheet::default();
     let mut left = MAX_BYTES;
     for sheet in &sheets {
         let mut cells = book.worksheet_cells_reader(&sheet.name)?;
         let mut rows = Rows::new();
-        while let Some(found) = cells.next_cell()? {
+        let mut shown = BTreeMap::new();
+        while let Some((found, style)) = cells.next_cell_with_style_id()? {
             let (row, column) = found.get_position();
             let value = cell(found.get_value());
+            let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
+            if let Some(text) = format.and_then(|format| show_number(&value, &format.format_code)) {
+                spend(&mut left, (size_of::<Cell>() + text.len()) as u64)?;
+                shown.insert((row, column as usize), text);
+            }
             if value != Cell::Null {
                 let row = rows.entry(row).or_default();
                 let column = column as usize;
@@ -132,16 +161,27 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
             }
         }
         let has_columns = grid::header(rows.values(), options).is_some_and(|(_, known)| known > 0);
-        if has_columns || best.is_empty() {
-            name = &sheet.name;
-            best = rows;
+        if has_columns || best.rows.is_empty() {
+            best = FoundSheet { name: sheet.name.clone(), rows, shown };
         }
         if has_columns {
             break;
         }
     }
-    notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(name))));
-    Ok((name.to_owned(), best))
+    notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&best.name))));
+    Ok(best)
+}
+
+/// A number as it is shown, if its format makes it a percentage or gives it leading zeros.
+fn show_number(cell: &Cell, format: &str) -> Option<String> {
+    let Cell::Number(digits) = cell else { return None };
+    // A sign in quotation marks or after a backslash is only text.
+    if format.split('"').step_by(2).any(|code| code.replace("\\%", "").contains('%')) {
+        let percent: f64 = format!("{digits}e2").parse().ok()?;
+        return Some(format!("{}%", write_number_label(&percent.to_string())));
+    }
+    let is_padded = format.len() > digits.len() && format.bytes().all(|byte| byte == b'0');
+    (is_padded && digits.parse::<u64>().is_ok()).then(|| format!("{digits:0>width$}", width = format.len()))
 }
 
 fn cell(value: &DataRef) -> Cell {

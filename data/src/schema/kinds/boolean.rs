@@ -1,8 +1,16 @@
 //! A boolean. Its label is `yes` or `no`.
 
 use super::Kind;
+use crate::schema::read::chars::{is_in, normalize};
+use crate::schema::read::{Context, Meanings};
 use crate::schema::{ColumnType, NO, YES};
 use serde_json::{Value, json};
+
+/// As people, spreadsheets and the readers of check boxes write them. A bare cross may mean either.
+const YES_WORDS: &str = "yes true y 1 1.0 1,0 on selected checked ticked marked [x] (x) ☑ ☒ ✓ ✔ ✅ ja oui sí si sì sim tak \
+                         да evet 是 はい 예 네 wahr vrai verdadero verdadeiro vero waar истина";
+const NO_WORDS: &str = "no false n 0 0.0 0,0 off unselected notselected unchecked notchecked unticked unmarked [] () ☐ □ \
+                        nein non não nee nie нет hayır 否 いいえ 아니요 아니오 falsch faux falso onwaar ложь";
 
 pub(super) struct Boolean {
     labels: [String; 2],
@@ -37,6 +45,17 @@ impl Kind for Boolean {
 
     fn choices(&self) -> &[String] {
         &self.labels
+    }
+
+    fn read(&self, text: &str, _: &Context) -> Result<Meanings, &'static str> {
+        let word = normalize(text).trim_matches(['.', ':', '*']).to_lowercase().replace([' ', '_', '\u{fe0f}'], "");
+        if is_in(YES_WORDS, &word) {
+            Ok(Meanings::only(YES.to_owned()))
+        } else if is_in(NO_WORDS, &word) {
+            Ok(Meanings::only(NO.to_owned()))
+        } else {
+            Err("")
+        }
     }
 
     fn to_json(&self, labels: &[&str]) -> Option<Value> {

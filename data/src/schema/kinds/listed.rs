@@ -1,18 +1,54 @@
 //! One of the strings or numbers of an `enum`. Its label is that value as text.
 
 use super::{Kind, plain_text};
+use crate::schema::read::chars::normalize;
+use crate::schema::read::{Context, Meanings};
 use crate::schema::{ABSENT, ColumnType};
+use quorum_core::spelling::names::natural;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 
 pub(super) struct Listed {
     values: Vec<Value>,
-    names: Vec<String>,
+    names: ListedNames,
 }
 
 impl Listed {
     pub fn new(values: &[Value]) -> Self {
-        Self { values: values.to_vec(), names: values.iter().map(plain_text).collect() }
+        Self { values: values.to_vec(), names: ListedNames::new(values.iter().map(plain_text).collect()) }
     }
+}
+
+/// Names that are found as they stand, in any case and with spaces for underscores, or as the same number.
+pub(super) struct ListedNames {
+    pub all: Vec<String>,
+    /// For each of [`list_forms`], the place of the name with that form; `None` if several names share it.
+    places: [HashMap<String, Option<usize>>; 3],
+}
+
+impl ListedNames {
+    pub fn new(all: Vec<String>) -> Self {
+        let mut places: [HashMap<String, Option<usize>>; 3] = Default::default();
+        for (at, name) in all.iter().enumerate() {
+            for (places, form) in places.iter_mut().zip(list_forms(name)) {
+                if let Some(form) = form {
+                    places.entry(form).and_modify(|place| *place = None).or_insert(Some(at));
+                }
+            }
+        }
+        Self { all, places }
+    }
+
+    pub fn find(&self, text: &str) -> Option<usize> {
+        self.places.iter().zip(list_forms(text)).find_map(|(places, form)| *places.get(&form?)?)
+    }
+}
+
+fn list_forms(name: &str) -> [Option<String>; 3] {
+    let plain = normalize(name);
+    let folded = natural(plain.trim().trim_end_matches('.')).to_lowercase();
+    let number = plain.trim().parse::<f64>().ok().filter(|number| number.abs() < 1e15);
+    [Some(name.to_owned()), Some(folded), number.map(|number| number.to_string())]
 }
 
 impl Kind for Listed {
@@ -47,12 +83,21 @@ impl Kind for Listed {
         self.values.iter().map(|value| value.to_string().len()).fold(ABSENT.len(), usize::max)
     }
 
+    fn lists(&self, text: &str) -> bool {
+        self.names.find(text).is_some()
+    }
+
     fn choices(&self) -> &[String] {
-        &self.names
+        &self.names.all
+    }
+
+    fn read(&self, text: &str, _: &Context) -> Result<Meanings, &'static str> {
+        let at = self.names.find(text).ok_or("")?;
+        Ok(Meanings::only(self.names.all[at].clone()))
     }
 
     fn to_json(&self, labels: &[&str]) -> Option<Value> {
-        let at = self.names.iter().position(|name| name == labels[0])?;
+        let at = (*self.names.places[0].get(labels[0])?)?;
         Some(self.values[at].clone())
     }
 }

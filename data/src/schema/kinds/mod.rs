@@ -8,6 +8,11 @@ mod number;
 mod tags;
 mod text;
 
+pub use tags::NO_TAGS;
+pub(crate) use text::restore_identifier;
+pub use text::text_key;
+
+use super::read::{Context, Meanings, Notation, quote};
 use super::{ColumnType, FieldKind};
 use serde_json::Value;
 use std::fmt;
@@ -57,6 +62,11 @@ pub(super) trait Kind: Send + Sync {
         &[]
     }
 
+    /// Whether a text names one of its listed values or tags.
+    fn lists(&self, _text: &str) -> bool {
+        false
+    }
+
     /// Whether a value has many spellings, none of which is canonical.
     fn is_free_text(&self) -> bool {
         false
@@ -65,6 +75,24 @@ pub(super) trait Kind: Send + Sync {
     /// A text for each of the field's cells, from a value in a table or a reply. The error says why it does not fit.
     fn split(&self, value: &Value) -> Result<Vec<String>, String> {
         split_scalar(self, value)
+    }
+
+    /// The ways in which its values can be written, among which a column's format chooses.
+    fn notations(&self) -> &'static [Notation] {
+        &[]
+    }
+
+    /// The labels that a cell's text may stand for. The error says why there is none, or is empty if that is plain.
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str>;
+
+    /// Refuses a label whose value could not be written as it is.
+    fn check(&self, _label: &str) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    /// Whether a text is a label as it stands.
+    fn is_label(&self, text: &str) -> bool {
+        self.to_json(&[text]).is_some()
     }
 
     /// What two labels must share to be one answer, in a vote, a reward or a grade.
@@ -78,7 +106,9 @@ pub(super) trait Kind: Send + Sync {
 
 fn split_scalar(kind: &(impl Kind + ?Sized), value: &Value) -> Result<Vec<String>, String> {
     match value {
-        Value::Array(_) | Value::Object(_) => Err(format!("`{value:.80}` is not {}", kind.describe())),
+        Value::Array(_) | Value::Object(_) => {
+            Err(format!("{} is not {:.200}", quote(&value.to_string()), kind.describe()))
+        }
         _ => Ok(vec![plain_text(value)]),
     }
 }
@@ -99,7 +129,8 @@ impl Behaviour {
             FieldKind::Number => Arc::new(number::Amount { is_whole: false }),
             FieldKind::Integer => Arc::new(number::Amount { is_whole: true }),
             FieldKind::Boolean => Arc::new(boolean::Boolean::new()),
-            FieldKind::Date => Arc::new(date::Date),
+            FieldKind::Date => Arc::new(date::Date { has_time: false }),
+            FieldKind::DateTime => Arc::new(date::Date { has_time: true }),
             FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
             FieldKind::Tags(names) => Arc::new(tags::Tags::new(names)),
         })

@@ -2,7 +2,8 @@
 
 use super::{Kind, split_scalar};
 use crate::schema::ColumnType;
-use crate::schema::number::disambiguate;
+use crate::schema::read::number::{read_number, write_label};
+use crate::schema::read::{Context, Meanings, Notation};
 use serde_json::{Value, json};
 
 pub(super) struct Amount {
@@ -24,9 +25,30 @@ impl Kind for Amount {
 
     fn split(&self, value: &Value) -> Result<Vec<String>, String> {
         match value {
-            Value::Number(number) => Ok(vec![disambiguate(number.to_string())]),
+            Value::Number(number) if number.is_f64() => {
+                Ok(vec![write_label(&number.as_f64().unwrap_or_default().to_string())])
+            }
             _ => split_scalar(self, value),
         }
+    }
+
+    fn notations(&self) -> &'static [Notation] {
+        &[Notation::DecimalPoint, Notation::DecimalComma]
+    }
+
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+        read_number(text, context)
+    }
+
+    fn check(&self, label: &str) -> Result<(), &'static str> {
+        let whole = label.split('.').next().unwrap_or_default();
+        let is_exact = self.is_whole || whole.parse::<f64>().is_ok_and(|number| number.to_string() == whole);
+        if is_exact { Ok(()) } else { Err("it has more digits than a number holds; make the field a string") }
+    }
+
+    /// A number such as `1.234` has to be read.
+    fn is_label(&self, _: &str) -> bool {
+        false
     }
 
     fn to_json(&self, labels: &[&str]) -> Option<Value> {

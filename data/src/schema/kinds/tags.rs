@@ -1,26 +1,47 @@
 //! A list of any of some tags. Each tag is a cell of its own, which is read like a boolean.
 
 use super::boolean::Boolean;
+use super::listed::ListedNames;
 use super::{Kind, PUNCTUATION_TOKENS, plain_text};
-use crate::schema::value::{find_listed, split_tags};
+use crate::schema::read::{Context, Meanings, Reading, quote, read_placeholder};
 use crate::schema::{ABSENT, NO, YES};
 use serde_json::{Value, json};
-use std::collections::HashSet;
+
+/// What a person chooses if none of the tags applies.
+#[doc(hidden)]
+pub const NO_TAGS: &str = "none of these";
 
 pub(super) struct Tags {
-    names: Vec<String>,
+    names: ListedNames,
     cell: Boolean,
 }
 
 impl Tags {
     pub fn new(names: &[String]) -> Self {
-        Self { names: names.to_vec(), cell: Boolean::new() }
+        Self { names: ListedNames::new(names.to_vec()), cell: Boolean::new() }
     }
+
+    /// The tags in a cell such as `["a", "b"]`, `['a', 'b']` or `a; b`.
+    fn split_text(&self, text: &str) -> Vec<String> {
+        if self.names.find(text).is_some() {
+            return vec![text.to_owned()];
+        }
+        if let Some(items) = quorum_core::list_text::items(text) {
+            return items;
+        }
+        let parts = text.trim().trim_start_matches('[').trim_end_matches(']').split([',', ';', '|', '\n']);
+        parts.map(|part| part.trim().trim_matches(['\'', '"']).to_owned()).collect()
+    }
+}
+
+fn says_no_tags(text: &str) -> bool {
+    text.eq_ignore_ascii_case(NO_TAGS)
+        || matches!(read_placeholder(text, "tags", false), Some(Reading::Absent | Reading::Blank))
 }
 
 impl Kind for Tags {
     fn describe(&self) -> String {
-        format!("a list of any of {}", Value::from(self.names.clone()))
+        format!("a list of any of {}", Value::from(self.names.all.clone()))
     }
 
     fn ask_by_name(&self, words: &str) -> String {
@@ -32,11 +53,15 @@ impl Kind for Tags {
     }
 
     fn to_property(&self) -> Value {
-        json!({"type": "array", "items": {"type": "string", "enum": self.names}})
+        json!({"type": "array", "items": {"type": "string", "enum": self.names.all}})
     }
 
     fn max_tokens(&self) -> usize {
-        self.names.iter().map(|tag| tag.len() + PUNCTUATION_TOKENS).sum()
+        self.names.all.iter().map(|tag| tag.len() + PUNCTUATION_TOKENS).sum()
+    }
+
+    fn lists(&self, text: &str) -> bool {
+        self.names.find(text).is_some()
     }
 
     fn choices(&self) -> &[String] {
@@ -44,25 +69,35 @@ impl Kind for Tags {
     }
 
     fn tags(&self) -> &[String] {
-        &self.names
+        &self.names.all
     }
 
     fn split(&self, value: &Value) -> Result<Vec<String>, String> {
         let given = match value {
-            Value::Null => return Ok(vec![ABSENT.to_owned(); self.names.len()]),
+            Value::Null => return Ok(vec![ABSENT.to_owned(); self.names.all.len()]),
             Value::Array(items) => items.iter().map(plain_text).collect(),
-            _ => split_tags(&plain_text(value), &self.names),
+            _ => self.split_text(&plain_text(value)),
         };
-        let mut present = HashSet::new();
+        let mut labels = vec![NO.to_owned(); self.names.all.len()];
         for text in &given {
-            let unknown = || format!("`{text:.80}` is none of the tags {}", Value::from(self.names.clone()));
-            present.insert(find_listed(&self.names, text).ok_or_else(unknown)?);
+            match self.names.find(text) {
+                Some(at) => labels[at] = YES.to_owned(),
+                None if says_no_tags(text) => {}
+                None => {
+                    let tags = Value::from(self.names.all.clone()).to_string();
+                    return Err(format!("{} is none of the tags {tags:.200}", quote(text)));
+                }
+            }
         }
-        Ok(self.names.iter().map(|tag| if present.contains(tag) { YES } else { NO }.to_owned()).collect())
+        Ok(labels)
+    }
+
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+        self.cell.read(text, context)
     }
 
     fn to_json(&self, labels: &[&str]) -> Option<Value> {
-        let applying = self.names.iter().zip(labels).filter(|(_, label)| **label == YES);
+        let applying = self.names.all.iter().zip(labels).filter(|(_, label)| **label == YES);
         Some(applying.map(|(tag, _)| tag.as_str()).collect())
     }
 }

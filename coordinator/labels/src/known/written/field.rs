@@ -1,10 +1,10 @@
 //! Reads what a person wrote for a field of a schema. Its type tells a slip from an answer.
 
-use super::{NONE_OF_THESE, UnclearLabel, is_placeholder, is_same_spelling, strip_new_marker};
+use super::{NONE_OF_THESE, UnclearLabel, is_same_spelling, strip_new_marker};
 use crate::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::{ABSENT, ColumnFormat, FieldKind, FieldQuestion, is_ambiguous};
+use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Reading};
 
 /// The cell's canonical label, or `None` for a blank.
 pub(super) fn read_label(
@@ -13,25 +13,41 @@ pub(super) fn read_label(
     question: &FieldQuestion,
     text: &str,
 ) -> Result<Option<String>, UnclearLabel> {
-    let text = strip_new_marker(text).unwrap_or(text).trim();
-    let text = if is_same_spelling(text, NONE_OF_THESE) { ABSENT } else { text };
-    let is_value = text == ABSENT || question.choices().iter().any(|name| name == text) || text.parse::<i64>().is_ok();
-    if !is_value && is_placeholder(text) {
-        return Ok(None);
+    let after_marker = strip_new_marker(text);
+    let text = after_marker.unwrap_or(text).trim();
+    if (after_marker.is_some() || question.is_enumeration())
+        && let Some(label) = question.take_as_written(text)
+    {
+        return Ok(Some(label));
     }
+    if text == ABSENT || is_same_spelling(text, NONE_OF_THESE) {
+        return Ok(Some(question.absent_label().to_owned()));
+    }
+    match question.interpret(text, ColumnFormat::default()) {
+        Reading::Value(label) => Ok(Some(label)),
+        Reading::Absent => Ok(Some(question.absent_label().to_owned())),
+        Reading::Blank | Reading::Unknown => Ok(None),
+        Reading::Doubtful(_) => Err(refuse_as_ambiguous(question, text)),
+        Reading::Failed(reason) => {
+            if let Some(name) = inputs.find_listed_value(record, question, text) {
+                return Ok(Some(name));
+            }
+            let why = format!(
+                "does not fit `{}`, as {}; correct it, or write `absent`",
+                question.name(),
+                printable(&reason, 400)
+            );
+            Err(UnclearLabel::refuse(text, &why))
+        }
+    }
+}
 
-    let field = &question.field;
-    let Some(label) = inputs.read_cell(record, text, ColumnFormat::default()) else {
-        let expected = if question.tag.is_some() { "yes or no".to_owned() } else { field.describe_type() };
-        let why = format!("does not fit `{}`; give {}, or `absent`", question.name(), printable(&expected, 300));
-        return Err(UnclearLabel::refuse(text, &why));
+/// The refusal of a number or a date that can be read in two ways.
+#[doc(hidden)]
+pub fn refuse_as_ambiguous(question: &FieldQuestion, text: &str) -> UnclearLabel {
+    let form = match question.field.column_type() {
+        ColumnType::Text => "YYYY-MM-DD",
+        _ => "1234 without a mark for thousands, or as 1.2340 with a fourth decimal",
     };
-    if is_ambiguous(&label) && field.kind != FieldKind::Text {
-        let form = match field.kind {
-            FieldKind::Date => "YYYY-MM-DD",
-            _ => "1234 without a mark for thousands, or as 1.2340 with a fourth decimal",
-        };
-        return Err(UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {form}")));
-    }
-    Ok(Some(label))
+    UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {form}"))
 }

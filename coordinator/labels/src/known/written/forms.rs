@@ -37,7 +37,7 @@ pub(super) fn is_other_code(text: &str, name: &str) -> bool {
 }
 
 /// The listed answer that the text gives in the plural, in words for digits, or with punctuation.
-pub(super) fn find_listed_form(inputs: &RunInputs, record: &Record, text: &str) -> Option<String> {
+pub(crate) fn find_listed_form(inputs: &RunInputs, record: &Record, text: &str) -> Option<String> {
     let name = inputs.grader(Some(record)).choice(text)?;
     let adds_sign = text.ends_with(SIGNS) && !text.starts_with('*') && !name.ends_with(SIGNS);
     if adds_sign || is_distinct(text, &name) || is_other_code(text, &name) {

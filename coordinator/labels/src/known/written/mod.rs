@@ -9,7 +9,9 @@ mod slips;
 mod tests;
 mod unclear;
 
+pub use field::refuse_as_ambiguous;
 pub use forms::Respellings;
+pub(crate) use forms::find_listed_form;
 pub use in_use::AnswersInUse;
 pub(crate) use listed::ListedNames;
 pub use listed::is_same_spelling;

@@ -4,6 +4,7 @@ use super::RowsError;
 use super::leaf::LeafReader;
 use super::nested::NestedReader;
 use super::shape::{Column, Leaf, Shape};
+use super::typed::ValueType;
 use crate::dataset::cells::Cell;
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use std::fs::File;
@@ -17,14 +18,20 @@ enum ColumnReader {
     Nested(NestedReader),
 }
 
-pub(super) struct GroupReader(Vec<(String, ColumnReader)>);
+struct NamedReader {
+    name: String,
+    reader: ColumnReader,
+    value_type: Option<ValueType>,
+}
+
+pub(super) struct GroupReader(Vec<NamedReader>);
 
 impl GroupReader {
     /// A reader that begins at row `first`.
     pub fn new(columns: &[Column], group: &dyn RowGroupReader, first: usize) -> Result<Self, RowsError> {
         let leaf = |leaf: &Leaf, binary| LeafReader::new(leaf, group.get_column_reader(leaf.index)?, binary, first);
         let mut readers = Vec::new();
-        for Column { name, shape } in columns {
+        for Column { name, shape, value_type } in columns {
             let reader = match shape {
                 Shape::Scalar(one) | Shape::List(one) => ColumnReader::Plain(leaf(one, false)?),
                 Shape::Nested(nested) => ColumnReader::Nested(NestedReader::new(nested, group, first)?),
@@ -34,7 +41,7 @@ impl GroupReader {
                     ColumnReader::Image(parts.collect::<Result<_, _>>()?)
                 }
             };
-            readers.push((name.clone(), reader));
+            readers.push(NamedReader { name: name.clone(), reader, value_type: *value_type });
         }
         Ok(Self(readers))
     }
@@ -42,7 +49,7 @@ impl GroupReader {
     /// The next row; `None` at the end.
     pub fn read(&mut self) -> Result<Option<Cell>, RowsError> {
         let mut cells = Vec::new();
-        for (name, reader) in &mut self.0 {
+        for NamedReader { name, reader, value_type } in &mut self.0 {
             let cell = match reader {
                 ColumnReader::Plain(leaf) => leaf.read()?,
                 ColumnReader::Nested(nested) => nested.read()?,
@@ -51,7 +58,8 @@ impl GroupReader {
                     parts.collect::<Result<Option<Vec<_>>, RowsError>>()?.map(|parts| images(&parts))
                 }
             };
-            cells.extend(cell.map(|cell| (name.clone(), cell)));
+            let Some(cell) = cell else { continue };
+            cells.push((name.clone(), if let Some(value_type) = value_type { value_type.apply(cell) } else { cell }));
         }
         match cells.len() {
             0 => Ok(None),

@@ -4,6 +4,7 @@ mod group;
 mod leaf;
 mod nested;
 mod shape;
+mod typed;
 
 use super::features::{self, Features};
 use super::{Header, Opened, Projection, Reread, Row, SAMPLED, Sink, TableReader};

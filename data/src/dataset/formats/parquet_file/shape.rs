@@ -1,7 +1,8 @@
 //! What a column looks like in the schema, and whether its role can use that.
 //! Lists may be written in any of the format's ways: only levels count.
 
-use crate::dataset::formats::IMPLIED;
+use super::typed::ValueType;
+use crate::dataset::formats::{IMPLIED, TYPED};
 use crate::dataset::name::{head, quoted};
 use crate::error::DataError;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, Type as Physical};
@@ -70,6 +71,7 @@ impl Shape {
 pub(super) struct Column {
     pub name: String,
     pub shape: Shape,
+    pub value_type: Option<ValueType>,
 }
 
 impl Column {
@@ -91,7 +93,7 @@ impl Column {
         let columns = within(&prefix);
         let shape = match role {
             "image" => image(schema, &columns, prefix.len()),
-            _ => texts(schema, &columns, prefix.len(), role == "template" || role == IMPLIED),
+            _ => texts(schema, &columns, prefix.len(), ["template", IMPLIED, TYPED].contains(&role)),
         };
         let top = if whole { name } else { head(name) };
         let nested = || {
@@ -116,7 +118,11 @@ impl Column {
             },
             role,
         };
-        Ok(Self { name: name.to_string(), shape: shape.ok_or_else(wrong)? })
+        let value_type = match columns[..] {
+            [(_, only)] if role == TYPED => ValueType::from_column(only),
+            _ => None,
+        };
+        Ok(Self { name: name.to_string(), shape: shape.ok_or_else(wrong)?, value_type })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads the one date in a text, in each order of day, month and year that it allows. Pure.
 
 use super::number::to_ascii;
+use crate::schema::read::date::count_days;
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -142,14 +143,5 @@ impl WrittenDate {
             }
             _ => None,
         }
-    }
-}
-
-fn count_days(year: u32, month: u32) -> u32 {
-    let is_leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    match month {
-        2 => 28 + u32::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
     }
 }

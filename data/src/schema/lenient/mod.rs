@@ -1,13 +1,18 @@
-//! Turns what a voter or a person wrote for a field into its canonical label. Pure.
+//! How `data.rules` 1 to 3 read and compare values: they keep the digits that they find, and drop the rest. Only the
+//! runs that began under those rules use this, so it never changes. Pure.
 
-use super::date::{Order, find_date};
-use super::number::find_number;
+mod date;
+mod number;
+
+use super::kinds::plain_text;
+use super::read::{WrittenCell, mark_ambiguous};
 use super::{ABSENT, FieldKind, FieldQuestion, NO, SchemaField, YES};
+use date::{Order, find_date};
+use number::{disambiguate, find_number};
 use quorum_core::spelling::names::natural;
+use serde_json::Value;
 use std::collections::HashSet;
 
-/// Ends the label of a number or date that can be read in two ways. It votes apart from both readings.
-const AMBIGUOUS: &str = " (ambiguous)";
 const ABSENT_WORDS: [&str; 12] = [
     ABSENT,
     "none",
@@ -31,7 +36,7 @@ const MORE_DAYS_THAN_YEARS: usize = 4;
 
 /// How the numbers and dates of a column are written, as far as those that can be read in only one way show it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ColumnFormat {
+pub(super) struct LenientFormat {
     decimal: Evidence<char>,
     order: Evidence<Order>,
 }
@@ -59,12 +64,19 @@ impl<T: Copy + PartialEq> Evidence<T> {
     }
 }
 
-impl ColumnFormat {
+impl LenientFormat {
     /// The format of the tables that Quorum writes.
     pub const OWN: Self = Self { decimal: Evidence::For('.'), order: Evidence::None };
 
-    /// What these values of a field show.
-    pub fn infer<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
+    /// The format of each source. One whose own cells show none is taken to write as the others do.
+    pub fn infer_each(field: &SchemaField, columns: &[Vec<Option<WrittenCell>>]) -> Vec<Self> {
+        let shared = Self::infer(field, columns.iter().flatten().flatten().map(|cell| cell.text));
+        let infer =
+            |column: &Vec<Option<WrittenCell>>| Self::infer(field, column.iter().flatten().map(|cell| cell.text));
+        columns.iter().map(|column| infer(column).or(shared)).collect()
+    }
+
+    fn infer<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
         match field.kind {
             FieldKind::Number | FieldKind::Integer => Self { decimal: infer_decimal(texts), order: Evidence::None },
             FieldKind::Date => Self { decimal: Evidence::None, order: infer_order(texts) },
@@ -92,7 +104,7 @@ impl ColumnFormat {
         }
     }
 
-    pub(super) fn read_date(self, text: &str) -> Option<String> {
+    fn read_date(self, text: &str) -> Option<String> {
         let written = find_date(text)?;
         if let Evidence::For(order) = self.order
             && let Some(date) = written.read(order)
@@ -127,18 +139,9 @@ fn infer_order<'a>(texts: impl IntoIterator<Item = &'a str>) -> Evidence<Order> 
     Evidence::weigh(&shown, &[Order::DayMonthYear, Order::MonthDayYear, Order::YearMonthDay])
 }
 
-fn mark_ambiguous(text: &str) -> String {
-    format!("{}{AMBIGUOUS}", text.trim_end_matches(AMBIGUOUS))
-}
-
-/// Whether a label is a number or date that can be read in two ways, and so has no value.
-pub fn is_ambiguous(label: &str) -> bool {
-    label.ends_with(AMBIGUOUS)
-}
-
 /// What two readings of a text must share to be the same: all but case, spaces and punctuation. Marks within a number
 /// count, and so do signs such as those of `A+` and `A-`.
-pub fn text_key(text: &str) -> String {
+pub(super) fn text_key(text: &str) -> String {
     let chars = Vec::from_iter(text.to_lowercase().chars().filter(|c| !c.is_whitespace()));
     let counts = |&at: &usize| match chars[at] {
         c if c.is_alphanumeric() || "+#%@".contains(c) => true,
@@ -154,42 +157,61 @@ fn is_spreadsheet_error(text: &str) -> bool {
 }
 
 /// The listed name that a text gives, in any case and with spaces for underscores.
-pub(super) fn find_listed<'a>(names: &'a [String], text: &str) -> Option<&'a String> {
+fn find_listed<'a>(names: &'a [String], text: &str) -> Option<&'a String> {
     let fold = |name: &str| natural(name.trim().trim_end_matches('.')).to_lowercase();
     let is_same_number = |name: &&String| text.parse::<f64>().is_ok_and(|number| name.parse() == Ok(number));
     let exact = names.iter().find(|name| *name == text);
     exact.or_else(|| names.iter().find(|name| fold(name) == fold(text))).or_else(|| names.iter().find(is_same_number))
 }
 
-impl FieldQuestion {
-    /// The canonical label that a text gives: a listed name, `yes` or `no`, a number with a decimal point, an ISO date,
-    /// the text itself, or [`ABSENT`]. `None` if it is no value of the field's type.
-    pub fn read(&self, text: &str, format: ColumnFormat) -> Option<String> {
-        let text = text.trim();
-        let lower = text.trim_end_matches('.').to_lowercase();
-        if self.is_enumeration()
-            && let Some(name) = find_listed(self.field.behaviour.choices(), text)
-        {
-            return Some(name.clone());
-        }
-        if ABSENT_WORDS.contains(&lower.as_str()) {
-            return Some(if self.tag.is_some() { NO } else { ABSENT }.to_owned());
-        }
-        match self.field.kind {
-            _ if is_spreadsheet_error(text) => None,
-            FieldKind::Text => text.contains(char::is_alphanumeric).then(|| text.to_owned()),
-            FieldKind::Number => format.read_number(text, false),
-            FieldKind::Integer => format.read_number(text, true),
-            FieldKind::Date => format.read_date(text),
-            FieldKind::Enumeration(_) => None,
-            _ if YES_WORDS.contains(&lower.as_str()) => Some(YES.to_owned()),
-            _ => NO_WORDS.contains(&lower.as_str()).then(|| NO.to_owned()),
-        }
+pub(super) fn read(question: &FieldQuestion, text: &str, format: LenientFormat) -> Option<String> {
+    let text = text.trim();
+    let lower = text.trim_end_matches('.').to_lowercase();
+    if question.is_enumeration()
+        && let Some(name) = find_listed(question.field.behaviour.choices(), text)
+    {
+        return Some(name.clone());
+    }
+    if ABSENT_WORDS.contains(&lower.as_str()) {
+        return Some(question.absent_label().to_owned());
+    }
+    match question.field.kind {
+        _ if is_spreadsheet_error(text) => None,
+        FieldKind::Text => text.contains(char::is_alphanumeric).then(|| text.to_owned()),
+        FieldKind::Number => format.read_number(text, false),
+        FieldKind::Integer => format.read_number(text, true),
+        FieldKind::Date => format.read_date(text),
+        FieldKind::DateTime | FieldKind::Enumeration(_) => None,
+        _ if YES_WORDS.contains(&lower.as_str()) => Some(YES.to_owned()),
+        _ => NO_WORDS.contains(&lower.as_str()).then(|| NO.to_owned()),
     }
 }
 
+pub(super) fn split(field: &SchemaField, value: &Value) -> Result<Vec<String>, String> {
+    let FieldKind::Tags(tags) = &field.kind else {
+        return match value {
+            Value::Array(_) | Value::Object(_) => Err(format!("`{value:.80}` is not {}", field.describe_type())),
+            Value::Number(number) if matches!(field.kind, FieldKind::Number | FieldKind::Integer) => {
+                Ok(vec![disambiguate(number.to_string())])
+            }
+            _ => Ok(vec![plain_text(value)]),
+        };
+    };
+    let given = match value {
+        Value::Null => return Ok(vec![ABSENT.to_owned(); tags.len()]),
+        Value::Array(items) => items.iter().map(plain_text).collect(),
+        _ => split_tags(&plain_text(value), tags),
+    };
+    let mut present = HashSet::new();
+    for text in &given {
+        let unknown = || format!("`{text:.80}` is none of the tags {}", Value::from(tags.clone()));
+        present.insert(find_listed(tags, text).ok_or_else(unknown)?);
+    }
+    Ok(tags.iter().map(|tag| if present.contains(tag) { YES } else { NO }.to_owned()).collect())
+}
+
 /// The tags in a cell such as `["a", "b"]`, `['a', 'b']` or `a; b`.
-pub(super) fn split_tags(text: &str, tags: &[String]) -> Vec<String> {
+fn split_tags(text: &str, tags: &[String]) -> Vec<String> {
     if let Ok(listed) = serde_json::from_str(text) {
         return listed;
     }

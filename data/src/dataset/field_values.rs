@@ -1,0 +1,196 @@
+//! A table with a column for each field of a schema, and perhaps one of confidences beside each. One rule says for
+//! every such table which cells are values, which are empty and which have failed.
+
+use super::fields::{Values, read_typed_values, read_values};
+use super::label_studio::ANNOTATION_ID;
+use super::name::{folded, quoted};
+use crate::error::DataError;
+use crate::schema::{ColumnFormat, Reading, Schema, SchemaField, WrittenCell, restore_identifier};
+use serde_json::Value;
+use std::path::Path;
+
+/// The columns that say something about a whole line. They follow those of the fields.
+const LINE_COLUMNS: [&str; 7] = ["error", "finish_reason", "status", ANNOTATION_ID, "image_hash", "response", "source"];
+const CUT_OFF: [&str; 3] = ["length", "max_tokens", "content_filter"];
+const FAILED: [&str; 5] = ["error", "failed", "failure", "timeout", "refused"];
+const NO_ERROR: [&str; 9] = ["false", "0", "0.0", "ok", "no", "none", "null", "nan", "-"];
+
+/// What a line has for a field.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq)]
+pub enum FieldCell<'a> {
+    Filled(&'a Value),
+    /// Nothing, on purpose. In a voter's file and in test data, the image then lacks the field.
+    Empty,
+    /// Nothing that counts, for this reason.
+    Failed(String),
+}
+
+#[doc(hidden)]
+pub struct FieldValues {
+    schema: Schema,
+    /// Each field's column, then each field's confidences, and then [`LINE_COLUMNS`].
+    table: Values,
+    /// False if the table is read by older rules, which know no types and no failures.
+    is_whole: bool,
+    /// What the user should know about how it was read.
+    pub notes: Vec<String>,
+}
+
+impl FieldValues {
+    /// Reads a table of a model's answers or of test data, by the schema's rules.
+    ///
+    /// # Errors
+    /// The file or one of its rows cannot be read.
+    pub fn read(path: &Path, schema: &Schema) -> Result<Self, DataError> {
+        Self::read_by(path, schema, schema.reads_whole_values())
+    }
+
+    /// Reads a person's table, by the newest rules.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn read_whole(path: &Path, schema: &Schema) -> Result<Self, DataError> {
+        Self::read_by(path, schema, true)
+    }
+
+    fn read_by(path: &Path, schema: &Schema, is_whole: bool) -> Result<Self, DataError> {
+        let fields = schema.fields.iter().map(|field| field.name.clone());
+        let names = Vec::from_iter(fields.chain(schema.fields.iter().map(|field| field.confidence_column())));
+        let names = Vec::from_iter(names.iter().map(String::as_str).chain(LINE_COLUMNS));
+        let table = if is_whole { read_typed_values(path, &names)? } else { read_values(path, &names)? };
+        let mut values = Self { schema: schema.clone(), table, is_whole, notes: Vec::new() };
+        if is_whole {
+            for (at, field) in schema.fields.iter().enumerate() {
+                values.restore_types(at, field);
+            }
+        }
+        Ok(values)
+    }
+
+    /// Undoes what a file without types does to a field's values.
+    fn restore_types(&mut self, at: usize, field: &SchemaField) {
+        let is_own = self.has("image_hash") || self.has("finish_reason") && self.has("response") || self.is_labels();
+        let submitted = self.place_of(ANNOTATION_ID).filter(|_| self.table.found[at] && !field.tags().is_empty());
+        let has_identifiers = field.is_free_text() && self.has_identifiers_as_numbers(at);
+        for row in &mut self.table.rows {
+            let restored = match &row[at] {
+                // Label Studio stores nothing for a choice in which nothing is ticked.
+                Value::Null if submitted.is_some_and(|id| !row[id].is_null()) => Some(Value::Array(Vec::new())),
+                Value::String(text) if has_identifiers => text.strip_suffix(".0").map(Value::from),
+                Value::String(text) if is_own => field.read_own_number(text),
+                _ => None,
+            };
+            if let Some(restored) = restored {
+                row[at] = restored;
+            }
+        }
+        if has_identifiers {
+            self.notes.push(format!("every `{}` ends in `.0`, as pandas writes numbers; that is left out", field.name));
+        }
+    }
+
+    /// pandas writes whole numbers as `10045.0` once their column has a blank.
+    fn has_identifiers_as_numbers(&self, at: usize) -> bool {
+        let cells = || self.table.rows.iter().map(|row| &row[at]);
+        let is_number = |text: &str| text.strip_suffix(".0").is_some_and(|digits| digits.parse::<u64>().is_ok());
+        cells().all(|cell| cell.is_null() || cell.as_str().is_some_and(is_number))
+            && cells().any(|cell| cell.as_str().and_then(restore_identifier).is_some())
+    }
+
+    /// Where one of [`LINE_COLUMNS`] is in a row, if the table has it and no field has taken its name.
+    fn place_of(&self, name: &str) -> Option<usize> {
+        let at = 2 * self.schema.fields.len() + LINE_COLUMNS.iter().position(|own| *own == name)?;
+        (self.table.found[at] && !self.schema.has_field(name)).then_some(at)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.place_of(name).is_some()
+    }
+
+    /// Whether it has the columns of a file that `label` wrote.
+    pub fn is_labels(&self) -> bool {
+        self.has("source") && (0..self.schema.fields.len()).any(|field| self.confidences(field).is_some())
+    }
+
+    /// The names of all its columns.
+    pub fn columns(&self) -> &[String] {
+        &self.table.columns
+    }
+
+    /// Each row's line in the file, counted from 1.
+    pub fn lines(&self) -> &[usize] {
+        &self.table.lines
+    }
+
+    /// The names of the fields that it has no column for.
+    pub fn list_missing_fields(&self) -> Vec<&str> {
+        let lacking = self.schema.fields.iter().zip(&self.table.found).filter(|(_, found)| !**found);
+        lacking.map(|(field, _)| field.name.as_str()).collect()
+    }
+
+    /// Its columns that are about no field, apart from those that say something about a whole line.
+    pub fn list_other_columns(&self) -> Vec<&str> {
+        let fields = self.schema.fields.iter().flat_map(|field| [field.name.clone(), field.confidence_column()]);
+        let known = Vec::from_iter(fields.chain(LINE_COLUMNS.map(str::to_owned)).map(|name| folded(&name)));
+        self.columns()
+            .iter()
+            .map(String::as_str)
+            .filter(|name| !name.is_empty() && !known.contains(&folded(name.trim_start_matches('\''))))
+            .collect()
+    }
+
+    /// The values of the field with this index, one for each line; `None` if the table lacks it.
+    pub fn column(&self, field: usize) -> Option<Vec<&Value>> {
+        self.table.found[field].then(|| self.table.rows.iter().map(|row| &row[field]).collect())
+    }
+
+    /// The same for the field's confidences.
+    pub fn confidences(&self, field: usize) -> Option<Vec<&Value>> {
+        self.column(self.schema.fields.len() + field)
+    }
+
+    /// The format of a field's column, and a note on each thing that reading it assumes.
+    pub fn infer_format(&self, at: usize, field: &SchemaField) -> (ColumnFormat, Vec<String>) {
+        let texts = Vec::from_iter(self.table.rows.iter().filter_map(|row| row[at].as_str()));
+        let cells = texts.iter().map(|text| Some(WrittenCell { text, is_typed: false }));
+        let format = ColumnFormat::infer_each(field, &[cells.collect()])[0];
+        if !self.is_whole {
+            // Only `label` writes confidences beside the values.
+            return (if self.confidences(at).is_some() { format.or(ColumnFormat::OWN) } else { format }, Vec::new());
+        }
+        let notes = field.describe_assumptions(texts, format);
+        (format, notes.iter().map(|note| note.to_line(&format!("`{}`", field.name))).collect())
+    }
+
+    pub fn cell(&self, field: usize, line: usize) -> FieldCell<'_> {
+        let row = &self.table.rows[line];
+        let value = &row[field];
+        let text_in = |name: &str| {
+            let cell = &row[self.place_of(name).filter(|_| self.is_whole)?];
+            Some(cell.as_str().map_or_else(|| cell.to_string(), str::to_owned))
+        };
+        let is_one_of = |text: &String, words: &[&str]| words.contains(&text.to_lowercase().as_str());
+        if text_in("finish_reason").is_some_and(|reason| is_one_of(&reason, &CUT_OFF)) {
+            return FieldCell::Failed("its response was cut off".into());
+        }
+        if !self.is_blank(field, value) {
+            return FieldCell::Filled(value);
+        }
+        let confidences_at = self.schema.fields.len() + field;
+        let has_confidence = !row[confidences_at].is_null();
+        let error = text_in("error").filter(|error| !is_one_of(error, &NO_ERROR));
+        match error.or(text_in("status").filter(|status| is_one_of(status, &FAILED))) {
+            _ if has_confidence => FieldCell::Empty,
+            Some(error) => FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))),
+            None if self.table.found[confidences_at] => FieldCell::Failed("it has no value and no confidence".into()),
+            None => FieldCell::Empty,
+        }
+    }
+
+    fn is_blank(&self, field: usize, value: &Value) -> bool {
+        let field = &self.schema.fields[field];
+        let is_word_for_blank = |text: &str| field.read_placeholder(text) == Some(Reading::Blank);
+        value.is_null() || self.is_whole && value.as_str().is_some_and(is_word_for_blank)
+    }
+}

@@ -1,0 +1,255 @@
+//! Reads what a voter or a person wrote for a cell. Every character is accounted for, or the text gives no value.
+//!
+//! A kind of field gives a text's [`Meanings`]: its label under each [`Notation`] that it fits. The format of its
+//! column then chooses among them. A label has one meaning, which is itself, so it is never guessed at again.
+
+mod affixes;
+pub(super) mod chars;
+mod column;
+pub(super) mod date;
+pub(super) mod locale;
+mod notes;
+pub(super) mod number;
+mod time;
+mod words;
+
+pub use column::{ColumnFormat, WrittenCell};
+pub use notes::ColumnNote;
+pub(super) use words::read_placeholder;
+
+use super::{ABSENT, FieldQuestion, NO, SchemaField, lenient};
+use crate::fault::shortened;
+use locale::Locale;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Ends the label of a number or date that can be read in two ways. It votes apart from both readings.
+const AMBIGUOUS: &str = " (ambiguous)";
+/// How many characters of a text a message quotes.
+const QUOTED: usize = 80;
+/// A number or a date is never longer, in bytes, with all the words around it.
+const LONGEST_NOTATION: usize = 400;
+
+/// The regular expression of a constant pattern, compiled on first use.
+macro_rules! pattern {
+    ($source:expr) => {{
+        static PATTERN: std::sync::LazyLock<fancy_regex::Regex> =
+            std::sync::LazyLock::new(|| fancy_regex::Regex::new($source).expect("the pattern is a constant"));
+        &*PATTERN
+    }};
+}
+pub(super) use pattern;
+
+/// What a text says about a cell.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reading {
+    /// Its canonical label.
+    Value(String),
+    /// The image lacks the field.
+    Absent,
+    /// A tool's word for an empty cell, which means whatever an empty cell means in its source.
+    Blank,
+    /// The writer could not tell.
+    Unknown,
+    /// It can be read in two ways. This is the label under which it votes, which has no value.
+    Doubtful(String),
+    /// It is no value of the field, for this reason.
+    Failed(String),
+}
+
+/// One way to write numbers or dates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Notation {
+    DecimalPoint,
+    DecimalComma,
+    DayFirst,
+    MonthFirst,
+    YearFirst,
+}
+
+/// What a reader had to assume, whatever the notation. The run says so.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Assumption {
+    /// The century of a year of two digits.
+    Century,
+    /// That a letter such as `m` is a unit, and not a scale.
+    Unit,
+}
+
+pub(super) struct Meaning {
+    notation: Notation,
+    label: String,
+    /// Whether people seldom write the label so: with a short year first, or with three decimals that end in 0.
+    is_unusual: bool,
+}
+
+pub(super) enum Meanings {
+    Only {
+        label: String,
+        assumption: Option<Assumption>,
+    },
+    /// There is at least one.
+    ByNotation {
+        meanings: Vec<Meaning>,
+        assumption: Option<Assumption>,
+    },
+}
+
+impl Meanings {
+    pub fn only(label: String) -> Self {
+        Self::Only { label, assumption: None }
+    }
+
+    fn append(&mut self, ending: &str) {
+        match self {
+            Self::Only { label, .. } => label.push_str(ending),
+            Self::ByNotation { meanings, .. } => meanings.iter_mut().for_each(|meaning| meaning.label += ending),
+        }
+    }
+
+    fn assumption(&self) -> Option<Assumption> {
+        let (Self::Only { assumption, .. } | Self::ByNotation { assumption, .. }) = self;
+        *assumption
+    }
+
+    /// Its different labels.
+    fn labels(&self) -> Vec<&str> {
+        match self {
+            Self::Only { label, .. } => vec![label],
+            Self::ByNotation { meanings, .. } => list_labels(meanings),
+        }
+    }
+}
+
+fn list_labels<'a>(meanings: impl IntoIterator<Item = &'a Meaning>) -> Vec<&'a str> {
+    let mut labels = Vec::from_iter(meanings.into_iter().map(|meaning| meaning.label.as_str()));
+    labels.sort_unstable();
+    labels.dedup();
+    labels
+}
+
+/// What a reader knows beside the text.
+pub(super) struct Context<'a> {
+    locale: Option<&'a Locale>,
+    pub field: &'a SchemaField,
+}
+
+impl Context<'_> {
+    /// Whether the field's name or question has this word, which is in lower case.
+    fn has_word(&self, word: &str) -> bool {
+        [&self.field.name, &self.field.question]
+            .iter()
+            .any(|text| chars::list_words(text).iter().any(|own| own == word))
+    }
+}
+
+/// Whether a label is a number or date that can be read in two ways, and so has no value.
+pub fn is_ambiguous(label: &str) -> bool {
+    label.ends_with(AMBIGUOUS)
+}
+
+pub(super) fn mark_ambiguous(text: &str) -> String {
+    format!("{}{AMBIGUOUS}", text.trim_end_matches(AMBIGUOUS))
+}
+
+pub(super) fn quote(text: &str) -> String {
+    format!("`{}`", shortened(text, QUOTED))
+}
+
+impl SchemaField {
+    /// The error says why the text is no value of the field's kind.
+    fn find_meanings(&self, text: &str) -> Result<Meanings, String> {
+        let has_notations = !self.behaviour.notations().is_empty();
+        let text = if has_notations { text.trim_end_matches(AMBIGUOUS) } else { text };
+        let context = Context { locale: self.locale.as_deref(), field: self };
+        let is_too_long = has_notations && text.len() > LONGEST_NOTATION;
+        let meanings = if is_too_long { Err("") } else { self.behaviour.read(text.trim(), &context) };
+        meanings.map_err(|why| self.describe_misfit(text, why))
+    }
+
+    fn describe_misfit(&self, text: &str, why: &str) -> String {
+        let expected = if self.tags().is_empty() { self.describe_type() } else { "yes or no".to_owned() };
+        let separator = if why.is_empty() { "" } else { ": " };
+        format!("{} is not {}{separator}{why}", quote(text), shortened(&expected, 200))
+    }
+
+    /// Checks a label of one of its cells against its type and its limits. The error says which it breaks.
+    fn check_label(&self, text: &str, label: &str) -> Result<(), String> {
+        if !self.tags().is_empty() {
+            return Ok(());
+        }
+        let value = self.behaviour.to_json(&[label]).ok_or_else(|| self.describe_misfit(text, ""))?;
+        self.behaviour.check(label).map_err(|why| self.describe_misfit(text, why))?;
+        self.limits.check(&value).map_err(|why| format!("{} {why}", quote(text)))
+    }
+
+    /// What a text says in the place of a value, if it is such a word. A list may have a value such as `unknown`.
+    pub(crate) fn read_placeholder(&self, text: &str) -> Option<Reading> {
+        if self.behaviour.lists(text) { None } else { read_placeholder(text, &self.name, self.is_free_text()) }
+    }
+
+    /// The typed value of a text that is exactly how Quorum writes a number of this field.
+    #[doc(hidden)]
+    pub fn read_own_number(&self, text: &str) -> Option<Value> {
+        let is_number = self.behaviour.notations().contains(&Notation::DecimalPoint);
+        let number = text.parse::<serde_json::Number>().ok().filter(|_| is_number)?;
+        (number.to_string() == text).then(|| number.into())
+    }
+
+    /// Whether a text has this label under some notation.
+    #[doc(hidden)]
+    pub fn may_mean(&self, text: &str, label: &str) -> bool {
+        self.find_meanings(text).is_ok_and(|meanings| meanings.labels().contains(&label))
+    }
+}
+
+impl FieldQuestion {
+    /// The canonical label that a text gives: a listed name, `yes` or `no`, a number with a decimal point, an ISO date,
+    /// the text itself, or [`ABSENT`]. `None` if it is no value of the field's type.
+    pub fn read(&self, text: &str, format: ColumnFormat) -> Option<String> {
+        if !self.field.reads_whole_values {
+            return lenient::read(self, text, format.lenient);
+        }
+        match self.interpret(text, format) {
+            Reading::Value(label) | Reading::Doubtful(label) => Some(label),
+            Reading::Absent | Reading::Blank => Some(self.absent_label().to_owned()),
+            Reading::Unknown | Reading::Failed(_) => None,
+        }
+    }
+
+    /// What a text says, by the newest rules. Whatever a person writes is read so, also in an older run.
+    #[doc(hidden)]
+    pub fn interpret(&self, text: &str, format: ColumnFormat) -> Reading {
+        let field = &*self.field;
+        let text = text.trim();
+        if let Some(reading) = field.read_placeholder(text) {
+            return reading;
+        }
+        match field.find_meanings(text) {
+            Ok(meanings) => format.choose(field, text, &meanings),
+            Err(why) => Reading::Failed(why),
+        }
+    }
+
+    /// The text itself, if it is a label as it stands. Words for absent or unknown then count as values.
+    #[doc(hidden)]
+    pub fn take_as_written(&self, text: &str) -> Option<String> {
+        let field = &*self.field;
+        let is_label = self.tag.is_none() && field.behaviour.is_label(text) && field.check_label(text, text).is_ok();
+        is_label.then(|| text.to_owned())
+    }
+
+    /// The same question, with no locale stated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_locale(&self) -> Self {
+        Self { field: Arc::new(SchemaField { locale: None, ..SchemaField::clone(&self.field) }), ..self.clone() }
+    }
+
+    /// The label that says that the image lacks the field, or the tag.
+    #[doc(hidden)]
+    pub fn absent_label(&self) -> &'static str {
+        if self.tag.is_some() { NO } else { ABSENT }
+    }
+}

@@ -1,0 +1,154 @@
+//! Says what was assumed in reading a column of numbers or dates. Pure.
+
+use super::column::Basis;
+use super::date::FIRST_SHORT_YEAR;
+use super::{Assumption, ColumnFormat, Meanings, Notation, Reading, list_labels, quote};
+use crate::schema::SchemaField;
+use quorum_core::text::count;
+use std::collections::BTreeMap;
+
+/// Years of two digits that are as likely of the other century, as in a date of birth or of expiry.
+const DOUBTFUL_YEARS: [std::ops::Range<u32>; 2] = [FIRST_SHORT_YEAR..1970, 2035..FIRST_SHORT_YEAR + 100];
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Remark {
+    Format,
+    YearLast,
+    Century,
+    DoubtfulCentury,
+    Unit,
+    Doubtful,
+}
+
+/// The texts that a remark is about.
+struct Cases {
+    number: u64,
+    /// The first of them, with its value.
+    example: String,
+    /// The notation in which that one was read.
+    notation: Option<Notation>,
+}
+
+/// One thing that was assumed in reading a column.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ColumnNote {
+    text: String,
+    is_warning: bool,
+}
+
+impl ColumnNote {
+    /// The note as a line about `subject`, such as a field's name.
+    pub fn to_line(&self, subject: &str) -> String {
+        format!("{}{subject}: {}", if self.is_warning { "warning: " } else { "" }, self.text)
+    }
+}
+
+impl SchemaField {
+    /// A note on each thing that was assumed in reading these texts in this format.
+    #[doc(hidden)]
+    pub fn describe_assumptions<'a>(
+        &self,
+        texts: impl IntoIterator<Item = &'a str>,
+        format: ColumnFormat,
+    ) -> Vec<ColumnNote> {
+        if self.behaviour.notations().is_empty() {
+            return Vec::new();
+        }
+        let mut remarks = BTreeMap::new();
+        for text in texts {
+            let Ok(meanings) = self.find_meanings(text) else { continue };
+            let reading = format.choose(self, text, &meanings);
+            for remark in self.list_remarks(&meanings, &reading, format) {
+                remarks.entry(remark).or_insert_with(|| self.begin_cases(text, &meanings, &reading, format)).number +=
+                    1;
+            }
+        }
+        if remarks.contains_key(&Remark::DoubtfulCentury) {
+            remarks.remove(&Remark::Century);
+        }
+        let to_note = |(remark, cases): (&Remark, &Cases)| ColumnNote {
+            text: self.describe_remark(remark, cases, format),
+            is_warning: matches!(remark, Remark::DoubtfulCentury | Remark::Doubtful),
+        };
+        remarks.iter().map(to_note).collect()
+    }
+
+    fn list_remarks(&self, meanings: &Meanings, reading: &Reading, format: ColumnFormat) -> Vec<Remark> {
+        let label = match reading {
+            Reading::Value(label) => label,
+            Reading::Doubtful(_) => return vec![Remark::Doubtful],
+            _ => return Vec::new(),
+        };
+        let mut remarks = Vec::new();
+        if let Meanings::ByNotation { meanings, .. } = meanings {
+            let left = format.narrow(self, meanings);
+            if left.iter().any(|meaning| format.assumes_against(self, meaning) && meaning.label != *label) {
+                remarks.push(Remark::YearLast);
+            }
+            if list_labels(left).len() < list_labels(meanings).len() {
+                remarks.push(Remark::Format);
+            }
+        }
+        let year = label.get(..4).and_then(|year| year.parse().ok()).unwrap_or_default();
+        remarks.extend(meanings.assumption().map(|assumption| match assumption {
+            Assumption::Century if DOUBTFUL_YEARS.iter().any(|years| years.contains(&year)) => Remark::DoubtfulCentury,
+            Assumption::Century => Remark::Century,
+            Assumption::Unit => Remark::Unit,
+        }));
+        remarks
+    }
+
+    fn begin_cases(&self, text: &str, meanings: &Meanings, reading: &Reading, format: ColumnFormat) -> Cases {
+        let mut cases = Cases { number: 0, example: quote(text), notation: None };
+        let Reading::Value(label) = reading else { return cases };
+        cases.example += &format!(" as {}", self.show_label(label));
+        if let Meanings::ByNotation { meanings, .. } = meanings {
+            let chosen = format.narrow(self, meanings).into_iter().find(|meaning| meaning.label == *label);
+            cases.notation = chosen.map(|meaning| meaning.notation);
+        }
+        cases
+    }
+
+    fn describe_remark(&self, remark: &Remark, cases: &Cases, format: ColumnFormat) -> String {
+        let values = count(cases.number, "value");
+        let example = &cases.example;
+        let last_year = FIRST_SHORT_YEAR + 99;
+        match remark {
+            Remark::Format => {
+                let notation = cases.notation.map_or("", name_notation);
+                let basis = match (format.basis, &self.locale) {
+                    (Basis::Cells(cells), _) => format!("as {cells} cells show; to state the format, give --locale"),
+                    (_, locale) => format!("as in {}", locale.as_ref().map_or("", |locale| &locale.name)),
+                };
+                format!("read {values} with {notation}, such as {example}, {basis}")
+            }
+            Remark::YearLast => {
+                format!("assumed that the year comes last in {values}, and read {example}; if not, give --locale")
+            }
+            Remark::Century => format!("took years of two digits to be from {FIRST_SHORT_YEAR} to {last_year}"),
+            Remark::DoubtfulCentury => format!(
+                "took years of two digits to be from {FIRST_SHORT_YEAR} to {last_year}, and read {example}; \
+                 check the century of {values}"
+            ),
+            Remark::Unit => format!("assumed a unit, and no scale such as millions, in {values}, and read {example}"),
+            Remark::Doubtful if format.basis == Basis::Contradiction => {
+                format!("its cells contradict --locale, so {values} such as {example} can be read in two ways")
+            }
+            Remark::Doubtful => format!(
+                "{values} such as {example} can be read in two ways; state the format with --locale, such \
+                 as de-DE or en-US"
+            ),
+        }
+    }
+}
+
+fn name_notation(notation: Notation) -> &'static str {
+    match notation {
+        Notation::DecimalPoint => "a decimal point",
+        Notation::DecimalComma => "a decimal comma",
+        Notation::DayFirst => "the day first",
+        Notation::MonthFirst => "the month first",
+        Notation::YearFirst => "the year first",
+    }
+}

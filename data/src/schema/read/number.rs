@@ -1,0 +1,96 @@
+//! Reads the one number in a text, with a decimal point and with a decimal comma. Pure.
+
+use super::affixes::read_affixes;
+use super::chars::{ARABIC_DECIMAL, is_letter, normalize};
+use super::{Assumption, Context, Meaning, Meanings, Notation, pattern};
+
+const WORDS: &str = "zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen \
+                     sixteen seventeen eighteen nineteen twenty";
+/// Marks that only ever separate thousands.
+const SPACERS: [char; 2] = [' ', '\''];
+const SECOND_NUMBER: &str = "its digits do not make one number";
+
+/// The error says what keeps the text from being one number. It is empty if the text has none.
+pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    let text = normalize(text);
+    let text = text.trim();
+    let bare = text.trim_end_matches('.');
+    if let Some(value) = WORDS.split(' ').position(|word| bare.eq_ignore_ascii_case(word)) {
+        return Ok(Meanings::only(value.to_string()));
+    }
+    if pattern!(r"^[-+]?[0-9]+([.,][0-9]+)?[eE][-+]?[0-9]+$").is_match(bare).unwrap_or(false) {
+        let value = bare.replace(',', ".").parse::<f64>().ok().filter(|value| value.is_finite());
+        return value.map(|value| Meanings::only(write_label(&value.to_string()))).ok_or("it is too large");
+    }
+    let first_digit = text.find(|c: char| c.is_ascii_digit()).ok_or("")?;
+    let end = text.rfind(|c: char| c.is_ascii_digit()).ok_or("")? + 1;
+    let start = include_leading_mark(text, first_digit);
+    let digits = &text[start..end];
+
+    let mut meanings = Vec::new();
+    for (notation, decimal) in [(Notation::DecimalPoint, '.'), (Notation::DecimalComma, ',')] {
+        if let Some(size) = read_digits(digits, decimal) {
+            let is_padded =
+                size.split_once('.').is_some_and(|(_, decimals)| decimals.len() == 3) && size.ends_with('0');
+            meanings.push(Meaning { notation, label: size, is_unusual: is_padded });
+        }
+    }
+    if meanings.is_empty() {
+        return Err(SECOND_NUMBER);
+    }
+    let has_decimals = meanings.iter().all(|meaning| meaning.label.contains('.'));
+    let affixes = read_affixes(&text[..start], &text[end..], has_decimals, context)?;
+    if affixes.is_whole && !has_decimals {
+        meanings.retain(|meaning| !meaning.label.contains('.'));
+    }
+    let sign = if affixes.is_negative { "-" } else { "" };
+    for meaning in &mut meanings {
+        meaning.label = write_label(&format!("{sign}{}", meaning.label));
+    }
+    Ok(Meanings::ByNotation { meanings, assumption: affixes.may_be_scaled.then_some(Assumption::Unit) })
+}
+
+/// `.50` and `,89` have no whole part, but the mark in `Rs.50` and `S/.50` belongs to the currency.
+fn include_leading_mark(text: &str, first_digit: usize) -> usize {
+    match text[..first_digit].strip_suffix(['.', ',', ARABIC_DECIMAL]) {
+        Some(before) if !before.ends_with(|c| is_letter(c) || matches!(c, '.' | '/')) => before.len(),
+        _ => first_digit,
+    }
+}
+
+/// The digits with a point before any decimals, if `decimal` can be their decimal mark.
+fn read_digits(digits: &str, decimal: char) -> Option<String> {
+    let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    let (whole, decimals) = digits.split_once([decimal, ARABIC_DECIMAL]).unwrap_or((digits, ""));
+    let thousands = if decimal == '.' { ',' } else { '.' };
+    let separator = whole.chars().find(|c| *c == thousands || SPACERS.contains(c)).unwrap_or(thousands);
+    let groups = Vec::from_iter(whole.split(separator));
+    if !is_digits(decimals) || !groups.iter().all(|group| is_digits(group)) {
+        return None;
+    }
+    if let [first, middle @ .., last] = &groups[..] {
+        // India groups by two after the first thousand.
+        let is_indian = separator == ',' && first.len() <= 2 && middle.iter().all(|group| group.len() == 2);
+        let is_regular = is_indian || middle.iter().all(|group| group.len() == 3);
+        if !is_regular || last.len() != 3 || !(1..=3).contains(&first.len()) || first.starts_with('0') {
+            return None;
+        }
+    }
+    let whole = groups.concat();
+    Some(if decimals.is_empty() { whole } else { format!("{whole}.{decimals}") })
+}
+
+/// The label of a number that has a decimal point and no other marks. It has no needless zeros, except that three
+/// decimals get a fourth, so that no reader can take the point for a mark between thousands.
+pub(crate) fn write_label(number: &str) -> String {
+    let size = number.trim_start_matches('-');
+    let (whole, decimals) = size.split_once('.').unwrap_or((size, ""));
+    let whole = Some(whole.trim_start_matches('0')).filter(|digits| !digits.is_empty()).unwrap_or("0");
+    let decimals = decimals.trim_end_matches('0');
+    let size = match decimals.len() {
+        0 => whole.to_owned(),
+        3 if whole.len() <= 3 && whole != "0" => format!("{whole}.{decimals}0"),
+        _ => format!("{whole}.{decimals}"),
+    };
+    if number.starts_with('-') && size != "0" { format!("-{size}") } else { size }
+}

@@ -1,0 +1,71 @@
+//! Finds the time of day in a date's text. Pure.
+
+use super::pattern;
+use fancy_regex::Captures;
+
+/// A text, parted at its time of day.
+pub(super) struct Timed {
+    /// The text with a space in the place of the time.
+    pub rest: String,
+    /// As `T10:30:00`, with any fraction and offset. `None` if the text has no time, or an impossible one.
+    pub time: Option<String>,
+}
+
+/// `text` has ASCII digits.
+pub(super) fn split_off_time(text: &str) -> Timed {
+    let clock = pattern!(
+        r"(?xi)
+        (?<early>午前|午後|上午|下午|晚上|오전|오후)?\ ?
+        (?:
+            (?:(?<=[0-9])T|(?<![0-9:])) (?<h>[0-9]{1,2}) : (?<m>[0-9]{2}) (?: : (?<s>[0-9]{2}) (?:[.,](?<f>[0-9]+))? )?
+          | (?<=[0-9]{8}) T? (?<h2>[0-9]{2}) (?<m2>[0-9]{2}) (?<s2>[0-9]{2})
+          # A point parts hours and minutes only where it cannot be a part of the date.
+          | (?:(?<=[0-9]{4}\ )|(?<=[0-9]{4},\ )|(?<=\ kl\.\ )|(?<=\ kl\ )|(?<=\ klo\ )|(?<=\ um\ )|(?<=\ at\ )
+              |(?<![0-9.])(?=[0-9.]{4,8}\ ?(?:uhr|[ap]\.?m)\b))
+            (?<h3>[0-9]{1,2}) \. (?<m3>[0-9]{2}) (?: \. (?<s3>[0-9]{2}) )? (?!\.[0-9])
+          | (?<![0-9]) (?<h4>[0-9]{1,2}) \ ?[h時时点點시](?!\p{Latin})
+            (?:\ ?(?<m4>[0-9]{1,2})(?![/.-][0-9])[分분]?)? (?:\ ?(?<s4>[0-9]{1,2})[秒초])?
+          | (?<![0-9/.-]) (?<h5>[0-9]{1,2}) (?=\ ?(?:[ap]\.?m|uhr)\b)
+        )
+        (?![0-9]|:[0-9])
+        (?:\ ?(?<late>[ap])\.?\ ?m\b\.?)? (?:\ ?(?:uhr|hrs|h)\b)?
+        (?:\ ?(?<utc>z|utc|gmt)(?!\p{Latin}))?
+        (?:\ ?(?<sign>[+-]) (?<oh>[0-9]{1,2}) (?::?(?<om>[0-9]{2}))? (?![0-9]|[/.-][0-9]|\ \p{L}+\.?\ [0-9]))?"
+    );
+    let Some(found) = clock.captures(text).ok().flatten() else { return Timed { rest: text.to_owned(), time: None } };
+    let place = found.get(0).map_or(0..0, |whole| whole.range());
+    Timed { rest: format!("{} {}", &text[..place.start], &text[place.end..]), time: write_time(&found) }
+}
+
+fn write_time(found: &Captures) -> Option<String> {
+    let text = |name: &str| found.name(name).map(|part| part.as_str());
+    let number = |name: &str| {
+        let mut parts = ["", "2", "3", "4", "5"].iter().filter_map(|form| text(&format!("{name}{form}")));
+        parts.next().and_then(|digits| digits.parse::<u32>().ok())
+    };
+    let mut hour = number("h")?;
+    let minute = number("m").unwrap_or(0);
+    let second = number("s").unwrap_or(0);
+    if let Some(half) = text("late").or(text("early")).filter(|_| hour <= 12) {
+        let is_morning = ["a", "A", "午前", "上午", "오전"].contains(&half);
+        hour = hour % 12 + if is_morning { 0 } else { 12 };
+    }
+    let offset_hours = number("oh").unwrap_or(0);
+    let offset_minutes = number("om").unwrap_or(0);
+    if hour > 23 || minute > 59 || second > 59 || offset_hours > 14 || offset_minutes > 59 {
+        return None;
+    }
+    let mut time = format!("T{hour:02}:{minute:02}:{second:02}");
+    let fraction = text("f").unwrap_or_default().trim_end_matches('0');
+    if !fraction.is_empty() {
+        time += &format!(".{fraction}");
+    }
+    match text("sign") {
+        Some(sign) if offset_hours + offset_minutes > 0 => {
+            time += &format!("{sign}{offset_hours:02}:{offset_minutes:02}")
+        }
+        sign if sign.or(text("utc")).is_some() => time.push('Z'),
+        _ => {}
+    }
+    Some(time)
+}

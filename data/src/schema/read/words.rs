@@ -1,0 +1,76 @@
+//! The words that stand in the place of a value. One list serves replies, voters' files and a person's labels. Pure.
+
+use super::chars::{is_in, normalize};
+use super::{Reading, pattern};
+
+/// What tools write into an empty cell. In a text, other cases may be names, as `Nan` and `Null` are.
+const BLANKS: &str = "null NULL None none NONE nan NaN NaT n/a N/A N/a n.a N.A <NA> <na> undefined \\N";
+/// In a text, these are values unless they stand in brackets.
+const MAYBE_NAMES: &str = "blank missing empty nil na nothing keine kein aucun aucune ninguno nenhum 无 無";
+
+/// What a text says in the place of a value, if it is such a word. `name` is the field's name.
+pub(in crate::schema) fn read_placeholder(text: &str, name: &str, is_free_text: bool) -> Option<Reading> {
+    let text = normalize(text);
+    let bare = text.trim().trim_end_matches(['.', '。']);
+    let is_blank = BLANKS.split(' ').any(|blank| blank == bare || !is_free_text && blank.eq_ignore_ascii_case(bare));
+    if is_blank || text.chars().all(|c| "-—_ ".contains(c)) {
+        return Some(Reading::Blank);
+    }
+    if is_spreadsheet_error(bare) {
+        return Some(Reading::Failed(format!("`{bare}` is a spreadsheet's error")));
+    }
+    let inner = bare.trim_matches(['<', '>', '[', ']', '(', ')', '*']);
+    let is_bracketed = inner.len() < bare.len();
+    let words = inner.to_lowercase().replace('_', " ");
+    let may_be_name = is_in(MAYBE_NAMES, &words) || is_in(BLANKS, &words);
+    let denies_field = words.strip_prefix("no ").is_some_and(|rest| rest == name.to_lowercase().replace('_', " "));
+    if says_absent(&words) || denies_field || may_be_name && (is_bracketed || !is_free_text) {
+        return Some(Reading::Absent);
+    }
+    says_unknown(&words).then_some(Reading::Unknown)
+}
+
+/// As `#DIV/0!`, `#N/A` and `Err:502`, some of which hold a number.
+fn is_spreadsheet_error(text: &str) -> bool {
+    pattern!(r"^(#[\p{Lu}/0_ ]{3,}[!?]|#N/[AD]|#NV|#{4,}|(Err|Fehler):[0-9]{3})$").is_match(text).unwrap_or(false)
+}
+
+fn says_absent(words: &str) -> bool {
+    let phrases = pattern!(
+        r"(?x)^(
+            absent | unspecified | unavailable | no\ (value|data|information|info|entry)
+          | ( (the\ [\w\ ']{1,40}\ (is|was|are)\ |(value|information)\ )?not\ (explicitly\ |clearly\ )?
+              | none\ | no\ [\w\ ']{1,40}\ )
+            (available|visible|shown|given|specified|found|provided|present|applicable|stated|listed|mentioned
+              |included|indicated|detected|printed|displayed)
+            (\ (in|on)\ (the\ |this\ )?[\w\ ]{1,30})?
+          | (not|there\ (is|are)\ no\ [\w\ ']{1,40})\ (in|on)\ (the\ |this\ )?
+            (image|picture|photo|document|page|receipt|invoice|form|card|label)
+          | nicht\ (angegeben|vorhanden|gefunden|verfügbar|sichtbar|zutreffend|ersichtlich) | keine\ angaben? | k\.\ ?a
+          | non\ (spécifiée?|indiquée?|disponible|renseignée?|précisée?|trouvée?|applicable|mentionnée?) | sans\ objet
+          | no\ (especificad[oa]|disponible|aplica|indicad[oa]|encontrad[oa]|consta|proporcionad[oa]) | sin\ datos
+          | não\ (informad[oa]|especificad[oa]|disponível|encontrad[oa]|consta|se\ aplica)
+          | non\ (specificat[oa]|disponibile|indicat[oa]|presente|trovat[oa])
+          | niet\ (vermeld|beschikbaar|gevonden|aanwezig|opgegeven) | n\.v\.t | brak\ danych | nie\ podano
+          | не\ (указан[оа]?|найден[оа]?) | нет\ данных | отсутствует | belirtilmemiş | tidak\ (ada|tersedia|ditemukan)
+          | 未(提供|找到|注明|显示|提及) | 不适用 | (該当|記載)?なし | (해당\ ?|정보\ ?)?없음 | غير\ (متوفر|موجود|محدد)
+        )$"
+    );
+    phrases.is_match(words).unwrap_or(false)
+}
+
+fn says_unknown(words: &str) -> bool {
+    let phrases = pattern!(
+        r"(?x)^(
+            \?+ | todo | unlabell?ed | unknown | illegible | unreadable | unclear | indecipherable | undetermined
+          | not\ (known|readable|legible|sure|clear|determinable)
+          | (cannot|can't|could\ not|couldn't|unable\ to)\ (be\ )?(read|determined?|tell|identify|identified|extract(ed)?)
+            (\ [\w\ ]{1,40})?
+          | (error|exception):\ .*
+          | unbekannt | unleserlich | nicht\ (lesbar|erkennbar) | inconnue? | illisible | desconocid[oa] | ilegible
+          | desconhecid[oa] | ilegível | sconosciut[oa] | illeggibile | onbekend | onleesbaar | неизвестно | неразборчиво
+          | 不明 | 未知 | 无法识别 | 判読不能 | 알\ 수\ 없음
+        )$"
+    );
+    phrases.is_match(words).unwrap_or(false)
+}

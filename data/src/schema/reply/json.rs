@@ -1,0 +1,187 @@
+//! Finds the objects in a reply that is JSON or nearly so. Pure.
+//!
+//! It takes what models write when no server enforces a schema: comments, trailing commas, raw line breaks, Python's
+//! quotes and words, and values without quotes. Libraries for JSON5 lose repeated keys and the digits of long numbers,
+//! and those that repair JSON also complete a reply that was cut off.
+
+use serde_json::{Number, Value};
+
+const DEEPEST: usize = 32;
+/// A reply is searched no further after so many opening braces that began no object.
+const MOST_FALSE_STARTS: usize = 64;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Node {
+    Null,
+    Truth(bool),
+    /// As it is written.
+    Number(String),
+    Text(String),
+    List(Vec<Node>),
+    /// A key may be there several times.
+    Object(Vec<(String, Node)>),
+}
+
+impl Node {
+    /// With `keeps_digits`, a number becomes the text that it is written as.
+    pub fn to_value(&self, keeps_digits: bool) -> Value {
+        match self {
+            Self::Null => Value::Null,
+            Self::Truth(truth) => (*truth).into(),
+            Self::Number(digits) if keeps_digits => crate::schema::restore_identifier(digits).unwrap_or(digits).into(),
+            Self::Number(digits) => match digits.parse::<Number>() {
+                // A whole number that is too long for an integer must not be rounded.
+                Ok(number) if !number.is_f64() || digits.contains(['.', 'e', 'E']) => number.into(),
+                _ => digits.as_str().into(),
+            },
+            Self::Text(text) => text.as_str().into(),
+            Self::List(items) => items.iter().map(|item| item.to_value(keeps_digits)).collect(),
+            Self::Object(entries) => entries.iter().map(|(key, node)| (key, node.to_value(keeps_digits))).collect(),
+        }
+    }
+}
+
+/// The outermost objects of a text. `None` if it also has one that is broken or cut off, which may be the real answer.
+pub(super) fn find_objects(text: &str) -> Option<Vec<Node>> {
+    let mut objects = Vec::new();
+    let mut false_starts = 0;
+    let mut rest = text;
+    while let Some(start) = rest.find('{') {
+        let mut parser = Parser { rest: &rest[start..] };
+        if let Some(object) = parser.read_value(DEEPEST) {
+            objects.push(object);
+            rest = parser.rest;
+            continue;
+        }
+        rest = &rest[start + 1..];
+        false_starts += 1;
+        let mut parser = Parser { rest };
+        let has_key = parser.read_key().is_some() && parser.take(':');
+        let is_cut_off = !rest.contains('}') && rest.trim_start().starts_with(['"', '\'']);
+        if has_key || is_cut_off || false_starts > MOST_FALSE_STARTS {
+            return None;
+        }
+    }
+    Some(objects)
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+}
+
+impl Parser<'_> {
+    fn skip_spaces_and_comments(&mut self) {
+        loop {
+            self.rest = self.rest.trim_start();
+            let end = if self.rest.starts_with("//") || self.rest.starts_with("# ") {
+                "\n"
+            } else if self.rest.starts_with("/*") {
+                "*/"
+            } else {
+                return;
+            };
+            self.rest = self.rest.split_once(end).map_or("", |(_, after)| after);
+        }
+    }
+
+    fn take(&mut self, mark: char) -> bool {
+        self.skip_spaces_and_comments();
+        self.rest.strip_prefix(mark).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn read_value(&mut self, depth: usize) -> Option<Node> {
+        let depth = depth.checked_sub(1)?;
+        if self.take('{') {
+            let read_entry = |parser: &mut Self| {
+                let key = parser.read_key()?;
+                parser.take(':').then_some((key, parser.read_value(depth)?))
+            };
+            return self.read_items('}', read_entry).map(Node::Object);
+        }
+        if self.take('[') {
+            let read_item = |parser: &mut Self| match parser.rest.trim_start().starts_with(|c: char| c.is_ascii_digit())
+            {
+                true => parser.read_bare(false),
+                false => parser.read_value(depth),
+            };
+            return self.read_items(']', read_item).map(Node::List);
+        }
+        if self.rest.starts_with(['"', '\'', '“']) {
+            self.read_string().map(Node::Text)
+        } else {
+            self.read_bare(true)
+        }
+    }
+
+    /// A line break parts two items as a comma does.
+    fn read_items<T>(&mut self, close: char, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let mut items = Vec::new();
+        while !self.take(close) {
+            items.push(read(self)?);
+            let after_item = self.rest;
+            let has_comma = self.take(',');
+            let has_line_break = after_item[..after_item.len() - self.rest.len()].contains('\n');
+            if !has_comma && !has_line_break && !self.rest.starts_with(close) {
+                return None;
+            }
+        }
+        Some(items)
+    }
+
+    fn read_key(&mut self) -> Option<String> {
+        self.skip_spaces_and_comments();
+        if self.rest.starts_with(['"', '\'', '“']) {
+            return self.read_string();
+        }
+        let end = self.rest.find(|c: char| !c.is_alphanumeric() && c != '_')?;
+        let (key, rest) = self.rest.split_at(end);
+        self.rest = rest;
+        key.starts_with(char::is_alphabetic).then(|| key.to_owned())
+    }
+
+    fn read_string(&mut self) -> Option<String> {
+        let mut chars = self.rest.chars();
+        let close = chars.next().map(|open| if open == '“' { '”' } else { open })?;
+        let mut json = String::from('"');
+        loop {
+            match chars.next()? {
+                c if c == close => break,
+                '\\' => match chars.next()? {
+                    '\'' => json.push('\''),
+                    // Markdown's escapes, which some models carry into JSON.
+                    c @ ('_' | '$' | '*') => json.push(c),
+                    c if "\"\\/bfnrtu".contains(c) => json.extend(['\\', c]),
+                    c if c < ' ' => return None,
+                    c => json.extend(['\\', '\\', c]),
+                },
+                '"' => json.push_str("\\\""),
+                c if c < ' ' => json.push_str(&format!("\\u{:04x}", u32::from(c))),
+                c => json.push(c),
+            }
+        }
+        self.rest = chars.as_str();
+        serde_json::from_str(&(json + "\"")).ok()
+    }
+
+    /// Reads a value without quotes. With `has_groups`, a comma before a digit belongs to it, as in `1,212.5`.
+    fn read_bare(&mut self, has_groups: bool) -> Option<Node> {
+        let rest = self.rest.trim_start();
+        let ends_at = |&(at, c): &(usize, char)| match c {
+            ',' => !(has_groups && rest[at + 1..].starts_with(|c: char| c.is_ascii_digit())),
+            '/' => rest[at..].starts_with("//") && !rest[..at].ends_with(':') || rest[at..].starts_with("/*"),
+            '#' => rest[at..].starts_with("# "),
+            _ => "{}[]\"\n".contains(c),
+        };
+        let (end, _) = rest.char_indices().find(ends_at)?;
+        let word = rest[..end].trim_end();
+        self.rest = &rest[word.len()..];
+        Some(match word {
+            "" => return None,
+            "null" | "None" | "NaN" | "undefined" => Node::Null,
+            "true" | "True" => Node::Truth(true),
+            "false" | "False" => Node::Truth(false),
+            _ if word.parse::<Number>().is_ok() => Node::Number(word.to_owned()),
+            _ => Node::Text(word.to_owned()),
+        })
+    }
+}

@@ -1,0 +1,188 @@
+//! Finds the fields' values in a model's reply, however it has wrapped or spelled them. Echoes of the template are no
+//! values. Pure.
+
+mod json;
+
+use super::read::quote;
+use super::{Schema, SchemaField};
+use json::{Node, find_objects};
+use serde_json::{Map, Value};
+use std::borrow::Cow;
+
+/// Keys under which tools put the one value of a field.
+const VALUE_KEYS: [&str; 4] = ["value", "text", "choices", "content"];
+/// Keys beside it that do not change it. A `unit` might.
+const REMARK_KEYS: &str = "confidence score type title description currency page bbox box source evidence reason \
+                           reasoning explanation";
+/// What templates have in the place of a value.
+const TYPE_NAMES: [&str; 9] = ["string", "str", "number", "integer", "float", "boolean", "...", "…", "YYYY-MM-DD"];
+
+/// What a reply says about the fields.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ReplyFields {
+    /// By the fields' own names. An optional field that is left out is null.
+    pub values: Map<String, Value>,
+    /// Why some fields that the reply has are not among them.
+    pub faults: Vec<String>,
+}
+
+/// The entries of one object of the reply, for each field.
+type Entries<'a> = Vec<Vec<&'a Node>>;
+
+impl Schema {
+    /// `None` if the reply has no whole object.
+    #[doc(hidden)]
+    pub fn read_reply(&self, reply: &str) -> Option<ReplyFields> {
+        let objects = find_objects(reply).filter(|objects| !objects.is_empty())?;
+        let mut found = Vec::new();
+        for object in &objects {
+            self.collect_objects(object, &mut found);
+        }
+        let mut answers = Vec::from_iter(found.iter().map(|entries| self.read_entries(entries)));
+        // A template beside the answer is left out.
+        if answers.iter().any(|answer| !answer.values.is_empty()) {
+            answers.retain(|answer| !answer.values.is_empty());
+        }
+        let mut merged = ReplyFields::default();
+        for answer in answers {
+            merged.faults.extend(answer.faults);
+            for (name, value) in answer.values {
+                if *merged.values.entry(&name).or_insert_with(|| value.clone()) != value {
+                    let faults = vec![format!("it has several objects, which differ in `{name}`")];
+                    return Some(ReplyFields { values: Map::new(), faults });
+                }
+            }
+        }
+        let is_empty_object = objects == [Node::Object(Vec::new())];
+        if merged.faults.is_empty() && (is_empty_object || !merged.values.is_empty()) {
+            for field in self.fields.iter().filter(|field| field.is_optional) {
+                merged.values.entry(&field.name).or_insert(Value::Null);
+            }
+        }
+        Some(merged)
+    }
+
+    /// Collects the objects that have fields of the schema, looking inside those that only wrap them.
+    fn collect_objects<'a>(&self, node: &'a Node, found: &mut Vec<Entries<'a>>) {
+        let entries = match node {
+            Node::Object(entries) => entries,
+            Node::List(items) => return items.iter().for_each(|item| self.collect_objects(item, found)),
+            _ => return,
+        };
+        let own = self.match_keys(entries);
+        // A schema's own `type` and `title` may be fields too, and so may the name of the model's class.
+        let wraps = |(key, inner): &&(String, Node)| match inner {
+            Node::Object(inner) if key == "properties" || entries.len() == 1 => has_any(&self.match_keys(inner)),
+            _ => false,
+        };
+        if let Some((_, inner)) =
+            entries.iter().find(wraps).filter(|(_, inner)| !holds_one_value(inner) || !has_any(&own))
+        {
+            self.collect_objects(inner, found);
+        } else if has_any(&own) {
+            found.push(own);
+        } else {
+            entries.iter().for_each(|(_, inner)| self.collect_objects(inner, found));
+        }
+    }
+
+    /// A key may be in another style than the field's name, as `shopName` and `Shop Name` are.
+    fn match_keys<'a>(&self, entries: &'a [(String, Node)]) -> Entries<'a> {
+        let fold = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
+        let mut by_field = vec![Vec::new(); self.fields.len()];
+        for (key, node) in entries {
+            let folded = fold(key);
+            let exact = self.fields.iter().position(|field| field.name == *key);
+            let alike = || {
+                let mut alike = (0..self.fields.len()).filter(|&at| fold(&self.fields[at].name) == folded);
+                alike.next().filter(|_| alike.next().is_none())
+            };
+            if let Some(at) = exact.or_else(alike) {
+                by_field[at].push(node);
+            }
+        }
+        by_field
+    }
+
+    fn read_entries(&self, entries: &Entries) -> ReplyFields {
+        let mut answer = ReplyFields::default();
+        let mut has_echo = false;
+        for (field, nodes) in self.fields.iter().zip(entries) {
+            let Some((first, others)) = nodes.split_first() else { continue };
+            let value = first.to_value(field.is_free_text());
+            if others.iter().any(|other| other != first) {
+                answer.faults.push(format!("it gives `{}` twice", field.name));
+            } else if field.is_echo(&value) {
+                answer.faults.push(format!("{} repeats the template", quote(value.as_str().unwrap_or_default())));
+                has_echo = true;
+            } else {
+                answer.values.insert(field.name.clone(), value);
+            }
+        }
+        if has_echo {
+            answer.values.retain(|_, value| !may_be_template(value));
+        }
+        answer
+    }
+}
+
+fn has_any(entries: &Entries) -> bool {
+    entries.iter().any(|nodes| !nodes.is_empty())
+}
+
+fn holds_one_value(node: &Node) -> bool {
+    node.to_value(false).as_object().and_then(find_value_entry).is_some()
+}
+
+/// Whether a template may have this value, beside one that is plainly the template's.
+fn may_be_template(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(_) => true,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(_) => false,
+    }
+}
+
+impl SchemaField {
+    fn is_echo(&self, value: &Value) -> bool {
+        let Some(text) = value.as_str().map(str::trim) else { return false };
+        if self.behaviour.choices().iter().any(|name| name == text) {
+            return false;
+        }
+        let inner = text.trim_matches(['<', '>', '{', '}', '[', ']']);
+        let is_bracketed_name = inner.len() < text.len() && inner.replace(' ', "_").eq_ignore_ascii_case(&self.name);
+        let is_description = self.is_open() && inner == self.describe_type();
+        // The prompt has the type in brackets after the question.
+        let is_question =
+            text.strip_prefix(&self.question).is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("));
+        TYPE_NAMES.contains(&inner) || text == self.name || is_question || is_bracketed_name || is_description
+    }
+}
+
+/// The value inside `{"value": 12.5, "confidence": 0.9}`, `[12.5]`, or Label Studio's `{"choices": ["a", "b"]}`, which
+/// a table may hold as text. With `is_list`, a list stays one.
+pub(super) fn unwrap_value(value: &Value, is_list: bool) -> Cow<'_, Value> {
+    let inner = match value {
+        Value::Array(items) if items.len() == 1 && (!is_list || items[0].is_object()) => items.first(),
+        Value::Object(entries) => find_value_entry(entries),
+        Value::String(text) if text.trim_start_matches('[').starts_with('{') => {
+            let parsed: Value = serde_json::from_str(text).unwrap_or_default();
+            let object = parsed.get(0).unwrap_or(&parsed).as_object();
+            if object.and_then(find_value_entry).is_some() {
+                return Cow::Owned(unwrap_value(&parsed, is_list).into_owned());
+            }
+            None
+        }
+        _ => None,
+    };
+    inner.map_or(Cow::Borrowed(value), |inner| unwrap_value(inner, is_list))
+}
+
+fn find_value_entry(entries: &Map<String, Value>) -> Option<&Value> {
+    let mut others = entries.iter().filter(|(key, _)| !REMARK_KEYS.split(' ').any(|remark| remark == *key));
+    let (key, value) = others.next()?;
+    (others.next().is_none() && VALUE_KEYS.contains(&key.as_str())).then_some(value)
+}

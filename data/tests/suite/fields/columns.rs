@@ -1,0 +1,96 @@
+//! The format of a column, from its own cells and from other voters'.
+
+use super::{ask, date, number, show};
+use quorum_data::schema::{ColumnFormat, WrittenCell};
+use serde_json::Value;
+
+struct ReadColumn {
+    values: String,
+    notes: String,
+}
+
+/// Reads the first of some voters' columns, whose cells are parted by `|`. A cell that begins with `=` is typed.
+fn read_first(property: Value, locale: &str, columns: &[&str]) -> ReadColumn {
+    let question = ask(property, locale);
+    let to_cell =
+        |text| Some(WrittenCell { text: str::trim_start_matches(text, '='), is_typed: str::starts_with(text, '=') });
+    let columns = Vec::from_iter(columns.iter().map(|column| Vec::from_iter(column.split('|').map(to_cell))));
+    let format = ColumnFormat::infer_each(&question.field, &columns)[0];
+    let texts = Vec::from_iter(columns[0].iter().flatten().map(|cell| cell.text));
+    let notes = question.field.describe_assumptions(texts.iter().copied(), format);
+    ReadColumn {
+        values: Vec::from_iter(texts.iter().map(|text| show(&question, text, format))).join("|"),
+        notes: Vec::from_iter(notes.iter().map(|note| note.to_line("amount"))).join("\n"),
+    }
+}
+
+#[test]
+fn several_cells_decide_a_format_and_the_note_says_so() {
+    let column = read_first(number(), "", &["1.234|9,50|12,75"]);
+    assert_eq!(column.values, "1234|9.5|12.75");
+    assert!(column.notes.contains("a decimal comma, such as `1.234` as 1234, as 2 cells show"), "{}", column.notes);
+    let column = read_first(date(), "", &["03/04/2018|12/25/2018|01/13/2019"]);
+    assert_eq!(column.values, "2018-03-04|2018-12-25|2019-01-13");
+    assert!(column.notes.contains("the month first"), "{}", column.notes);
+    assert_eq!(read_first(number(), "", &["9.50|12.75"]).notes, "");
+}
+
+#[test]
+fn one_odd_cell_decides_nothing() {
+    let column = read_first(number(), "", &["1.859|1.799|1,74"]);
+    assert_eq!(column.values, "?|?|1.74");
+    assert!(column.notes.starts_with("warning: amount: 2 values") && column.notes.contains("--locale"));
+    assert_eq!(read_first(date(), "", &["03/04/2024|05/06/2024|18/09/2024"]).values, "?|?|2024-09-18");
+    // Three voters that read one cell alike still have only that cell.
+    assert_eq!(read_first(number(), "", &["25.000|12.50"; 3]).values, "?|12.5");
+}
+
+#[test]
+fn a_few_slips_do_not_decide_a_long_column() {
+    let thousands = format!("{}12.50|7.50", "25.000|".repeat(10));
+    assert!(read_first(number(), "", &[&thousands]).values.starts_with("?|"));
+    let early_days = format!("{}18/09/2024|13/01/2024", "03/04/2024|".repeat(40));
+    assert!(read_first(date(), "", &[&early_days]).values.starts_with("?|"));
+    assert!(read_first(number(), "", &["12.500|3.250|1.000|0.750|0.500"]).values.starts_with("12.5|3.25|1|"));
+    assert!(read_first(number(), "", &["1.234|9.50|8.50|9,50|8,50"]).values.starts_with("?|"));
+}
+
+#[test]
+fn another_voters_values_show_the_format_of_the_cells_that_are_open() {
+    assert_eq!(read_first(number(), "", &["$1,200|$12,800", "=1200|=12800"]).values, "1200|12800");
+    assert_eq!(
+        read_first(date(), "", &["03/04/2024|05/06/2024", "2024-03-04|2024-05-06"]).values,
+        "2024-03-04|2024-05-06"
+    );
+    assert_eq!(read_first(date(), "", &["24.03.15|23.04.20", "2024-03-15|2023-04-20"]).values, "2024-03-15|2023-04-20");
+    assert_eq!(read_first(number(), "", &["1.859|1.799|1.749", "1,859|1,799|1,749"]).values, "1.859|1.799|1.749");
+    assert_eq!(read_first(number(), "", &["25.000|60.000|7.500", "25,000|60,000|7,500"]).values, "?|?|?");
+    // A voter's own cells come first.
+    let own = "03/04/2024|05/06/2024|25/12/2024|26/12/2024";
+    let swapped = "2024-03-04|2024-05-06|2024-12-25|2024-12-26";
+    assert!(read_first(date(), "", &[own, swapped]).values.starts_with("2024-04-03|2024-06-05"));
+}
+
+#[test]
+fn a_typed_value_says_nothing_about_the_texts_beside_it() {
+    assert_eq!(read_first(number(), "", &["1.234|=12.5|=3.75"]).values, "?|12.5|3.75");
+}
+
+#[test]
+fn a_short_year_comes_last_unless_the_column_suggests_otherwise() {
+    let column = read_first(date(), "", &["25/12/18|14/03/18"]);
+    assert_eq!(column.values, "2018-12-25|2018-03-14");
+    assert!(column.notes.contains("the year comes last") && column.notes.contains("1950 to 2049"), "{}", column.notes);
+    assert_eq!(read_first(date(), "", &["24.03.15|24.04.02|24.03.28|24.05.11"]).values, "?|?|?|?");
+    let year_first = Vec::from_iter((11..21).map(|day| format!("18/04/{day}"))).join("|");
+    assert!(read_first(date(), "", &[&year_first]).values.starts_with("2018-04-11|"));
+    assert!(read_first(date(), "", &["21 MAR 55"]).notes.starts_with("warning"));
+}
+
+#[test]
+fn a_column_that_contradicts_the_locale_keeps_its_doubt() {
+    assert_eq!(read_first(number(), "de-DE", &["1.859|12.5"]).values, "1859|12.5");
+    let column = read_first(number(), "de-DE", &["1.859|12.5|3.99"]);
+    assert_eq!(column.values, "?|12.5|3.99");
+    assert!(column.notes.contains("contradict --locale"), "{}", column.notes);
+}
