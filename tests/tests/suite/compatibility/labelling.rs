@@ -1,12 +1,11 @@
 //! A `label` run, its review and an endpoint's replies, as release c5e8fb0b stored them.
 
-use crate::compatibility::{assert_preserved, fixtures, leaves};
+use crate::compatibility::released_folder::ReleasedFolder;
+use crate::compatibility::{assert_preserved, leaves};
 use crate::review_page::Page;
 use itertools::Itertools;
-use quorum_tests::{coordinator, copy_dir, repository, stdout};
+use quorum_tests::stdout;
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 const CONFIG: &str = "labels.csv.run/config.resolved.toml";
 /// Indices of columns.
@@ -14,42 +13,16 @@ const LABEL: usize = 4;
 const CONFIDENCE: usize = 5;
 const SOURCE: usize = 8;
 
-/// A copy of the folder in which the release ran.
-struct ReleasedFolder(tempfile::TempDir);
+fn copy_labelling() -> ReleasedFolder {
+    let folder = ReleasedFolder::copy("c5e8fb0b", "labelling");
+    folder.link_model("siglip", "siglip");
+    folder.relocate(CONFIG, "/tmp/labelling");
+    let ledger = fs::File::open(folder.at("labels.csv.run/ledger.db")).unwrap();
+    ledger.set_modified(std::time::SystemTime::now()).unwrap();
+    folder
+}
 
 impl ReleasedFolder {
-    fn new() -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
-        copy_dir(&fixtures("c5e8fb0b").join("labelling"), folder.0.path());
-        std::os::unix::fs::symlink(repository().join("tests/fixtures/siglip"), folder.at("siglip")).unwrap();
-        folder.replace(CONFIG, "/tmp/labelling", folder.0.path().to_str().unwrap());
-        let ledger = fs::File::open(folder.at("labels.csv.run/ledger.db")).unwrap();
-        ledger.set_modified(std::time::SystemTime::now()).unwrap();
-        folder
-    }
-
-    fn at(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn replace(&self, name: &str, old: &str, new: &str) {
-        let text = fs::read_to_string(self.at(name)).unwrap();
-        assert!(text.contains(old), "{text}");
-        fs::write(self.at(name), text.replace(old, new)).unwrap();
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = coordinator(&Vec::from_iter(line.split_whitespace()));
-        command.current_dir(self.0.path()).env("QUORUM_CACHE_DIR", self.at("cache"));
-        command
-    }
-
-    /// The header and the rows.
-    fn table(&self, name: &str) -> Vec<csv::StringRecord> {
-        let reader = csv::ReaderBuilder::new().has_headers(false).from_path(self.at(name)).unwrap();
-        reader.into_records().map(Result::unwrap).collect()
-    }
-
     /// New columns may follow the released ones, and processors round differently.
     fn assert_same_cells(&self, released: &str, now: &str) {
         assert_eq!(self.table(released).len(), self.table(now).len());
@@ -64,7 +37,7 @@ impl ReleasedFolder {
 
 #[test]
 fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
-    let folder = ReleasedFolder::new();
+    let folder = copy_labelling();
     stdout(&mut folder.command(&format!("label --config {CONFIG} --to plain.csv")));
     folder.assert_same_cells("labels.csv", "plain.csv");
     stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to again.csv")));
@@ -73,7 +46,7 @@ fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
 
 #[test]
 fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
-    let folder = ReleasedFolder::new();
+    let folder = copy_labelling();
     let page = Page::start(&mut folder.command("review labels.csv"));
     let then = leaves(&serde_json::from_slice(&fs::read(folder.at("page.json")).unwrap()).unwrap());
     let now = leaves(&page.state());
@@ -87,7 +60,7 @@ fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
 
 #[test]
 fn its_review_and_an_edit_outlast_changes_to_the_photographs() {
-    let folder = ReleasedFolder::new();
+    let folder = copy_labelling();
     fs::remove_file(folder.at("photos/00000.png")).unwrap();
     fs::rename(folder.at("photos/00001.png"), folder.at("photos/teal.png")).unwrap();
     folder.replace("labels.csv", "00006.png,What is this?,red", "00006.png,What is this?,blue");
@@ -114,13 +87,13 @@ fn label_with_stored_replies(folder: &ReleasedFolder, url: &str, more: &str) -> 
 fn an_endpoint_is_not_asked_again() {
     for more in ["", "--set rollout.max_new_tokens=5000", r#"--set teacher.extra_body={"max_tokens":9000}"#] {
         let url = quorum_tests::chat::serve(|_, _| panic!("every reply is stored"));
-        assert_eq!(label_with_stored_replies(&ReleasedFolder::new(), &url, more), ["red", "green", "blue"].repeat(8));
+        assert_eq!(label_with_stored_replies(&copy_labelling(), &url, more), ["red", "green", "blue"].repeat(8));
     }
 }
 
 #[test]
 fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
-    let folder = ReleasedFolder::new();
+    let folder = copy_labelling();
     let stored = fs::read_to_string(folder.at("replies.jsonl")).unwrap();
     let others = [
         r#"{"response":""}"#,
@@ -139,7 +112,7 @@ fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
 
 #[test]
 fn an_interrupted_labelling_keeps_the_list_that_it_began_with() {
-    let folder = ReleasedFolder::new();
+    let folder = copy_labelling();
     let mut stored: toml::Table = toml::from_str(&fs::read_to_string(folder.at(CONFIG)).unwrap()).unwrap();
     stored["data"]["choices"] = vec![vec!["* oak"], vec!["* elm"]].into();
     fs::create_dir_all(folder.at("new.csv.work/voter-2")).unwrap();

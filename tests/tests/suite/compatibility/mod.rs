@@ -1,14 +1,17 @@
 //! What the releases offered and stored keeps working. Their snapshots are in `tests/fixtures`, by commit.
 
+mod fields;
 mod interfaces;
 mod labelling;
+mod released_folder;
+mod replay;
 mod rust_paths;
 mod stored_run;
 
 use std::path::PathBuf;
 
 /// The releases that have snapshots, oldest first.
-const RELEASES: [&str; 2] = ["8061c0e", "c5e8fb0b"];
+const RELEASES: [&str; 3] = ["8061c0e", "c5e8fb0b", "1594bb59"];
 
 fn fixtures(release: &str) -> PathBuf {
     quorum_tests::repository().join("tests/fixtures").join(release)
