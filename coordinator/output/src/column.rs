@@ -22,6 +22,10 @@ impl<'a, R> Column<'a, R> {
         Self::Text(Box::new(extract))
     }
 
+    pub(crate) fn is_text(&self) -> bool {
+        matches!(self, Self::Text(_) | Self::Json(_) | Self::Typed(ColumnType::Text, _))
+    }
+
     pub(crate) fn value(&self, row: &R) -> Value {
         match self {
             Self::Whole(extract) => extract(row).into(),

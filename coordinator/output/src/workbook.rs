@@ -19,10 +19,14 @@ pub(crate) fn write<R>(path: &Path, rows: &[R], columns: &[(&str, Column<R>)]) -
     for (index, (name, column)) in (0..).zip(columns) {
         sheet.write_string_with_format(0, index, *name, &bold)?;
         sheet.set_column_width(index, COLUMN_WIDTH)?;
+        if column.is_text() {
+            sheet.set_column_format(index, &as_text)?;
+        }
         for (line, row) in (1..).zip(rows) {
             let value = column.value(row);
             let number = as_workbook_number(&value);
             let written = match (value, number) {
+                (Value::Null, _) if column.is_text() => sheet.write_blank(line, index, &as_text),
                 (Value::Null, _) => continue,
                 (Value::Bool(truth), _) => sheet.write_boolean(line, index, truth),
                 (_, Some(number)) => sheet.write_number(line, index, number),

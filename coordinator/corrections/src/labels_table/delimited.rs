@@ -46,14 +46,14 @@ impl Delimited {
             if row.iter().skip(file.rows[header].len()).any(|cell| !cell.is_empty()) {
                 return Err(io::Error::other(format!("line {} has more cells than the header names", at + 1)));
             }
-            lines.push(columns.iter().map(|&(name, at)| (name.to_owned(), cell(row, at).into())).collect());
+            lines.push(columns.iter().map(|&(known, at)| (known.name.clone(), cell(row, at).into())).collect());
         }
         Ok(file)
     }
 
-    fn columns(&self) -> Vec<(&str, usize)> {
-        let names = self.known.iter().map(|known| known.name.as_str());
-        names.filter_map(|name| Some((name, column(&self.rows[self.header], name)?))).collect()
+    /// The known columns that the file has, each with its position.
+    pub fn columns(&self) -> Vec<(&Column, usize)> {
+        self.known.iter().filter_map(|known| Some((known, column(&self.rows[self.header], &known.name)?))).collect()
     }
 
     /// The cells in which `lines` differ from the file.
@@ -61,8 +61,8 @@ impl Delimited {
         let columns = self.columns();
         let mut changes = Changes::new();
         for ((index, row), line) in self.rows.iter().enumerate().skip(self.header + 1).zip(lines) {
-            for &(name, at) in &columns {
-                let new = line.get(name).unwrap_or(&Value::Null);
+            for &(known, at) in &columns {
+                let new = line.get(&known.name).unwrap_or(&Value::Null);
                 if text(new).unwrap_or_default() != cell(row, at) {
                     changes.entry(index).or_default().insert(at, new.clone());
                 }
@@ -91,8 +91,9 @@ impl Delimited {
 
 /// The exact name comes first, since a person may have added `Label` beside `label`.
 fn column(header: &[String], name: &str) -> Option<usize> {
-    let loosely = || header.iter().position(|cell| cell.trim().eq_ignore_ascii_case(name));
-    header.iter().position(|cell| cell == name).or_else(loosely)
+    let mut names = (0..header.len()).map(|at| cell(header, at));
+    let exact = names.clone().position(|cell| cell == name);
+    exact.or_else(|| names.position(|cell| cell.trim().eq_ignore_ascii_case(name)))
 }
 
 /// A cell without the apostrophe that guards it.

@@ -10,11 +10,11 @@ use std::fs;
 const VOTE: &str = "--voter model.csv --choices apple,lime,pear";
 
 impl Folder {
-    fn label_to(&self, to: &str) -> Result<String, String> {
+    pub(super) fn label_to(&self, to: &str) -> Result<String, String> {
         self.run(&format!("{LABEL} {VOTE} --to {to}"))
     }
 
-    fn open_page(&self, file: &str) -> Page {
+    pub(super) fn open_page(&self, file: &str) -> Page {
         Page::start(coordinator(&["review", file]).current_dir(self.0.path()))
     }
 

@@ -4,6 +4,7 @@ mod destinations;
 mod known;
 mod sheets;
 mod voters;
+mod written_cells;
 
 use quorum_tests::coordinator;
 use serde_json::Value;

@@ -1,0 +1,123 @@
+//! An Excel workbook in which single cells are replaced. Everything else is copied, because a library that loads and
+//! saves a workbook drops the parts that it does not know, and these may be a person's notes, charts or colours.
+
+mod cells;
+mod formulas;
+mod styles;
+mod xml;
+
+use super::delimited::{Changes, Delimited};
+use super::{Column, Line};
+use cells::{CellWriter, parse_column};
+use quorum_data::dataset::read_worksheet;
+use quorum_data::schema::ColumnType;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io::{self, Cursor, Write};
+use std::path::Path;
+use styles::Styles;
+use xml::find_elements;
+use zip::write::SimpleFileOptions;
+use zip::{ZipArchive, ZipWriter};
+
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+type Archive<'a> = ZipArchive<Cursor<&'a [u8]>>;
+
+const WORKBOOK: &str = "xl/workbook.xml";
+const RELATIONSHIPS: &str = "xl/_rels/workbook.xml.rels";
+const STYLES: &str = "xl/styles.xml";
+const UNKNOWN_LAYOUT: &str = "the workbook has an unusual layout; save it again with Excel or LibreOffice";
+
+pub(super) struct Workbook {
+    bytes: Vec<u8>,
+    sheet: String,
+    pub cells: Delimited,
+}
+
+impl Workbook {
+    pub fn read(
+        path: &Path,
+        bytes: Vec<u8>,
+        known: Vec<Column>,
+        labels: &str,
+        lines: &mut Vec<Line>,
+    ) -> io::Result<Self> {
+        let sheet = read_worksheet(path).map_err(io::Error::other)?;
+        let cells = Delimited::read(sheet.csv.as_bytes(), known, labels, lines)?;
+        Ok(Self { bytes, sheet: sheet.name, cells })
+    }
+
+    pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {
+        self.copy_with(self.cells.find_changes(lines)).map_err(io::Error::other)
+    }
+
+    fn copy_with(&self, changes: Changes) -> Result<Vec<u8>> {
+        if changes.is_empty() {
+            return Ok(self.bytes.clone());
+        }
+        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
+        let changed = self.change_parts(&mut archive, changes)?;
+        let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
+        for index in 0..archive.len() {
+            let file = archive.by_index_raw(index)?;
+            match changed.iter().find(|(name, _)| name.as_bytes() == file.name_raw()) {
+                Some((name, xml)) => {
+                    copy.start_file(name, SimpleFileOptions::default())?;
+                    copy.write_all(xml.as_bytes())?;
+                }
+                None => copy.raw_copy_file(file)?,
+            }
+        }
+        Ok(copy.finish()?.into_inner())
+    }
+
+    /// The new XML of the archive's files, by name.
+    fn change_parts(&self, archive: &mut Archive, changes: Changes) -> Result<BTreeMap<String, String>> {
+        let workbook = read_part(archive, WORKBOOK)?;
+        let mut sheet_parts = list_sheet_parts(&workbook, &read_part(archive, RELATIONSHIPS)?)?;
+        let own_part = sheet_parts.remove(&self.sheet).ok_or(UNKNOWN_LAYOUT)?;
+        // A workbook need not have styles.
+        let styles_xml = read_part(archive, STYLES).unwrap_or_default();
+        let mut styles = Styles::read(&styles_xml)?;
+
+        let columns = self.cells.columns();
+        let text_columns = columns.iter().filter(|(column, _)| column.column_type == ColumnType::Text);
+        let writer = CellWriter::new(&mut styles, text_columns.map(|(_, at)| *at).collect());
+        let sheet = writer.replace_cells(&read_part(archive, &own_part)?, changes)?;
+        // Quorum computes no formulas, so it needs the stored values of its own columns.
+        let is_read = |reference: &str| columns.iter().any(|(_, at)| *at == parse_column(reference));
+
+        let mut parts = BTreeMap::new();
+        parts.insert(own_part, formulas::drop_stored_values(&sheet, is_read)?);
+        for part in sheet_parts.into_values() {
+            // Another sheet that cannot be read is copied as it is.
+            let sheet = read_part(archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
+            parts.extend(sheet.ok().map(|sheet| (part, sheet)));
+        }
+        parts.insert(WORKBOOK.to_owned(), formulas::request_calculation(&workbook)?);
+        if !styles_xml.is_empty() {
+            parts.insert(STYLES.to_owned(), styles.write(&styles_xml)?);
+        }
+        Ok(parts)
+    }
+}
+
+fn read_part(archive: &mut Archive, name: &str) -> Result<String> {
+    let xml = io::read_to_string(archive.by_name(name)?)?;
+    Ok(xml.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// The file in the archive that holds each sheet, by the sheet's name.
+fn list_sheet_parts(workbook: &str, relationships: &str) -> Result<BTreeMap<String, String>> {
+    let mut targets = BTreeMap::new();
+    for relationship in find_elements(relationships, "Relationship")? {
+        targets.extend(relationship.read_attribute("Id").zip(relationship.read_attribute("Target")));
+    }
+    let mut parts = BTreeMap::new();
+    for sheet in find_elements(workbook, "sheet")? {
+        let Some(target) = sheet.read_attribute("id").and_then(|id| targets.get(&id)) else { continue };
+        let part = target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), str::to_owned);
+        parts.insert(sheet.read_attribute("name").ok_or(UNKNOWN_LAYOUT)?, part);
+    }
+    Ok(parts)
+}
