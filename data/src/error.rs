@@ -72,6 +72,9 @@ pub enum DataError {
         missing: String,
         available: String,
         hint: String,
+        /// Whether the question's column is missing, and is the last of those that are.
+        #[doc(hidden)]
+        is_question_last: bool,
     },
     #[error("data.template: {reason}")]
     Template { reason: String },

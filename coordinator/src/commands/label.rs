@@ -231,7 +231,7 @@ fn read_data(config: &mut RunConfig, voters: &Voters) -> Result<Dataset, Prepare
 fn lacks_questions(error: &DataError) -> bool {
     match error {
         DataError::NoQuestions { .. } => true,
-        DataError::MissingColumn { missing, .. } => missing.ends_with("for the question"),
+        DataError::MissingColumn { is_question_last, .. } => *is_question_last,
         _ => false,
     }
 }

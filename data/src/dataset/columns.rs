@@ -260,7 +260,13 @@ fn refusal(path: &Path, options: &OpenOptions, missing: &[Missing], available: &
     if available.len() > LISTED {
         names.push(format!("and {} more", available.len() - LISTED));
     }
-    DataError::MissingColumn { path: path.to_path_buf(), missing: absent.join(", "), available: names.join(", "), hint }
+    DataError::MissingColumn {
+        path: path.to_path_buf(),
+        missing: absent.join(", "),
+        available: names.join(", "),
+        hint,
+        is_question_last: missing.last().is_some_and(|column| column.role == "question"),
+    }
 }
 
 #[cfg(test)]
