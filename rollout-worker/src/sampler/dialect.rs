@@ -30,6 +30,8 @@ pub(super) enum ServerError {
     NeedsRestart(String),
     /// A transient failure; a retry may succeed.
     Transient(String),
+    /// The server answered with a 5xx status. This is transient too, unless it was changing its weights.
+    Internal(String),
 }
 
 /// The programs that can sample for a worker.
@@ -161,8 +163,11 @@ pub(super) enum Source {
 
 impl ServerError {
     pub fn into_reason(self) -> String {
-        let (Self::Prompt(reason) | Self::Unusable(reason) | Self::NeedsRestart(reason) | Self::Transient(reason)) =
-            self;
+        let (Self::Prompt(reason)
+        | Self::Unusable(reason)
+        | Self::NeedsRestart(reason)
+        | Self::Transient(reason)
+        | Self::Internal(reason)) = self;
         reason
     }
 
@@ -176,6 +181,7 @@ impl ServerError {
                 Self::Unusable(format!("{path} is not served ({reason}): {hint}"))
             }
             CallError::Refused { status, reason } => Self::Prompt(format!("{path}: status {status}: {reason}")),
+            CallError::Internal(reason) => Self::Internal(reason),
             CallError::Failed(reason) => Self::Transient(reason),
         }
     }
@@ -184,7 +190,7 @@ impl ServerError {
     /// repair it.
     pub fn during_update(self) -> Self {
         match self {
-            Self::Transient(reason) if reason.contains("status 5") => Self::NeedsRestart(reason),
+            Self::Internal(reason) => Self::NeedsRestart(reason),
             other => other,
         }
     }

@@ -19,7 +19,9 @@ const MAX_QUOTED_CHARS: usize = 400;
 pub enum CallError {
     /// A 4xx status: retrying would not help.
     Refused { status: u16, reason: String },
-    /// No complete response, or a server error: a retry may succeed.
+    /// A 5xx status: the server failed while it worked on the request. A retry may succeed.
+    Internal(String),
+    /// No complete response, or one with an unexpected status: a retry may succeed.
     Failed(String),
 }
 
@@ -78,10 +80,10 @@ impl Http {
 
         let reason = printable(error_message(&bytes).trim(), MAX_QUOTED_CHARS);
         if status.is_client_error() {
-            Err(CallError::Refused { status: status.as_u16(), reason })
-        } else {
-            Err(failed(format!("status {}: {reason}", status.as_u16())))
+            return Err(CallError::Refused { status: status.as_u16(), reason });
         }
+        let reason = format!("{path}: status {}: {reason}", status.as_u16());
+        if status.is_server_error() { Err(CallError::Internal(reason)) } else { Err(CallError::Failed(reason)) }
     }
 }
 

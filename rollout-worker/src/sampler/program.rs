@@ -42,7 +42,17 @@ struct ProcessState {
     /// Launches since the last completed batch.
     starts: u32,
     /// Why it is not restarted; every batch in progress fails with this.
-    given_up: Option<String>,
+    given_up: Option<ProgramError>,
+}
+
+/// Why a launched server is not running.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum ProgramError {
+    #[error("{0}")]
+    NotStarted(String),
+    /// It ran and ended, so its own output has the cause.
+    #[error("{0}; the log above says why")]
+    Ended(String),
 }
 
 /// The run's settings that a server must be launched with.
@@ -146,10 +156,15 @@ impl Program {
     /// # Errors
     /// It exited before its first answer, or repeatedly, so a restart would not help.
     pub fn tend(&self) -> Result<Option<Duration>, String> {
+        self.keep_running().map_err(|error| error.to_string())
+    }
+
+    /// As [`Self::tend`], for a caller that words the error itself.
+    pub(super) fn keep_running(&self) -> Result<Option<Duration>, ProgramError> {
         let mut state = self.state();
         if state.child.is_none() && state.given_up.is_none() {
-            let child =
-                spawn(&self.command, &self.key).map_err(|e| format!("`{}` cannot be started: {e}", self.command))?;
+            let child = spawn(&self.command, &self.key)
+                .map_err(|e| ProgramError::NotStarted(format!("`{}` cannot be started: {e}", self.command)))?;
             *state = ProcessState::new(Some(child), 1);
         }
         if let Some(status) = state.child.as_mut().and_then(reap_if_exited) {
@@ -177,14 +192,15 @@ impl Program {
     }
 
     /// Restarts a server that exited with `status`, or says why that would not help.
-    fn restart(&self, state: &ProcessState, status: ExitStatus) -> Result<Child, String> {
+    fn restart(&self, state: &ProcessState, status: ExitStatus) -> Result<Child, ProgramError> {
         let command = &self.command;
         if state.answered && state.starts < MAX_STARTS {
             tracing::warn!(command, %status, "the engine has ended and is started again");
-            return spawn(command, &self.key).map_err(|e| format!("`{command}` cannot be started again: {e}"));
+            return spawn(command, &self.key)
+                .map_err(|e| ProgramError::NotStarted(format!("`{command}` cannot be started again: {e}")));
         }
         let why = if state.answered { "again and again" } else { "before it answered" };
-        Err(format!("`{command}` ended with {status} {why}; the log above says why"))
+        Err(ProgramError::Ended(format!("`{command}` ended with {status} {why}")))
     }
 }
 

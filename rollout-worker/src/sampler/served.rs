@@ -205,7 +205,7 @@ impl Served {
                     }
                     None => return Err(self.fatal_error(format!("{reason}; start it again"))),
                 },
-                Err(ServerError::Transient(reason)) => reason,
+                Err(ServerError::Transient(reason) | ServerError::Internal(reason)) => reason,
             };
 
             let is_starting = self.tend_program().await?.is_some_and(|left| !left.is_zero());
@@ -264,7 +264,7 @@ impl Served {
                         unanswered.remove(&index);
                         on_answer(index, answer);
                     }
-                    Some((_, Err(error @ ServerError::Transient(_)))) => transient_error = Err(error),
+                    Some((_, Err(error @ (ServerError::Transient(_) | ServerError::Internal(_))))) => transient_error = Err(error),
                     Some((_, Err(error))) => break Err(error),
                 },
             }

@@ -81,7 +81,7 @@ impl Server {
             // No prompt is involved, so a rejection is the server's fault.
             ServerError::Prompt(reason) | ServerError::Unusable(reason) => ServerError::Unusable(with_hint(reason)),
             ServerError::NeedsRestart(reason) => ServerError::NeedsRestart(with_hint(reason)),
-            ServerError::Transient(reason) if reason.contains("status 5") => ServerError::Transient(with_hint(reason)),
+            ServerError::Internal(reason) => ServerError::Transient(with_hint(reason)),
             other => other,
         })
     }
@@ -127,7 +127,7 @@ impl Server {
     /// Fetches server information from `path`; null if the route does not exist.
     pub(super) async fn get_info(&self, path: &str) -> Result<serde_json::Value, ServerError> {
         match self.http.get(path, SHORT_TIMEOUT).await {
-            Err(CallError::Failed(reason)) => Err(ServerError::Transient(reason)),
+            Err(CallError::Failed(reason) | CallError::Internal(reason)) => Err(ServerError::Transient(reason)),
             Err(error @ CallError::Refused { status: 401, .. }) => Err(ServerError::from_call(error, path, "")),
             answer => Ok(answer.unwrap_or_default()),
         }
@@ -144,8 +144,10 @@ impl Server {
         loop {
             tokio::time::sleep(SHORT_TIMEOUT).await;
             match self.http.get("/health", SHORT_TIMEOUT).await {
-                Err(CallError::Failed(reason)) if failures == 2 => return ServerError::Transient(reason),
-                Err(CallError::Failed(_)) => failures += 1,
+                Err(CallError::Failed(reason) | CallError::Internal(reason)) if failures == 2 => {
+                    return ServerError::Transient(reason);
+                }
+                Err(CallError::Failed(_) | CallError::Internal(_)) => failures += 1,
                 Ok(_) | Err(CallError::Refused { .. }) => failures = 0,
             }
         }

@@ -79,7 +79,9 @@ impl Transfer {
         ] {
             // Any failure here may leave the server waiting for a tensor, with a half-loaded model.
             post(http, path, body, LONG_TIMEOUT, SETUP).await.map_err(|wrong| match wrong {
-                ServerError::Transient(reason) | ServerError::Prompt(reason) => ServerError::NeedsRestart(reason),
+                ServerError::Transient(reason) | ServerError::Internal(reason) | ServerError::Prompt(reason) => {
+                    ServerError::NeedsRestart(reason)
+                }
                 other => other,
             })?;
         }

@@ -3,6 +3,7 @@
 
 use super::copies::Copies;
 use super::dialect::{ServerError, Source, WeightUpdate};
+use super::program::ProgramError;
 use super::{Needs, Program, Server, ServerKind, vllm};
 use crate::options::Options;
 use std::path::Path;
@@ -69,10 +70,11 @@ async fn wait_until_healthy(server: &Server, program: Option<&Program>, url: &st
         let Some(program) = program else {
             return Err(format!("nothing answers at {url}; start the server, or give --engine-launch"));
         };
-        match program.tend() {
+        match program.keep_running() {
             Ok(Some(time_left)) if !time_left.is_zero() => tokio::time::sleep(Duration::from_millis(500)).await,
             Ok(_) => return Err("it did not start".into()),
-            Err(reason) => return Err(reason.replace("the log above says why", "run that command to see why")),
+            Err(ProgramError::Ended(how)) => return Err(format!("{how}; run that command to see why")),
+            Err(ProgramError::NotStarted(reason)) => return Err(reason),
         }
     }
     Ok(())

@@ -19,10 +19,14 @@ impl Served {
         while self.program.as_ref().is_none_or(|program| program.is_running()) {
             match vllm::sleep(&self.server.http, discard).await {
                 Ok(()) => break,
-                Err(ServerError::Transient(_)) if self.program.as_ref().is_some_and(|p| p.is_starting()) => {
+                Err(ServerError::Transient(_) | ServerError::Internal(_))
+                    if self.program.as_ref().is_some_and(|p| p.is_starting()) =>
+                {
                     failing_since = Instant::now()
                 }
-                Err(ServerError::Transient(reason)) if failing_since.elapsed() < RETRY_TIMEOUT => {
+                Err(ServerError::Transient(reason) | ServerError::Internal(reason))
+                    if failing_since.elapsed() < RETRY_TIMEOUT =>
+                {
                     tracing::warn!(engine = self.server.url(), reason, "asking it again to sleep")
                 }
                 Err(error) => return Err(self.fatal_error(format!("it does not go to sleep: {}", error.into_reason()))),
