@@ -86,7 +86,7 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
 
     match end {
         RunEnd::Complete => Ok(()),
-        RunEnd::Failed(reason) | RunEnd::Halted(reason) => {
+        RunEnd::Failed(reason) | RunEnd::FailedForGood(reason) | RunEnd::Halted(reason) => {
             bail!("{reason}{}", quote_last_log_lines(&dir.logs(), &reason))
         }
         RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),

@@ -187,7 +187,8 @@ fn write_endpoints(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: Soc
 impl ActiveRun {
     /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
-        let are_members_notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
+        let are_members_notified =
+            matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::FailedForGood(_) | RunEnd::Halted(_));
         let timeout = if are_members_notified { GRACE_PERIOD } else { Duration::ZERO };
         let deadline = tokio::time::Instant::now() + timeout;
         while tokio::time::Instant::now() < deadline && self.count_members().await > 0 {

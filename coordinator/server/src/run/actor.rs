@@ -7,6 +7,7 @@ use super::epoch::Epoch;
 use super::given_up::GivenUp;
 use super::guard::Guard;
 use super::leased::Leased;
+use super::members::Departure;
 use super::observed::Observed;
 use super::pause::Pause;
 use super::preempt::Preempt;
@@ -270,9 +271,9 @@ impl Actor {
             }
             Command::ProcessGone { pid } => {
                 let id = self.state.member_of_pid(pid);
-                id.into_iter().for_each(|id| self.lose(&id, "its process ended"));
+                id.into_iter().for_each(|id| self.lose(&id, Departure::ProcessEnded));
             }
-            Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, "its group ended")),
+            Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, Departure::GroupEnded)),
             Command::Preempt => self.preempt().await,
             Command::Status { reply } => drop(reply.send(self.status())),
             Command::Stop { end } => self.finish(end).await,
@@ -289,7 +290,9 @@ impl Actor {
 
     pub(super) fn not_failed(&self) -> Result<(), Refusal> {
         match &*self.end.borrow() {
-            Some(RunEnd::Failed(reason) | RunEnd::Halted(reason)) => Err(Refusal::Failed(reason.clone())),
+            Some(RunEnd::Failed(reason) | RunEnd::FailedForGood(reason) | RunEnd::Halted(reason)) => {
+                Err(Refusal::Failed(reason.clone()))
+            }
             _ => Ok(()),
         }
     }
@@ -317,7 +320,7 @@ impl Actor {
         if phase != Phase::Spell && matches!(before, None | Some(Phase::Spell)) {
             match self.inputs.check_choices() {
                 Ok(warning) => warning.into_iter().for_each(|warning| self.observed.note(warning)),
-                Err(reason) => return self.fail(reason).await,
+                Err(reason) => return self.fail_for_good(reason).await,
             }
         }
         if let Some(example) = (before == Some(Phase::Spell)).then(|| self.inputs.spelled_example()).flatten() {
@@ -358,6 +361,12 @@ impl Actor {
     pub(super) async fn fail(&mut self, reason: String) {
         tracing::info!(reason, "the run fails");
         self.finish(RunEnd::Failed(reason)).await;
+    }
+
+    /// Ends the run with an error that resuming would only repeat.
+    async fn fail_for_good(&mut self, reason: String) {
+        tracing::info!(reason, "the run fails");
+        self.finish(RunEnd::FailedForGood(reason)).await;
     }
 
     /// Ends the run. Only the first call has an effect.

@@ -22,6 +22,9 @@ pub enum RunEnd {
     Stopped,
     /// Checkpointed (or at least durable) and ended; members wait for the run to be resumed.
     Preempted,
+    /// Failed in a way that resuming cannot mend. Holds the reason and what to change.
+    #[doc(hidden)]
+    FailedForGood(String),
 }
 
 impl RunEnd {
@@ -29,7 +32,7 @@ impl RunEnd {
     pub fn word(&self) -> &'static str {
         match self {
             Self::Complete => "complete",
-            Self::Failed(_) => "failed",
+            Self::Failed(_) | Self::FailedForGood(_) => "failed",
             Self::Halted(_) => "halted",
             Self::Stopped => "stopped",
             Self::Preempted => "preempted",

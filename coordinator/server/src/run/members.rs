@@ -5,8 +5,24 @@ use super::command::Joined;
 use quorum_proto::v1::{self, Role};
 use quorum_scheduler::{Beat, Formation, Meeting, Member, Refusal};
 
-/// The removal reason of a member that called Leave.
-const LEFT: &str = "left";
+/// Why a member is removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Departure {
+    /// It called Leave.
+    Left,
+    ProcessEnded,
+    GroupEnded,
+}
+
+impl Departure {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Left => "left",
+            Self::ProcessEnded => "its process ended",
+            Self::GroupEnded => "its group ended",
+        }
+    }
+}
 
 /// The warning for a run whose workers use vLLM or SGLang.
 pub const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its \
@@ -59,15 +75,15 @@ impl Actor {
     /// Handles Leave, even if the run has failed.
     pub(super) fn leave(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
-        self.lose(&caller.caller_id, LEFT);
+        self.lose(&caller.caller_id, Departure::Left);
         Ok(())
     }
 
-    pub(super) fn lose(&mut self, id: &str, why: &str) {
+    pub(super) fn lose(&mut self, id: &str, departure: Departure) {
         let taken = self.state.remove(self.epoch.now(), id);
         self.weights.fanout.lose(id);
-        tracing::info!(id, why, leases = taken, "member gone");
-        self.observed.gone(id, if why == LEFT { "drain" } else { "worker_lost" }, taken);
+        tracing::info!(id, why = departure.describe(), leases = taken, "member gone");
+        self.observed.gone(id, if departure == Departure::Left { "drain" } else { "worker_lost" }, taken);
         self.wake();
     }
 

@@ -13,7 +13,9 @@ impl Actor {
     fn standing(&self) -> (&'static str, Option<String>) {
         match &*self.end.borrow() {
             None => ("running", None),
-            Some(end @ (RunEnd::Failed(reason) | RunEnd::Halted(reason))) => (end.word(), Some(reason.clone())),
+            Some(end @ (RunEnd::Failed(reason) | RunEnd::FailedForGood(reason) | RunEnd::Halted(reason))) => {
+                (end.word(), Some(reason.clone()))
+            }
             Some(end) => (end.word(), None),
         }
     }

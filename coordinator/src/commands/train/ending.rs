@@ -7,7 +7,6 @@ use anyhow::anyhow;
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_core::shell;
-use quorum_labels::choices::START_AGAIN;
 use quorum_server::run::{Handle, RunEnd};
 use quorum_store::rundir::RunDir;
 use std::process::ExitCode;
@@ -91,8 +90,8 @@ pub(super) fn announce_end(
     match end {
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
         RunEnd::Halted(_) => Ok(ExitCode::from(EXIT_HALTED)),
-        RunEnd::Failed(reason) if !is_resumable(dir, &reason) => Err(anyhow!("{reason}")),
-        RunEnd::Failed(reason) => Err(anyhow!("{reason}; resume with: {resume_command}")),
+        RunEnd::Failed(reason) if dir.ledger().exists() => Err(anyhow!("{reason}; resume with: {resume_command}")),
+        RunEnd::Failed(reason) | RunEnd::FailedForGood(reason) => Err(anyhow!("{reason}")),
         RunEnd::Preempted => {
             logging::notify(&format!("preempted; resume with: {resume_command}"));
             Ok(ExitCode::from(EXIT_PREEMPTED))
@@ -113,11 +112,6 @@ pub(super) fn announce_end(
             }
         }
     }
-}
-
-/// Whether resuming can help after this failure. It cannot if the message itself tells the user to start again.
-fn is_resumable(dir: &RunDir, failure: &str) -> bool {
-    dir.ledger().exists() && !failure.ends_with(START_AGAIN)
 }
 
 /// The command to resume the run, with the same worker and device flags.
