@@ -124,15 +124,16 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     if digest == config::digest(&now) {
         return Ok(now);
     }
-    let keys = differing(&then, &now)?;
+    let changes = list_changes(&then, &now)?;
+    let described = Vec::from_iter(changes.iter().map(SettingChange::describe)).join(", ");
     if stored.is_sample_only() {
-        return Err(stored.refuse_mixing(&format!("other settings: {}", keys.join(", "))));
+        return Err(stored.refuse_mixing(&format!("other settings: {described}")));
     }
-    let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
+    let ranks = changes.iter().any(|change| change.key == "learner.ranks");
     let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
     let had = then.run.steps;
     let requested = now.run.steps;
-    let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
+    let way = match changes.iter().any(|change| change.key == "run.steps") {
         true if requested > had => {
             format!(
                 ". Give it more steps with `quorum extend {} --steps {requested}`",
@@ -143,19 +144,32 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
         false => String::new(),
     };
     Err(PrepareError::Unfit(format!(
-        "run {} was started with another configuration; different: {}{why}{way}. Resume it without these settings, or \
-         start a new run",
-        stored.path.display(),
-        keys.join(", ")
+        "run {} was started with another configuration; different: {described}{why}{way}. Resume it without these \
+         settings, or start a new run",
+        stored.path.display()
     )))
 }
 
-/// Keys whose change alone changes the digest, with both values.
-fn differing(then: &RunConfig, now: &RunConfig) -> Result<Vec<String>, PrepareError> {
+/// A key whose value differs from the one that the run was started with.
+struct SettingChange {
+    key: String,
+    before: Option<Value>,
+    now: Value,
+}
+
+impl SettingChange {
+    fn describe(&self) -> String {
+        let before = self.before.as_ref().map_or_else(|| "unset".to_owned(), Value::to_string);
+        format!("{} (was {before}, is {})", self.key, self.now)
+    }
+}
+
+/// The changes that alone change the digest.
+fn list_changes(then: &RunConfig, now: &RunConfig) -> Result<Vec<SettingChange>, PrepareError> {
     let old = flat(&config::to_table(then)?);
     let new = flat(&config::to_table(now)?);
     let digest = config::digest(then);
-    let mut keys = Vec::new();
+    let mut changes = Vec::new();
     for (key, value) in &new {
         let before = old.get(key);
         if before == Some(value) {
@@ -165,13 +179,10 @@ fn differing(then: &RunConfig, now: &RunConfig) -> Result<Vec<String>, PrepareEr
         config::put(&mut changed, key, value.clone());
         let matters = Value::Table(changed).try_into::<RunConfig>().is_ok_and(|c| config::digest(&c) != digest);
         if matters {
-            keys.push(format!(
-                "{key} (was {}, is {value})",
-                before.map_or_else(|| "unset".to_owned(), Value::to_string)
-            ));
+            changes.push(SettingChange { key: key.clone(), before: before.cloned(), now: value.clone() });
         }
     }
-    Ok(keys)
+    Ok(changes)
 }
 
 fn flat(table: &Table) -> BTreeMap<String, Value> {
@@ -223,7 +234,7 @@ mod tests {
         now.vote.band_low = 0.1;
         now.run.dir = "elsewhere".into();
         now.cluster.listen = "127.0.0.1:0".into();
-        let keys = differing(&then, &now).unwrap();
+        let keys = Vec::from_iter(list_changes(&then, &now).unwrap().iter().map(SettingChange::describe));
         assert_eq!(keys.len(), 2, "{keys:?}");
         assert!(keys.iter().any(|k| k.starts_with("run.steps (was 100, is 7)")), "{keys:?}");
         assert!(keys.contains(&"vote.band_low (was 0.0, is 0.1)".to_owned()), "{keys:?}");

@@ -132,17 +132,20 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
 
 /// The options on a command line that its sub-command does not use.
 #[derive(Debug, Default)]
-pub struct Ignored(Vec<String>);
+pub struct Ignored {
+    options: Vec<&'static str>,
+    warnings: Vec<String>,
+}
 
 impl Ignored {
     /// One warning for each ignored option.
     pub fn warnings(&self) -> &[String] {
-        &self.0
+        &self.warnings
     }
 
     /// Whether this long option is among them.
     pub fn has(&self, option: &str) -> bool {
-        self.0.iter().any(|warning| warning.starts_with(&format!("--{option} ")))
+        self.options.contains(&option)
     }
 }
 
@@ -156,13 +159,14 @@ impl FromArgMatches for Ignored {
         }
 
         let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let mut warnings = Vec::new();
+        let mut ignored = Self::default();
         for (name, arg) in build_shared_options() {
             if usage.ignores(name) && is_given(&arg) {
-                warnings.push(format!("--{name} has no effect on `quorum {path}`"));
+                ignored.options.push(name);
+                ignored.warnings.push(format!("--{name} has no effect on `quorum {path}`"));
             }
         }
-        Ok(Self(warnings))
+        Ok(ignored)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

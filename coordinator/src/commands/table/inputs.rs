@@ -6,7 +6,6 @@ use anyhow::Context;
 use quorum_hub::{self as hub, Part};
 use quorum_model::Checkpoint;
 use quorum_output::Inputs;
-use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{hash_model, test_data, training_data};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -79,13 +78,8 @@ impl DigestReader {
         if data_use == DataUse::Training && !config.data.train_labels.is_empty() {
             questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
-        let notes = match data_use {
-            DataUse::Training => describe_data(Some(&questions), None),
-            DataUse::Test => describe_data(None, Some(&questions)),
-        };
-        for note in notes {
-            // A file may be both trained and tested on, so notes are compared without their configuration key.
-            let note = note.split_once(": ").map_or(&*note, |(_key, note)| note);
+        for note in questions.account().iter().chain(questions.notes()) {
+            // A file may be both trained and tested on, and its notes are printed once.
             if self.printed_notes.insert((questions.path().to_owned(), note.to_owned())) {
                 quorum_cluster::logging::notify(&format!("{}: {note}", data.name));
             }
