@@ -1,5 +1,7 @@
 //! Sorts images into one folder for each label, as copies or links. The originals are never moved.
 
+mod scratch;
+
 use crate::{Inputs, directory, require_one_image, unwritable};
 use anyhow::{Context, ensure};
 use image::ImageFormat;
@@ -9,6 +11,7 @@ use quorum_core::durable;
 use quorum_core::parallel::parallel;
 use quorum_data::{Dataset, ImageBytes};
 use quorum_preflight::prepare::known::MODEL_LABELLED;
+use scratch::Scratch;
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io;
@@ -55,9 +58,9 @@ impl ClassFolders {
         let failed = || unwritable(&self.root);
         let parent = self.root.parent().with_context(failed)?;
         fs::create_dir_all(parent).with_context(failed)?;
-        let scratch = tempfile::tempdir_in(parent).with_context(failed)?;
-        // Only its owner may read the temporary folder itself.
-        let draft = scratch.path().join("draft");
+        let name = self.root.file_name().unwrap_or_default().to_string_lossy();
+        let scratch = Scratch::create(parent, &make_safe(&name)).with_context(failed)?;
+        let draft = scratch.locate_draft();
         fs::create_dir(&draft).with_context(failed)?;
         fs::write(draft.join(MODEL_LABELLED), "").with_context(failed)?;
         let mut names = UniqueNames::default();
