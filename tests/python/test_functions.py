@@ -95,17 +95,35 @@ def test_a_model_is_trained_compared_and_exported():
     assert "k_proj" in (quorum.export("runs/mine", "adapter", adapter=True) / "adapter_config.json").read_text()
 
 
-@pytest.mark.parametrize(
-    "call",
-    [
-        "train('photos', model='smolvlm', question='Which?', out='run', settings={'run.epochs': 100000})",
-        "label([{'image': 'photos/0.png', 'question': f'Is it {n}?'} for n in range(3000)], voters='smolvlm')",
-    ],
-)
-def test_an_interrupt_stops_every_process(call):
-    def is_alive(process):
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+LONG_CALLS = [
+    "train('photos', model='smolvlm', question='Which?', out='run', settings={'run.epochs': 100000})",
+    "label([{'image': 'photos/0.png', 'question': f'Is it {n}?'} for n in range(3000)], voters='smolvlm')",
+]
 
+
+def wait_for_worker(python: psutil.Popen) -> list[psutil.Process]:
+    """Returns all processes below `python`, once a rollout worker is among them."""
+    deadline = time.monotonic() + 120
+    while True:
+        children = python.children(recursive=True)
+        names = [process.info["name"] for process in psutil.process_iter(["name"]) if process in children]
+        if "rollout-worker" in names:
+            return children
+        assert time.monotonic() < deadline and python.poll() is None
+        time.sleep(0.05)
+
+
+def kill_survivors(processes: list[psutil.Process], seconds: float) -> list[psutil.Process]:
+    """Kills and returns the processes that are still alive after `seconds`."""
+    _, remaining = psutil.wait_procs(processes, timeout=seconds)
+    survivors = [process for process in remaining if process.is_running() and process.status() != psutil.STATUS_ZOMBIE]
+    for process in survivors:
+        process.kill()
+    return survivors
+
+
+@pytest.mark.parametrize("call", LONG_CALLS)
+def test_an_interrupt_stops_every_process(call):
     # As in a notebook, Python alone gets the signal and lives on.
     script = f"""
 import quorum_vlm, signal, time
@@ -118,17 +136,32 @@ except KeyboardInterrupt:
 """
     python = psutil.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True)
     try:
-        deadline = time.monotonic() + 120
-        while True:
-            children = python.children(recursive=True)
-            names = [process.info["name"] for process in psutil.process_iter(["name"]) if process in children]
-            if "rollout-worker" in names:
-                break
-            assert time.monotonic() < deadline and python.poll() is None
-            time.sleep(0.05)
+        children = wait_for_worker(python)
         python.send_signal(signal.SIGINT)
         assert python.stdout.readline() == "interrupted\n"
-        _, remaining = psutil.wait_procs(children, timeout=10)
-        assert not any(map(is_alive, remaining))
+        assert not kill_survivors(children, 10)
     finally:
         python.kill()
+
+
+@pytest.mark.parametrize("call", LONG_CALLS)
+def test_killing_python_stops_every_process(call: str) -> None:
+    # The call runs in a thread, and a fork of Python outlives the original.
+    script = f"""
+import os, quorum_vlm, threading, time
+threading.Thread(target=lambda: quorum_vlm.{call}).start()
+input()
+if fork := os.fork():
+    print(fork, flush=True)
+time.sleep(300)
+"""
+    python = psutil.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    try:
+        children = wait_for_worker(python)
+        print(file=python.stdin, flush=True)
+        fork = psutil.Process(int(python.stdout.readline()))
+    finally:
+        python.kill()
+    survivors = kill_survivors(children, 30)
+    fork.kill()
+    assert not survivors

@@ -1,4 +1,4 @@
-"""Runs the `quorum` executable: shows its progress, raises its errors and stops it on Ctrl-C."""
+"""Runs the `quorum` executable: shows its progress, raises its errors and stops it on Ctrl-C or when Python dies."""
 
 import os
 import shutil
@@ -6,9 +6,11 @@ import subprocess
 import sys
 import tempfile
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from importlib import metadata
 from pathlib import Path
+from typing import IO
 
 # How long a command gets to save its work and stop its workers before it is killed.
 STOP_SECONDS = 20
@@ -16,6 +18,21 @@ KEPT_LINES = 200
 ERROR_MARK = "error: "
 # The address of a page on which a person must act has its token after this.
 PAGE_MARK = "/#"
+# Waits for the end of its input, which comes when Python dies. Then it stops process $1, and kills it after $2 seconds.
+WATCHER = """
+read -r line
+kill -TERM "$1" || exit
+waited=0
+while [ "$waited" -lt "$2" ]; do
+    sleep 1
+    kill -0 "$1" || exit
+    waited=$((waited + 1))
+done
+kill -KILL "$1"
+"""
+
+# Python's ends of the watchers' pipes.
+lifelines: set[IO[bytes]] = set()
 
 
 class QuorumError(RuntimeError):
@@ -55,8 +72,9 @@ def run(arguments: Sequence[str], progress: bool) -> str:
             env=os.environ | {"PATH": search_path},
         ) as process:
             try:
-                messages = relay_messages(process.stderr or [], progress)
-                status = process.wait()
+                with tie_to_python(process):
+                    messages = relay_messages(process.stderr or [], progress)
+                    status = process.wait()
             except BaseException:
                 stop(process)
                 raise
@@ -65,6 +83,41 @@ def run(arguments: Sequence[str], progress: bool) -> str:
     if status != 0:
         raise QuorumError(describe_failure(messages, printed, status), status)
     return printed
+
+
+@contextmanager
+def tie_to_python(process: subprocess.Popen[str]) -> Iterator[None]:
+    """Stops the command if Python dies meanwhile, even by SIGKILL.
+
+    Linux's death signal would need code between fork and exec, which can deadlock if Python has threads, and macOS has
+    no such signal. The watcher has its own session, so that Ctrl-C and a closed terminal do not end it first.
+    """
+    read_end, write_end = os.pipe()
+    with open(read_end, "rb", buffering=0) as watched, open(write_end, "wb", buffering=0) as lifeline:
+        watcher = subprocess.Popen(
+            ["/bin/sh", "-c", WATCHER, "quorum-watcher", str(process.pid), str(STOP_SECONDS)],
+            stdin=watched,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            env={"PATH": os.defpath},
+            start_new_session=True,
+        )
+        try:
+            lifelines.add(lifeline)
+            yield
+        finally:
+            watcher.kill()
+            watcher.wait()
+            lifelines.discard(lifeline)
+
+
+def close_lifelines() -> None:
+    """A forked Python, such as a worker of `multiprocessing`, must not hold the pipes open after its parent's death."""
+    for lifeline in lifelines:
+        lifeline.close()
+
+
+os.register_at_fork(after_in_child=close_lifelines)
 
 
 def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
