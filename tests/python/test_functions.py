@@ -4,14 +4,17 @@ import signal
 import subprocess
 import sys
 import time
+import tomllib
 from pathlib import Path
 from typing import Literal
 
+import numpy as np
 import pandas as pd
 import psutil
 import pytest
 import quorum_vlm as quorum
 from pydantic import BaseModel
+from quorum_vlm._commands import format_settings
 
 COLOURS = ["red", "green", "blue"]
 TASK = {"question": "Which colour?", "choices": COLOURS}
@@ -165,3 +168,13 @@ time.sleep(300)
     survivors = kill_survivors(children, 30)
     fork.kill()
     assert not survivors
+
+
+def test_settings_take_the_values_of_numpy() -> None:
+    settings = {"pool.neighbours": np.int64(3), "pool.prior": np.float32(0.5), "data.tiles": np.False_}
+    quorum.label("photos", voters="votes.csv", to="labels.csv", settings=settings, **TASK)
+    config = tomllib.loads(Path("labels.csv.run/config.resolved.toml").read_text())
+    assert [config["pool"]["neighbours"], config["pool"]["prior"], config["data"]["tiles"]] == [3, 0.5, False]
+
+    lists = {"array": np.array([1, 2]), "list": [np.int32(1), np.True_], "path": Path("a/b")}
+    assert format_settings(lists) == ["array=[1, 2]", "list=[1, true]", 'path="a/b"']

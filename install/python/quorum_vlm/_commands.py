@@ -183,4 +183,10 @@ def list_sources(sources: Sources) -> list[str]:
 
 def format_settings(settings: Settings | None) -> list[str]:
     # Strings, numbers, booleans and lists look the same in JSON as in TOML.
-    return [f"{key}={json.dumps(value, ensure_ascii=False, default=str)}" for key, value in (settings or {}).items()]
+    encoder = json.JSONEncoder(ensure_ascii=False, default=convert_setting)
+    return [f"{key}={encoder.encode(value)}" for key, value in (settings or {}).items()]
+
+
+def convert_setting(value: object) -> object:
+    """Converts what JSON lacks: NumPy's values and arrays to Python's, and anything else, such as a path, to text."""
+    return value.tolist() if hasattr(value, "tolist") else str(value)
