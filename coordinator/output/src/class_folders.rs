@@ -62,15 +62,20 @@ impl ClassFolders {
         let scratch = Scratch::create(parent, &make_safe(&name)).with_context(failed)?;
         let draft = scratch.locate_draft();
         fs::create_dir(&draft).with_context(failed)?;
-        fs::write(draft.join(MODEL_LABELLED), "").with_context(failed)?;
+
         let mut names = UniqueNames::default();
+        let mut label_by_folder = BTreeMap::new();
         for (label, images) in by_label {
             let name = names.claim(label, "");
             if name != *label {
                 notify(&format!("note: the label `{}` has the folder `{name}`", printable(label, 80)));
             }
-            self.fill(&draft.join(name), images).with_context(failed)?;
+            self.fill(&draft.join(&name), images).with_context(failed)?;
+            label_by_folder.insert(name, label);
         }
+        let listing = serde_json::to_string_pretty(&label_by_folder)?;
+        fs::write(draft.join(MODEL_LABELLED), listing + "\n").with_context(failed)?;
+
         sync_folder(&draft).with_context(failed)?;
         durable::rename(&draft, &self.root).with_context(failed)
     }

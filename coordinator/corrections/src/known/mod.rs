@@ -2,6 +2,7 @@
 
 mod earlier;
 mod fields;
+mod folder_labels;
 mod notes;
 mod order;
 mod reviews;

@@ -1,6 +1,7 @@
 //! Reads known labels from a column of the data, a table or class folders.
 
 use super::Found;
+use super::folder_labels::FolderLabels;
 use crate::data::open;
 use crate::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
@@ -14,7 +15,7 @@ use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, st
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-/// A hidden file in the class folders that Quorum has written.
+/// A hidden file in the class folders that Quorum has written. It is empty, or a JSON object with each folder's label.
 pub const MODEL_LABELLED: &str = ".model-labelled";
 
 /// What a person wrote about a row.
@@ -116,7 +117,12 @@ fn is_one_answer(inputs: &RunInputs, text: &str) -> bool {
 pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> {
     let folder = open_folder(inputs, dir)?;
     let has_list = !inputs.config.data.choices.is_empty();
-    let classes = folder.sorted_by(has_list.then_some(|dir: &str| inputs.listed_name(dir).is_some()));
+    let labels = FolderLabels::read(&folder)?;
+    let classes = if has_list {
+        labels.sort_by_list(&folder, |name| inputs.listed_name(name).is_some())
+    } else {
+        labels.sort_without_list(&folder)
+    };
     let mut sorted =
         Vec::from_iter(folder.records().iter().zip(&classes).filter_map(|(image, class)| Some((image, (*class)?))));
     // An image labels all of its copies, so reading each copy would take quadratic time.

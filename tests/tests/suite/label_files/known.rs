@@ -67,3 +67,48 @@ fn copies_of_an_image_share_a_folders_label_unless_folders_differ() {
     folder.add_photo("lime/c.png", [0, 0, 0, 255]);
     assert_says(&folder.label(flags).unwrap_err(), "ambiguous");
 }
+
+#[test]
+fn class_folders_come_back_under_their_labels() {
+    let long = "very ".repeat(45);
+    let long_red = format!("{long}red");
+    let long_ripe = format!("{long}ripe");
+    let labels = ["AC/DC", "1/2 ripe", "Apple", "apple", &long_red, &long_ripe, ".22 calibre", "data", "plum"];
+    let folder = Folder::new(&labels);
+    folder.label("--voter model.csv").unwrap();
+    for (flags, sorted) in [("", "copies"), ("--links", "weeks/links")] {
+        folder.run(&format!("export out.jsonl --to {sorted} {flags}")).unwrap();
+        std::fs::rename(folder.at(sorted).join("plum/8.png"), folder.at(sorted).join("AC_DC/8.png")).unwrap();
+    }
+
+    // A list cannot hold two spellings of one answer.
+    let listed = Vec::from_iter(labels.into_iter().filter(|label| *label != "apple"));
+    folder.write("list.json", &serde_json::to_string(&listed).unwrap());
+    let as_sorted = labels.join(" ").replace("plum", "AC/DC");
+    let as_listed = as_sorted.replace("apple", "Apple");
+    for sorted in ["copies", "weeks"] {
+        for (flags, expected) in [("", &as_sorted), ("--choices list.json", &as_listed)] {
+            folder.label(&format!("--voter model.csv --known-labels {sorted} {flags}")).unwrap();
+            assert_eq!(&folder.column("label"), expected, "{sorted} {flags}");
+            assert_eq!(folder.column("source"), ["a person"; 9].join(" "), "{sorted} {flags}");
+        }
+    }
+}
+
+#[test]
+fn class_folders_without_a_listing_stand_for_their_names() {
+    let folder = Folder::new(&["AC/DC", "plum"]);
+    folder.run("label --data photos --question Which? --voter model.csv --to sorted/").unwrap();
+    let flags = "--voter model.csv --known-labels sorted";
+    std::fs::rename(folder.at("sorted/plum"), folder.at("sorted/damson")).unwrap();
+    folder.label(flags).unwrap();
+    assert_eq!(folder.column("label"), "AC/DC damson");
+
+    // Release 1594bb59 wrote an empty file.
+    folder.write("sorted/.model-labelled", "");
+    assert_says(&folder.label(flags).unwrap(), "models sorted these folders");
+    assert_eq!(folder.column("label"), "AC_DC damson");
+
+    folder.write("sorted/.model-labelled", "{");
+    assert_says(&folder.label(flags).unwrap_err(), "remove it to take the folders' names");
+}
