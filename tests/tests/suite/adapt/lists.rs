@@ -63,6 +63,14 @@ fn class_folders_label_an_evaluation_and_never_the_training() {
 }
 
 #[test]
+fn a_table_without_questions_is_enough_for_a_contrastive_voter() {
+    let project = Project::new();
+    fs::write(project.at("bare.csv"), "image\n0.png\n1.png\n").unwrap();
+    project.output_of("label --data bare.csv --voter siglip --choices choices.txt --to out.jsonl");
+    assert_eq!(project.lines("out.jsonl").len(), 2);
+}
+
+#[test]
 fn a_model_that_denies_a_listed_answer_is_stopped_until_the_list_has_its_words() {
     let project = Project::new();
     project.rows("denials.jsonl", |_| json!({"question": "Rust?", "response": "No rust."}));
@@ -73,6 +81,10 @@ fn a_model_that_denies_a_listed_answer_is_stopped_until_the_list_has_its_words()
     let answer = "answer denies --data denials.jsonl --choices choices.txt --to out.jsonl";
     fs::write(project.at("choices.txt"), "clean\nrust\n").unwrap();
     project.refuses(answer, r#"deny a listed answer, such as "No rust.""#);
+    // Resuming cannot help, so no such advice follows.
+    project.output_of("export denies --to start");
+    let train = "train --model start --data denials.jsonl --recipe adapt --choices choices.txt --set run.dir=again";
+    project.refuses(train, "and start again\n");
     fs::write(project.at("choices.txt"), "clean, no rust\nrust\n").unwrap();
     project.output_of(answer);
     assert!(project.lines("out.jsonl").iter().all(|row| row["answer"] == "clean"));
