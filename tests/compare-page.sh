@@ -12,7 +12,7 @@ done
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p target/page
-cp tests/page/{package.json,browser.mjs,compare.mjs,review.mjs,fields.mjs} target/page/
+cp tests/page/{package.json,browser.mjs,compare.mjs,review.mjs,fields.mjs,typing.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
 # One step at this rate changes most answers.
@@ -23,3 +23,5 @@ mkdir "$dir/review"
 timeout 600 node target/page/review.mjs "$dir/review" "${1:-}"
 mkdir "$dir/fields"
 timeout 600 node target/page/fields.mjs "$dir/fields" "${1:-}"
+mkdir "$dir/typing"
+timeout 600 node target/page/typing.mjs "$dir/typing" "${1:-}"

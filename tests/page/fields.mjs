@@ -28,7 +28,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
 
   await page.locator('#fields button', { hasText: 'date' }).click();
   await page.locator('#question', { hasText: 'What is the date?' }).waitFor();
-  await page.keyboard.press('-');
+  await page.keyboard.press('Delete');
   await labelled(1);
   await page.locator('#question', { hasText: 'What is the total?' }).waitFor();
   check(await page.locator('#fields .yours span').textContent() === 'absent', 'another field can be marked absent');

@@ -4,6 +4,7 @@ use super::grid::MOST_ANSWERS;
 use super::state::{ReviewState, compare_by_doubt, name_row};
 use crate::forms::images::encode_image_urls;
 use quorum_core::text::one_line;
+use quorum_data::schema::FieldKind;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{Guess, NONE_OF_THESE};
 use serde_json::{Value, json};
@@ -27,6 +28,7 @@ impl ReviewState {
         let images = encode_image_urls(record);
         let image_error = images.as_ref().err().map(|error| one_line(error.as_ref()));
 
+        let field = record.field.as_ref().map(|question| &question.field);
         json!({
             "item": record.content(),
             "name": name_row(record),
@@ -39,10 +41,12 @@ impl ReviewState {
             "answer": guess.and_then(|guess| guess.answer),
             "has_choices": !choices.is_empty(),
             "answers_of": type_ahead_pool,
+            "is_open": field.is_some_and(|field| field.is_open()),
+            "is_text": field.is_some_and(|field| matches!(field.kind, FieldKind::Text)),
         })
     }
 
-    /// The answers on the number keys, the likeliest first.
+    /// The answers on the buttons, the likeliest first.
     fn describe_options(&self, record: &Record, choices: &[Vec<String>]) -> Vec<Value> {
         let mut offered = self.review.likeliest(record.row);
         if (1..=NUMBER_KEYS).contains(&choices.len()) {
