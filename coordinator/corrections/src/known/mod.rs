@@ -3,6 +3,7 @@
 mod carry;
 mod earlier;
 mod fields;
+mod folder_labels;
 mod notes;
 mod order;
 mod reviews;
