@@ -17,6 +17,9 @@ pub(super) struct Reading {
 impl RunInputs {
     /// The listed value that a text gives in another form, such as its plural. A sign or a bound makes another value.
     pub(super) fn find_listed_value(&self, record: &Record, question: &FieldQuestion, text: &str) -> Option<String> {
+        if question.field.is_open() {
+            return None;
+        }
         let name = find_listed_form(self, record, text)?;
         let signs = |text: &str| text_key(text).replace(|c: char| c.is_alphanumeric() || "%*".contains(c), "");
         // The record may be of an earlier schema.
@@ -56,9 +59,8 @@ fn read_label(inputs: &RunInputs, record: &Record, question: &FieldQuestion, tex
         schema::Reading::Value(label) | schema::Reading::Doubtful(label) => Ok(label),
         schema::Reading::Absent | schema::Reading::Blank => Ok(question.absent_label().to_owned()),
         schema::Reading::Unknown => Err(format!("it could not tell: {}", quoted())),
-        schema::Reading::Failed(why) if field.is_open() => Err(printable(&why, 400)),
-        schema::Reading::Failed(why) => {
-            inputs.find_listed_value(record, question, text).ok_or_else(|| printable(&why, 400))
-        }
+        schema::Reading::Failed(why) => inputs
+            .find_listed_value(record, question, text)
+            .ok_or_else(|| format!("`{}` {}", quoted(), printable(&why, 400))),
     }
 }

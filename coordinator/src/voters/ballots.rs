@@ -22,13 +22,13 @@ pub(super) fn make_unasked_ballot() -> Ballot {
     Ballot::abstention("it has no answer for this row")
 }
 
-/// Summarises a voter's ballots. Fails if its vote counts, and it was queried but answered no row.
+/// Summarises a voter's ballots. Fails if it `must_answer`, and was queried but answered no row.
 pub(super) fn summarize_ballots(
     ballots: &Ballots,
     inputs: &RunInputs,
     records: &[&Record],
     began: Instant,
-    vote_counts: bool,
+    must_answer: bool,
 ) -> anyhow::Result<String> {
     let has_answer = |record: &Record| ballots.get(&record.row).and_then(Ballot::answer).is_some();
     let unanswered: Vec<_> = records.iter().filter(|record| !has_answer(record)).collect();
@@ -41,7 +41,7 @@ pub(super) fn summarize_ballots(
     let error = ballots.get(&example.row).and_then(|ballot| ballot.error.clone());
     let reason = error.or(make_unasked_ballot().error).unwrap_or_default();
     let row = name_row_or_field(example);
-    ensure!(answered > 0 || ballots.is_empty() || !vote_counts, "it answered none of the rows; {row}: {reason}");
+    ensure!(answered > 0 || ballots.is_empty() || !must_answer, "it answered none of the rows; {row}: {reason}");
     Ok(format!("{summary}; not {row}, as {reason}"))
 }
 

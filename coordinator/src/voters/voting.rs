@@ -153,8 +153,10 @@ impl Voters {
             let context = || format!("voter {}", voter.name);
             let began = Instant::now();
             let (ballots, key) = voter.vote(&turn, records).with_context(context)?;
-            let summary =
-                summarize_ballots(&ballots, inputs, records, began, voter.vote_counts).with_context(context)?;
+            // A file whose fields are all unreadable still says why in each row of the output.
+            let must_answer =
+                voter.vote_counts && !(matches!(voter.kind, VoterKind::File) && inputs.schema().is_some());
+            let summary = summarize_ballots(&ballots, inputs, records, began, must_answer).with_context(context)?;
             notify(&format!("{} {summary}", voter.name));
             ballots_by_voter[index] = ballots;
             keys[index] = key;

@@ -96,7 +96,8 @@ impl Dataset {
 }
 
 fn check_memory(schema: &Schema, images: usize, memory: Option<u64>) -> Result<(), DataError> {
-    let per_image: u64 = schema.questions.iter().map(|question| CELL_BYTES + 2 * question.text().len() as u64).sum();
+    let cells: u64 = schema.questions.iter().map(|question| CELL_BYTES + 2 * question.text().len() as u64).sum();
+    let per_image = cells + schema.prompt().len() as u64;
     let needed = per_image * images as u64;
     let Some(memory) = memory.filter(|memory| needed > *memory) else { return Ok(()) };
     let gibibytes = |bytes: u64| bytes as f64 / f64::from(1 << 30);

@@ -1,5 +1,6 @@
 //! With a schema, an image's labels are in the columns that are named as the fields.
 
+use super::name::quoted;
 use super::{Dataset, FieldCell, FieldValues};
 use crate::error::DataError;
 use crate::schema::{ABSENT, CellLabels, ColumnFormat, FieldQuestion, Reading, Schema, SchemaField};
@@ -90,7 +91,7 @@ impl FieldColumn<'_> {
         if self.field.reads_whole_values() {
             match question.interpret(text, self.format) {
                 Reading::Unknown => return Ok(None),
-                Reading::Failed(why) => return Err(format!("column `{}`: {why}", self.field.name)),
+                Reading::Failed(why) => return Err(format!("column `{}`: `{}` {why}", self.field.name, quoted(text))),
                 _ => {}
             }
         }

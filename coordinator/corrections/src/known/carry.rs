@@ -104,9 +104,10 @@ fn convert(question: &FieldQuestion, label: &str) -> Result<String, String> {
     if let Some(label) = question.take_as_written(label) {
         return Ok(label);
     }
-    match question.interpret(label, ColumnFormat::default()) {
-        Reading::Value(label) => Ok(label),
-        Reading::Failed(why) => Err(why),
-        _ => Err(format!("`{}` is not {}", printable(label, 80), printable(&question.field.describe_type(), 200))),
-    }
+    let why = match question.interpret(label, ColumnFormat::default()) {
+        Reading::Value(label) => return Ok(label),
+        Reading::Failed(why) => why,
+        _ => format!("is not {}", question.field.describe_type()),
+    };
+    Err(format!("`{}` {}", printable(label, 80), printable(&why, 300)))
 }

@@ -80,12 +80,17 @@ impl<'a> Index<'a> {
             by_question: Lookup::default(),
             by_number: Lookup::default(),
         };
+        // A question may be long, and is often the same in all rows.
+        let mut plain_questions = HashMap::new();
         for (at, row) in index.rows.iter().enumerate() {
             index.by_item.add(row.content.clone(), at);
             index.by_item.add(row.content.as_deref().map(item_as_letters), at);
             index.by_image_hash.add(row.record.and_then(Record::image_hash), at);
             index.by_id.add(row.id.map(str::to_owned), at);
-            index.by_question.add(row.record.map(|record| plain_question(&record.question)), at);
+            if let Some(Record { question, .. }) = row.record {
+                let plain = plain_questions.entry(question).or_insert_with(|| plain_question(question));
+                index.by_question.add(Some(plain.clone()), at);
+            }
             index.by_number.add(Some(row.number.to_string()), at);
         }
         index

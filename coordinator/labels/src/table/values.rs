@@ -2,6 +2,7 @@
 
 use super::Row;
 use crate::teacher_answer::Ballot;
+use quorum_cluster::foreign::printable;
 use quorum_data::schema::{ColumnFormat, ColumnNote, FieldQuestion, Reading, WrittenCell, is_ambiguous};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -53,8 +54,9 @@ impl ValueReader {
     /// Why a voter's answer is no value in the format of its column, although it would be one in another.
     pub fn explain_misfit(&self, voter: usize, ballot: &Ballot) -> Option<String> {
         let question = self.question.as_ref().filter(|question| question.field.reads_whole_values())?;
-        match question.interpret(ballot.answer()?, self.format(voter)) {
-            Reading::Failed(why) => Some(why),
+        let text = ballot.answer()?;
+        match question.interpret(text, self.format(voter)) {
+            Reading::Failed(why) => Some(format!("`{}` {why}", printable(text, 80))),
             _ => None,
         }
     }

@@ -4,7 +4,6 @@ use super::grid::MOST_ANSWERS;
 use super::state::{ReviewState, compare_by_doubt, name_row};
 use crate::forms::images::encode_image_urls;
 use quorum_core::text::one_line;
-use quorum_data::schema::FieldKind;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{Guess, NONE_OF_THESE};
 use serde_json::{Value, json};
@@ -42,7 +41,7 @@ impl ReviewState {
             "has_choices": !choices.is_empty(),
             "answers_of": type_ahead_pool,
             "is_open": field.is_some_and(|field| field.is_open()),
-            "is_text": field.is_some_and(|field| matches!(field.kind, FieldKind::Text)),
+            "is_text": field.is_some_and(|field| field.is_free_text()),
         })
     }
 

@@ -4,14 +4,14 @@
 use super::Context;
 use super::chars::{Token, fold, fold_words, is_currency_sign, is_in, runs_together, split_tokens};
 use super::locale::ALL_SCALES;
-use iso_currency::Currency;
+use iso_currency::{Country, Currency};
 use std::collections::HashSet;
 
 /// Currencies that are written in letters, beside their ISO codes.
 const CURRENCIES: &str = "r p q rs rp rm kr kn km kc ft zl lei lv tl ls lt fr sfr dm bs gs ksh tsh ush sh tk br dh da dt \
                           kz rmb nt ntd fcfa cfa cfpf rd ar le nu rf db esc dkr nkr skr kshs dhs euro euros dollar \
                           dollars yen won yuan rupees pesos francs руб р грн лв ден дин сом тг so'm din den rub ман \
-                          円 元 圓 圆 원 đ d บาท रु रू دإ رس دك دب رع رق جم دم دت دج دا دع لل ريال درهم دينار ریال تومان";
+                          ብር नेरू රු ரூ రూ leke щд 円 元 圓 圆 원 đ d บาท रु रू دإ رس دك دب رع رق جم دم دت دج دا دع لل ريال درهم دينار ریال تومان";
 /// Currencies whose amounts never have three decimals, beside those that ISO gives none.
 const WHOLE_CURRENCIES: &str = "¥ ₩ ₫ ₲ 円 元 圓 圆 원 đ rp idr yen won";
 /// Units that may touch the digits. Any other letter there may be a misread digit.
@@ -63,8 +63,8 @@ struct Found {
     has_opening_bracket: bool,
     has_closing_bracket: bool,
     has_currency: bool,
-    /// Whether there is a word that is no currency.
-    has_words: bool,
+    /// The number of words that are no currency.
+    words: usize,
 }
 
 /// `has_decimals` says whether the digits have decimals however they are read.
@@ -82,7 +82,7 @@ pub(super) fn read_affixes(
     let is_bracketed = found.has_opening_bracket && found.has_closing_bracket;
     let is_trailing_minus = found.has_trailing_dash && !(found.affixes.is_whole && before.contains('¥'));
     let signs = found.minus_signs + u32::from(is_bracketed) + u32::from(is_trailing_minus);
-    let has_odd_brackets = found.has_opening_bracket != found.has_closing_bracket || is_bracketed && found.has_words;
+    let has_odd_brackets = found.has_opening_bracket != found.has_closing_bracket || is_bracketed && found.words > 0;
     if signs > 1 || has_odd_brackets {
         return Err(SIGN);
     }
@@ -110,12 +110,19 @@ impl Found {
             let has_words_after = tokens[at + 1..].iter().any(is_plain_word);
             match token {
                 Token::Space => {}
+                // As in `12US$`, but not in `12M€`.
+                Token::Word(word) if is_country_of_sign(word, tokens.get(at + 1)) => {}
                 Token::Word(word) => self.read_following_word(word, at == 0, context)?,
                 Token::Sign(sign) if is_currency_sign(sign) => self.add_currency(&sign.to_string())?,
-                // As in `5-star` and `12.50 - paid in cash`.
+                // As in `5-star`, `12 US-Dollar` and `12.50 - paid in cash`.
+                Token::Sign('-')
+                    if matches!(previous, Some(Token::Word(_)))
+                        && matches!(tokens.get(at + 1), Some(Token::Word(_))) => {}
                 Token::Sign('-') if tokens.get(at + 1).is_some_and(is_plain_word) => {}
                 Token::Sign('-' | '+') if previous == Some(Token::Space) && has_words_after => {}
-                Token::Sign('-') if previous == Some(Token::Space) || self.has_trailing_dash => return Err(SIGN),
+                Token::Sign('-') if previous == Some(Token::Space) || self.has_trailing_dash || self.words > 0 => {
+                    return Err(SIGN);
+                }
                 Token::Sign('-') => self.has_trailing_dash = true,
                 Token::Sign('(') => open_brackets += 1,
                 Token::Sign(')') if open_brackets > 0 => open_brackets -= 1,
@@ -123,7 +130,7 @@ impl Found {
                 Token::Sign('²' | '³') if matches!(previous, Some(Token::Word(_))) => {}
                 // Dots may stand for digits that were cut off.
                 Token::Sign('.') if previous == Some(token) => return Err(REMARK),
-                Token::Sign('°') => self.has_words = true,
+                Token::Sign('°') => self.words += 1,
                 Token::Sign(sign) if HARMLESS.contains(sign) || "%٪‰′″/×。׳".contains(sign) => {}
                 Token::Sign(_) => return Err(REMARK),
             }
@@ -133,11 +140,11 @@ impl Found {
 
     fn read_following_word(&mut self, word: &str, touches: bool, context: &Context) -> Result<(), &'static str> {
         let folded = fold(word);
-        if is_change(&folded) && !(self.has_words && is_in("from to up over", &folded)) {
+        if is_change(&folded) && !(self.words > 0 && is_in("from to up over", &folded)) {
             return Err(REMARK);
         }
         let is_unit = is_in(UNITS, word);
-        let is_next = !self.has_words;
+        let is_next = self.words == 0;
         let local_scales = context.locale.map(|locale| &locale.scales);
         let is_scale =
             is_scale_anywhere(&folded) || local_scales.is_some_and(|scales| has_word(&scales.after, &folded));
@@ -145,14 +152,14 @@ impl Found {
         let is_local_scale = local_scales.is_some_and(|scales| touches || scales.spaced.contains(word));
         if is_scale && is_next && is_unit && !is_local_scale {
             self.affixes.may_be_scaled = true;
-        } else if is_scale && (is_next || is_long(&folded)) {
+        } else if is_scale && (is_next || is_long(&folded) || self.words == 1 && folded.len() > 3) {
             return Err(SCALE);
         } else if is_currency(word) && !is_unit && (!touches || folded.len() > 1) {
             return self.add_currency(word);
-        } else if touches && !is_unit && may_be_digits(word) || is_next && word.chars().all(|c| "Oo".contains(c)) {
+        } else if touches && !is_unit && is_suspect(word) || is_next && word.chars().all(|c| "Oo".contains(c)) {
             return Err(LETTER);
         }
-        self.has_words = true;
+        self.words += 1;
         Ok(())
     }
 
@@ -172,7 +179,7 @@ impl Found {
                 Token::Sign(sign) if HARMLESS.contains(sign) || "+#№~≈%٪×".contains(sign) => {}
                 Token::Sign(_) => return Err(REMARK),
                 Token::Word(word) if is_leading_currency(word, tokens, at)? => self.add_currency(word)?,
-                Token::Word(word) if inner.is_none() && word != "x" && may_be_digits(word) => return Err(LETTER),
+                Token::Word(word) if inner.is_none() && word != "x" && is_suspect(word) => return Err(LETTER),
                 Token::Word(_) => return self.check_leading_words(&tokens[..=at], has_decimals, context),
             }
         }
@@ -198,7 +205,7 @@ impl Found {
         let are_labels = words.iter().all(|word| is_in(LABELS, word) || context.has_word(word));
         let is_one_word = words.len() == 1 && (has_decimals || runs_together(nearest));
         let names_it = is_frame && !is_negated || are_labels || self.has_currency || is_one_word;
-        self.has_words = true;
+        self.words += 1;
         if names_it && !is_changed { Ok(()) } else { Err(REMARK) }
     }
 }
@@ -207,6 +214,11 @@ impl Found {
 fn check_label(tokens: &[Token], context: &Context) -> Result<(), &'static str> {
     if tokens.iter().any(|token| matches!(token, Token::Sign('<' | '>' | '≤' | '≥' | '±'))) {
         return Err(REMARK);
+    }
+    // A currency that is not known may stand between a sign and its number.
+    let has_sign = |word: &[Token]| matches!(word, [Token::Sign('-' | '▲' | '△'), Token::Word(_), ..]);
+    if tokens.split(|token| *token == Token::Space).any(has_sign) {
+        return Err(SIGN);
     }
     let is_scale =
         |word: &String| is_long(word) && !is_in(LABELS, word) && !context.has_word(word) && is_scale_anywhere(word);
@@ -234,6 +246,11 @@ fn is_leading_currency(word: &str, tokens: &[Token], at: usize) -> Result<bool, 
     Ok(inner == Some(&Token::Sign('/')) || is_currency(word) && (!is_one_touching_letter || is_in("R P Q", word)))
 }
 
+fn is_country_of_sign(word: &str, next: Option<&Token>) -> bool {
+    let is_country = word.len() == 2 && word.parse::<Country>().is_ok() && !is_scale_anywhere(&fold(word));
+    is_country && matches!(next, Some(Token::Sign(sign)) if is_currency_sign(*sign))
+}
+
 fn is_currency(word: &str) -> bool {
     Currency::from_code(&word.to_uppercase()).is_some() && !is_in("all try top cup mad pen", word)
         || is_in(CURRENCIES, &fold(word)) && !is_in("p d le da den", word)
@@ -243,9 +260,10 @@ fn is_plain_word(token: &Token) -> bool {
     matches!(token, Token::Word(word) if !is_currency(word))
 }
 
-/// Whether OCR may have made these letters of digits, or they are a part of a code.
-fn may_be_digits(word: &str) -> bool {
-    word.starts_with(|c: char| c.is_ascii_alphabetic() || "ОоЗзбΟο".contains(c))
+/// Whether a word that touches the digits may be misread digits, a part of a code or a scale. In a script without
+/// spaces, every word touches them.
+fn is_suspect(word: &str) -> bool {
+    !runs_together(word)
 }
 
 fn is_change(word: &str) -> bool {

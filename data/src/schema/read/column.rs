@@ -191,10 +191,10 @@ impl ColumnFormat {
             }
         };
         if let [only] = labels[..] {
-            return field.check_label(text, only).map_or_else(Reading::Failed, |()| Reading::Value(only.to_owned()));
+            return field.check_label(only).map_or_else(Reading::Failed, |()| Reading::Value(only.to_owned()));
         }
-        let first_fault = labels.first().and_then(|label| field.check_label(text, label).err());
-        labels.retain(|label| field.check_label(text, label).is_ok());
+        let first_fault = labels.first().and_then(|label| field.check_label(label).err());
+        labels.retain(|label| field.check_label(label).is_ok());
         match (&labels[..], first_fault) {
             ([only], _) => Reading::Value((*only).to_owned()),
             ([], Some(why)) => Reading::Failed(why),

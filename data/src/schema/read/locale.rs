@@ -15,10 +15,10 @@ use std::sync::LazyLock;
 type IcuLocale = icu_locale_core::Locale;
 
 /// The languages whose words are understood without `--locale`.
-const LANGUAGES: &str = "af am ar ar-DZ ar-JO ar-MA az be bg bn bs ca cs cy da de de-AT el en en-GB en-IN es es-419 \
+const LANGUAGES: &str = "af am ar ar-DZ ar-JO ar-MA as az be bg bn bs ca cs cy da de de-AT el en en-GB en-IN es es-419 \
                          es-MX es-PE et eu fa fi fil fr fr-CA ga gl gu he hi hr hu hy id is it ja ka kk km kn ko ky lo \
-                         lt lv mk ml mn mr ms my nb ne nl nn pa pl pt pt-PT ro ru si sk sl sq sr sr-Latn sv sw ta te \
-                         th tr uk ur uz vi zh zh-Hant";
+                         lt lv mk ml mn mr ms my nb ne nl nn or pa pl ps pt pt-PT ro ru si sk sl sq sr sr-Latn sv sw \
+                         ta te th tk tr uk ur uz vi zh zh-Hant zu";
 
 pub(super) static ENGLISH_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all("en en-GB")));
 pub(super) static ALL_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all(LANGUAGES)));

@@ -54,7 +54,7 @@ pub enum Reading {
     Unknown,
     /// It can be read in two ways. This is the label under which it votes, which has no value.
     Doubtful(String),
-    /// It is no value of the field, for this reason.
+    /// It is no value of the field. The reason goes on from the text, as in "is not a number".
     Failed(String),
 }
 
@@ -165,23 +165,23 @@ impl SchemaField {
         let context = Context { locale: self.locale.as_deref(), field: self };
         let is_too_long = has_notations && text.len() > LONGEST_NOTATION;
         let meanings = if is_too_long { Err("") } else { self.behaviour.read(text.trim(), &context) };
-        meanings.map_err(|why| self.describe_misfit(text, why))
+        meanings.map_err(|why| self.describe_misfit(why))
     }
 
-    fn describe_misfit(&self, text: &str, why: &str) -> String {
+    fn describe_misfit(&self, why: &str) -> String {
         let expected = if self.tags().is_empty() { self.describe_type() } else { "yes or no".to_owned() };
         let separator = if why.is_empty() { "" } else { ": " };
-        format!("{} is not {}{separator}{why}", quote(text), shortened(&expected, 200))
+        format!("is not {}{separator}{why}", shortened(&expected, 200))
     }
 
     /// Checks a label of one of its cells against its type and its limits. The error says which it breaks.
-    fn check_label(&self, text: &str, label: &str) -> Result<(), String> {
+    fn check_label(&self, label: &str) -> Result<(), String> {
         if !self.tags().is_empty() {
             return Ok(());
         }
-        let value = self.behaviour.to_json(&[label]).ok_or_else(|| self.describe_misfit(text, ""))?;
-        self.behaviour.check(label).map_err(|why| self.describe_misfit(text, why))?;
-        self.limits.check(&value).map_err(|why| format!("{} {why}", quote(text)))
+        let value = self.behaviour.to_json(&[label]).ok_or_else(|| self.describe_misfit(""))?;
+        self.behaviour.check(label).map_err(|why| self.describe_misfit(why))?;
+        self.limits.check(&value)
     }
 
     /// What a text says in the place of a value, if it is such a word. A list may have a value such as `unknown`.
@@ -236,7 +236,7 @@ impl FieldQuestion {
     #[doc(hidden)]
     pub fn take_as_written(&self, text: &str) -> Option<String> {
         let field = &*self.field;
-        let is_label = self.tag.is_none() && field.behaviour.is_label(text) && field.check_label(text, text).is_ok();
+        let is_label = self.tag.is_none() && field.behaviour.is_label(text) && field.check_label(text).is_ok();
         is_label.then(|| text.to_owned())
     }
 

@@ -17,7 +17,7 @@ pub(in crate::schema) fn read_placeholder(text: &str, name: &str, is_free_text: 
         return Some(Reading::Blank);
     }
     if is_spreadsheet_error(bare) {
-        return Some(Reading::Failed(format!("`{bare}` is a spreadsheet's error")));
+        return Some(Reading::Failed("is a spreadsheet's error".into()));
     }
     let inner = bare.trim_matches(['<', '>', '[', ']', '(', ')', '*']);
     let is_bracketed = inner.len() < bare.len();

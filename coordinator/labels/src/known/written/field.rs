@@ -33,7 +33,7 @@ pub(super) fn read_label(
                 return Ok(Some(name));
             }
             let why = format!(
-                "does not fit `{}`, as {}; correct it, or write `absent`",
+                "does not fit `{}`, as it {}; correct it, or write `absent`",
                 question.name(),
                 printable(&reason, 400)
             );

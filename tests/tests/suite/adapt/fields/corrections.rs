@@ -32,7 +32,7 @@ fn a_review_corrects_single_fields_in_every_format() {
         let state = page.state();
         let row: usize = state["row"]["name"].as_str().unwrap()[..2].parse().unwrap();
         assert!(page.refusal(correct(find_item(&state, "date"), "03/04/18".into())).contains("YYYY-MM-DD"));
-        assert!(page.refusal(correct(find_item(&state, "total"), "lots".into())).contains("give a number"));
+        assert!(page.refusal(correct(find_item(&state, "total"), "lots".into())).contains("is not a number"));
         for (name, answer) in [("total", json!("1.234,5")), ("date", json!(null)), ("paid", json!("yes"))] {
             page.post(correct(find_item(&state, name), answer));
         }

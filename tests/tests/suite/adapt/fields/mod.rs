@@ -2,6 +2,7 @@
 
 mod corrections;
 mod student;
+mod whole_values;
 
 use super::Project;
 use quorum_tests::chat::{message, serve};
