@@ -17,7 +17,8 @@ pub fn may_become(written: &str, cell: &str) -> bool {
     }
     let lower = written.to_lowercase();
     match cell {
-        "" => MISSING.contains(&lower.as_str()),
+        // pandas saves a text such as `=1+1` as a formula, which has no value yet.
+        "" => MISSING.contains(&lower.as_str()) || written.starts_with('='),
         "#NAME?" | "#VALUE!" | "#REF!" | "#ERROR!" => written.starts_with(['=', '+', '-', '@']),
         "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => lower == "true",
         "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => lower == "false",
@@ -36,7 +37,7 @@ fn values(text: &str) -> Vec<f64> {
     let text = text.trim_end_matches(['%', ' ']);
     let has_thousands = |mark: char| {
         let is_group = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
-        text.split(mark).skip(1).all(is_group) && (mark == ',' || !text.trim_start_matches('-').starts_with('0'))
+        text.split(mark).skip(1).all(is_group)
     };
     let readings = [
         Some(text.replace(',', ".")),
@@ -63,7 +64,12 @@ fn is_same_number(written: &str, cell: &str) -> bool {
         }
         _ => 2.0 * f64::EPSILON,
     };
-    values(written).iter().any(|old| values(cell).iter().any(|new| (old - new).abs() <= tolerance * old.abs()))
+    // A spreadsheet may read `0.075` as 75, but never writes 75 so.
+    let mut saved = values(cell);
+    if cell.trim_start_matches('-').starts_with('0') {
+        saved.truncate(1);
+    }
+    values(written).iter().any(|old| saved.iter().any(|new| (old - new).abs() <= tolerance * old.abs()))
 }
 
 /// A text that a spreadsheet takes for a date or a time.
@@ -138,9 +144,9 @@ mod tests {
     fn a_spreadsheets_rewriting_is_told_from_a_correction() {
         let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|1.859>1859|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
             1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
-            -ve>=-ve|\
+            -ve>=-ve|0.075>75|=1+1>|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
-        let corrected = "7>007|7>8|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
+        let corrected = "7>007|7>8|75>0.075|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
             4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|2050-03-24>1950-03-24|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
         for (pairs, expected) in [(rewritten, true), (corrected, false)] {
             for pair in pairs.split('|') {
