@@ -29,8 +29,8 @@ function createGrid({ request, send, openPage, openItem }) {
     const answers = next.tiles.length ? await request({ action: 'answers', item: next.tiles[0].item }) : [];
     shown = next;
     anchor = 0;
-    $('group').replaceChildren(...shown.groups.map(({ group, answer, rows, question }) =>
-      new Option(`${answer ?? 'no answer'} (${rows})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
+    $('group').replaceChildren(...shown.groups.map(({ group, answer, text, rows, question }) =>
+      new Option(`${text ?? answer ?? 'no answer'} (${rows})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
     $('group').value = JSON.stringify(shown.group);
     const targets = answers.filter(([name]) => name !== currentAnswer());
     $('target').replaceChildren(

@@ -285,6 +285,7 @@
     const general = { ArrowLeft: undo, ArrowDown: () => open('grid') }[key];
     if (general || $('row').hidden) return general;
     if (key === 'Enter' || key === ' ') return isReachedButton(target) ? undefined : accept;
+    if (key === 'Delete' && row.fields) return () => label(null);
     const option = [...$('options').children].find((button) => button.dataset.key === key);
     return option ? () => option.click() : { '-': () => label(null), '+': Zoom.step, ArrowRight: skip, '/': () => $('other').focus() }[key];
   }

@@ -10,9 +10,20 @@ use serde_json::Value;
 use std::path::Path;
 
 /// The columns that say something about a whole line. They follow those of the fields.
-const LINE_COLUMNS: [&str; 7] = ["error", "finish_reason", "status", ANNOTATION_ID, "image_hash", "response", "source"];
-const CUT_OFF: [&str; 3] = ["length", "max_tokens", "content_filter"];
-const FAILED: [&str; 5] = ["error", "failed", "failure", "timeout", "refused"];
+const LINE_COLUMNS: [&str; 10] = [
+    "error",
+    "error_message",
+    "refusal",
+    "finish_reason",
+    "status",
+    "success",
+    ANNOTATION_ID,
+    "image_hash",
+    "response",
+    "source",
+];
+const CUT_OFF: [&str; 6] = ["length", "max_tokens", "content_filter", "safety", "recitation", "error"];
+const FAILED: [&str; 6] = ["error", "failed", "failure", "timeout", "timed out", "refused"];
 const NO_ERROR: [&str; 9] = ["false", "0", "0.0", "ok", "no", "none", "null", "nan", "-"];
 
 /// What a line has for a field.
@@ -70,7 +81,10 @@ impl FieldValues {
 
     /// Undoes what a file without types does to a field's values.
     fn restore_types(&mut self, at: usize, field: &SchemaField) {
-        let is_own = self.has("image_hash") || self.has("finish_reason") && self.has("response") || self.is_labels();
+        // The file of `label`, its tasks back from Label Studio, or the file of `answer`.
+        let is_own = self.is_labels() && (self.has("error") || self.has("image_hash"))
+            || self.has("image_hash") && self.has(ANNOTATION_ID)
+            || self.has("finish_reason") && self.has("response");
         let submitted = self.place_of(ANNOTATION_ID).filter(|_| self.table.found[at] && !field.tags().is_empty());
         let has_identifiers = field.is_free_text() && self.has_identifiers_as_numbers(at);
         for row in &mut self.table.rows {
@@ -179,8 +193,11 @@ impl FieldValues {
         }
         let confidences_at = self.schema.fields.len() + field;
         let has_confidence = !row[confidences_at].is_null();
-        let error = text_in("error").filter(|error| !is_one_of(error, &NO_ERROR));
-        match error.or(text_in("status").filter(|status| is_one_of(status, &FAILED))) {
+        let find_error = |name: &str| text_in(name).filter(|error| !is_one_of(error, &NO_ERROR));
+        let error = ["error", "error_message", "refusal"].into_iter().find_map(find_error);
+        let is_failure = |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<u16>(), Ok(400..600));
+        let no_success = text_in("success").filter(|success| is_one_of(success, &["false"]));
+        match error.or(text_in("status").filter(is_failure)).or(no_success.map(|_| "no success".to_owned())) {
             _ if has_confidence => FieldCell::Empty,
             Some(error) => FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))),
             None if self.table.found[confidences_at] => FieldCell::Failed("it has no value and no confidence".into()),

@@ -81,7 +81,7 @@ impl ValueLimits {
             Rule::AtMost(bound) => size <= *bound,
             Rule::Below(bound) => size < *bound,
             // 0.07 is no exact multiple of 0.01 in binary.
-            Rule::MultipleOf(step) => ((size / step).round() * step - size).abs() <= 1e-12 * size.abs(),
+            Rule::MultipleOf(step) => ((size / step).round() * step - size).abs() <= 4.0 * f64::EPSILON * size.abs(),
             Rule::Pattern(pattern) => value.as_str().is_some_and(|text| pattern.is_match(text).unwrap_or(false)),
         };
         match self.0.iter().find(|limit| !holds(limit)) {

@@ -18,7 +18,7 @@ pub use cell::{CellNumber, InputRow};
 pub(crate) use kinds::restore_identifier;
 pub use kinds::{NO_TAGS, text_key};
 pub use object::{CellLabels, ObjectText};
-pub use read::date::{read_month, write_short_year_as_read};
+pub use read::date::{read_month, shorten_date_like};
 pub(crate) use read::number::write_label as write_number_label;
 pub use read::{ColumnFormat, ColumnNote, Reading, WrittenCell, is_ambiguous};
 pub use reply::ReplyFields;
@@ -271,13 +271,21 @@ impl SchemaField {
     /// As for [`Self::split`].
     #[doc(hidden)]
     pub fn split_whole(&self, value: &Value) -> Result<Vec<String>, String> {
-        let value = reply::unwrap_value(value, !self.tags().is_empty());
-        let texts = self.behaviour.split(&value)?;
+        let texts = self.split_unchecked(value)?;
         if !self.tags().is_empty() && !value.is_null() {
             let tags = self.to_json(&Vec::from_iter(texts.iter().map(|text| Some(text.as_str())))).unwrap_or_default();
             self.limits.check(&tags).map_err(|why| format!("{} {why}", read::quote(&tags.to_string())))?;
         }
         Ok(texts)
+    }
+
+    /// The same without the limits of a list of tags, which a fused list need not keep.
+    ///
+    /// # Errors
+    /// As for [`Self::split`].
+    #[doc(hidden)]
+    pub fn split_unchecked(&self, value: &Value) -> Result<Vec<String>, String> {
+        self.behaviour.split(&reply::unwrap_value(value, !self.tags().is_empty()))
     }
 
     /// False under the older rules that a stored run may have.

@@ -203,8 +203,13 @@ impl LabelsFile {
     fn notes(&self, edits: &Edits) -> Vec<String> {
         let file = shell::path(&self.path);
         let about = |lines: &[usize], what: &str| {
-            let first = self.table.line_number(*lines.first()?);
-            Some(format!("warning: {file} has {}, first on line {first}, {what}", count(lines.len() as u64, "label")))
+            let name = |line: usize| self.table.question(line).map(|question| &question.field.name);
+            // All tags of a field are one cell of the file.
+            let cells = BTreeSet::from_iter(lines.iter().map(|&line| (self.table.line_number(line), name(line))));
+            let (first, field) = cells.first()?;
+            let column = field.map(|name| format!(" in `{}`", printable(name, 80))).unwrap_or_default();
+            let labels = count(cells.len() as u64, "label");
+            Some(format!("warning: {file} has {labels}, first on line {first}{column}, {what}"))
         };
         let is_stray = |line: &usize| self.descents[*line].is_none() && self.table.get(*line, "label").is_some();
         let strays = Vec::from_iter((0..self.table.len()).filter(is_stray));

@@ -1,11 +1,11 @@
 //! Tells which cells of a field's column a person has changed. A cell that still means what Quorum wrote is none of
 //! them, whichever program saved it.
 
-use super::rewritten::may_become;
+use super::rewritten::{has_lost_digits, is_rounded_to_float, may_become};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
-use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, write_short_year_as_read};
+use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like};
 use quorum_labels::known::strip_new_marker;
 
 /// A cell of the file, beside the label that was written into it.
@@ -46,6 +46,8 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     let column = Column {
         question,
         format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), written.collect()])[0],
+        typed_format: ColumnFormat::infer(&question.field, changed.iter().map(|cell| cell.text.as_str())),
+        is_restated: changed.iter().any(|cell| restates_label(&neutral, cell)),
         neutral,
         intact: intact.iter().map(|cell| cell.text.as_str()).filter(|text| !text.is_empty()).collect(),
         has_types,
@@ -80,9 +82,14 @@ fn is_intact(question: &FieldQuestion, cell: &ComparedCell) -> bool {
         || cell.text.is_empty() && cell.blank_label.as_deref() == cell.written
 }
 
-/// The written label as the cell would be read, if a program had only shortened its year.
+/// The written label as the cell would be read, if a program had only shortened its date.
 fn label_as_read(cell: &ComparedCell) -> String {
-    write_short_year_as_read(cell.written.unwrap_or_default(), &cell.text)
+    shorten_date_like(cell.written.unwrap_or_default(), &cell.text)
+}
+
+/// Whether a cell's one meaning is the label that was written into it.
+fn restates_label(question: &FieldQuestion, cell: &ComparedCell) -> bool {
+    question.interpret(&cell.text, ColumnFormat::default()) == Reading::Value(label_as_read(cell))
 }
 
 struct Column<'a> {
@@ -91,6 +98,10 @@ struct Column<'a> {
     neutral: FieldQuestion,
     /// What the changed cells show, by themselves and beside their labels.
     format: ColumnFormat,
+    /// What they show if a person typed them all, in the stated locale.
+    typed_format: ColumnFormat,
+    /// Whether any changed cell plainly has its old value in another form, which shows a program's work.
+    is_restated: bool,
     /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
     intact: Vec<&'a str>,
     has_types: bool,
@@ -107,10 +118,25 @@ impl Column<'_> {
         let field = &self.neutral.field;
         let label = label_as_read(cell);
         let written = write_cell(self.question, cell);
-        let typed = match self.neutral.interpret(&cell.text, self.format) {
-            Reading::Value(value) if value == label && !field.is_free_text() => return CellChange::None,
-            Reading::Doubtful(_) if field.read_own_number(&cell.text).is_some() => self.read_own_number(&cell.text),
-            Reading::Doubtful(_) if field.may_mean(&cell.text, &label) && !self.has_intact_like(&written) => {
+        if field.read_own_number(&written).is_some() && is_rounded_to_float(&written, &cell.text) {
+            return CellChange::None;
+        }
+        let alone = self.neutral.interpret(&cell.text, ColumnFormat::default());
+        let is_open = matches!(alone, Reading::Doubtful(_));
+        let is_own_number = field.read_own_number(&cell.text).is_some();
+        let is_by_person = is_open && !self.is_restated && self.was_left_alone(&written, &cell.text);
+        let reading = if is_by_person && !is_own_number {
+            self.question.interpret(&cell.text, self.typed_format)
+        } else {
+            self.neutral.interpret(&cell.text, self.format)
+        };
+        let typed = match reading {
+            Reading::Value(value) if value == label && !field.is_free_text() => {
+                let is_plain = !is_open || self.is_restated || is_by_person;
+                return if is_plain { CellChange::None } else { CellChange::Rewritten };
+            }
+            Reading::Doubtful(_) if is_own_number => self.read_own_number(&cell.text),
+            Reading::Doubtful(_) if field.may_mean(&cell.text, &label) && !is_by_person => {
                 return CellChange::Rewritten;
             }
             Reading::Value(value) => CellChange::Typed(value),
@@ -123,9 +149,16 @@ impl Column<'_> {
         };
         match typed {
             CellChange::Typed(text) if cell.written == Some(&text) => CellChange::None,
-            _ if self.may_be_rewritten(&written, &cell.text) => CellChange::Rewritten,
+            _ if !is_by_person && self.may_be_rewritten(&written, &cell.text) => CellChange::Rewritten,
             typed => typed,
         }
+    }
+
+    /// Whether an intact cell shows that no program made `text` of `written`, as it would have changed that cell too.
+    fn was_left_alone(&self, written: &str, text: &str) -> bool {
+        let count_digits = |number: &str| number.matches(char::is_numeric).count();
+        let is_padded = count_digits(text) > count_digits(written);
+        self.has_intact_like(written) || is_padded && !self.intact.is_empty()
     }
 
     /// A number such as `1.625` is in the notation in which Quorum wrote the file.
@@ -146,9 +179,11 @@ impl Column<'_> {
         let is_number = field.read_own_number(written).is_some();
         // Dates are compared by their values, except for the numbers that spreadsheets keep them as.
         let is_date = field.has_formats() && !is_number;
-        let is_other_value = is_number && self.has_types || is_date && text.parse::<u32>().is_err();
+        let is_percentage = text.ends_with('%');
+        let is_other_value = is_number && self.has_types && !is_percentage || is_date && text.parse::<u32>().is_err();
         let is_refuted = self.intact.contains(&written) || is_number && self.has_intact_like(written);
-        !is_other_value && !is_refuted && may_become(written, text)
+        let is_refuted = is_refuted && !(is_percentage && self.has_types);
+        has_lost_digits(written, text) || !is_other_value && !is_refuted && may_become(written, text)
     }
 
     /// Whether a cell with digits and marks in the same places is intact.

@@ -4,9 +4,14 @@ use encoding_rs::{MACINTOSH, WINDOWS_1252};
 use quorum_data::schema::read_month;
 
 /// What pandas reads as a missing value.
-const MISSING: [&str; 7] = ["na", "n/a", "#n/a", "nan", "null", "none", "<na>"];
+const MISSING: [&str; 9] = ["na", "n/a", "#na", "#n/a", "nan", "-nan", "null", "none", "<na>"];
 /// The serial numbers that spreadsheets give the days from 1927 to 2099.
 const DAYS: std::ops::Range<u32> = 10_000..73_051;
+
+/// How many digits of a number spreadsheets keep.
+const EXACT_DIGITS: usize = 15;
+/// How many characters of a number Excel writes into CSV.
+const COLUMN_WIDTH: usize = 11;
 
 /// Whether opening and saving a file can turn the text `written` into `cell`.
 pub fn may_become(written: &str, cell: &str) -> bool {
@@ -17,20 +22,48 @@ pub fn may_become(written: &str, cell: &str) -> bool {
     }
     let lower = written.to_lowercase();
     match cell {
-        // pandas saves a text such as `=1+1` as a formula, which has no value yet.
-        "" => MISSING.contains(&lower.as_str()) || written.starts_with('='),
+        "" => MISSING.contains(&lower.as_str()),
         "#NAME?" | "#VALUE!" | "#REF!" | "#ERROR!" => written.starts_with(['=', '+', '-', '@']),
-        "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => lower == "true",
-        "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => lower == "false",
+        "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => ["true", "wahr", "vrai"].contains(&&*lower),
+        "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => ["false", "falsch", "faux"].contains(&&*lower),
         _ if cell.strip_prefix('=') == Some(written) => written.starts_with(['+', '-', '@']),
+        _ if has_lost_digits(written, cell) => true,
         _ => is_same_number(written, cell) || is_same_date(&lower, &cell.to_lowercase()) || is_garbled(written, cell),
     }
+}
+
+/// Whether `cell` is the number `written`, with the digits that a spreadsheet keeps of it.
+pub(super) fn is_rounded_to_float(written: &str, cell: &str) -> bool {
+    let kept = written.parse::<f64>().ok().and_then(|old| format!("{old:.*e}", EXACT_DIGITS - 1).parse::<f64>().ok());
+    let is_long = written.matches(char::is_numeric).count() > EXACT_DIGITS;
+    is_long && kept.is_some() && kept == cell.replace(',', ".").parse().ok()
+}
+
+/// Whether `cell` is a long number that has been rounded as only programs round: to 15 digits or so, to the width of a
+/// column, or to a form such as `4.00638E+12`.
+pub(super) fn has_lost_digits(written: &str, cell: &str) -> bool {
+    let cell = cell.replace(',', ".");
+    let (Ok(old), Ok(new)) = (written.parse::<f64>(), cell.parse::<f64>()) else { return false };
+    if old.is_infinite() {
+        // An id such as `12e345678` has overflowed.
+        return new.abs() > 1e308;
+    }
+    let count_digits = |number: &str| {
+        let mantissa = number.split(['E', 'e']).next().unwrap_or_default();
+        mantissa.replace(['.', '-'], "").trim_matches('0').len()
+    };
+    let kept = count_digits(&cell);
+    let is_long = written.contains('.') || count_digits(written) > EXACT_DIGITS;
+    let has_exponent = cell.contains("E+") || cell.contains("e+");
+    let is_wide = is_long && cell.len() >= COLUMN_WIDTH && (6..=EXACT_DIGITS + 2).contains(&kept);
+    let is_rounded = (old - new).abs() <= old.abs() * 0.1f64.powi(kept.clamp(3, EXACT_DIGITS) as i32 - 1);
+    (has_exponent || is_wide) && kept < count_digits(written) && is_rounded
 }
 
 /// The values that a text may stand for: a comma or a point separates thousands or decimals.
 fn values(text: &str) -> Vec<f64> {
     let mut text = text.replace(['$', '€', '£', '\u{a0}'], "").trim().to_owned();
-    if let Some(debit) = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+    if let Some(debit) = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).or(text.strip_suffix('-')) {
         text = format!("-{debit}");
     }
     let scale = if text.ends_with('%') { 0.01 } else { 1.0 };
@@ -84,6 +117,11 @@ impl Date {
     fn parse(text: &str) -> Option<Self> {
         let mut date = Self { parts: Vec::new(), shape: String::new() };
         let mut rest = text.trim_end_matches(" am").trim_end_matches(" pm");
+        if rest.len() < text.len()
+            && let Ok(hour) = rest.parse()
+        {
+            return Some(Self { parts: vec![hour, 0], shape: "0:0".into() });
+        }
         while let Some(first) = rest.chars().next() {
             let differs =
                 |c: char| c.is_ascii_digit() != first.is_ascii_digit() || c.is_alphabetic() != first.is_alphabetic();
@@ -144,9 +182,11 @@ mod tests {
     fn a_spreadsheets_rewriting_is_told_from_a_correction() {
         let rewritten = "007>7|7>7.0|1.50>1,5|50%>0.5|1,000>1000|1.859>1859|(350)>-350|4006381333931>4.00638E+12|12E3>1.20E+04|\
             1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
-            -ve>=-ve|0.075>75|=1+1>|\
+            -ve>=-ve|0.075>75|Infinity>inf|12 PM>12:00:00 PM|WAHR>TRUE|12e345678>1.79769313486232E+308|\
+            1234567890123456789>1234567890123460000|48.858370123456>48.85837012|=1+1>#VALUE!|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
-        let corrected = "7>007|7>8|75>0.075|1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
+        let corrected = "7>007|7>8|75>0.075|9 AM>10 AM|1234567.891>1234567.89|4006381333931>4006381333930|\
+            1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
             4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|2050-03-24>1950-03-24|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
         for (pairs, expected) in [(rewritten, true), (corrected, false)] {
             for pair in pairs.split('|') {

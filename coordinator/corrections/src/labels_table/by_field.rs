@@ -3,7 +3,7 @@
 
 use super::cells::{A_PERSON, Cells};
 use super::{Column, Line, row_number, text};
-use quorum_data::schema::{ColumnType, FieldQuestion, InputRow, Schema, SchemaField};
+use quorum_data::schema::{ColumnFormat, ColumnType, FieldQuestion, InputRow, Reading, Schema, SchemaField};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io;
@@ -91,7 +91,7 @@ impl ByField {
         let mut cells = Vec::new();
         for line in &lines {
             for (field, questions) in schema.by_field(&schema.questions) {
-                let texts = split_value(line, field, questions.len());
+                let texts = split_value(line, field, questions).map_err(io::Error::other)?;
                 cells.extend(questions.iter().zip(texts).map(|(one, text)| split_cell(&schema, line, one, text)));
             }
         }
@@ -127,12 +127,19 @@ fn filled<'a>(line: &'a Line, column: &str) -> Option<&'a Value> {
 }
 
 /// The text of each of a field's cells. It is read only once it is known what was written there.
-fn split_value(line: &Line, field: &SchemaField, cells: usize) -> Vec<Option<String>> {
-    let Some(value) = filled(line, &field.name) else { return vec![None; cells] };
-    match field.split_whole(value) {
-        Ok(texts) => texts.into_iter().map(Some).collect(),
-        Err(_) => vec![text(value); cells],
+fn split_value(line: &Line, field: &SchemaField, cells: &[Arc<FieldQuestion>]) -> Result<Vec<Option<String>>, String> {
+    let Some(value) = filled(line, &field.name) else { return Ok(vec![None; cells.len()]) };
+    let why = match field.split_unchecked(value) {
+        Ok(texts) => return Ok(texts.into_iter().map(Some).collect()),
+        Err(why) => why,
+    };
+    // Each tag would take `yes` for its own answer.
+    let whole = text(value);
+    let reading = whole.as_ref().map(|whole| cells[0].interpret(whole, ColumnFormat::default()));
+    if matches!(reading, Some(Reading::Value(_))) && !field.tags().is_empty() {
+        return Err(format!("in its column `{}`, {why}; list the tags, or write []", field.name));
     }
+    Ok(vec![whole; cells.len()])
 }
 
 fn split_cell(schema: &Schema, line: &Line, question: &FieldQuestion, label: Option<String>) -> Line {

@@ -18,5 +18,7 @@ pub use estimate::Estimate;
 pub use label::*;
 pub use review::{Guess, Review};
 pub use summary::{EarlierLabels, Summary};
-pub use written::{AnswersInUse, Respellings, UnclearLabel, is_same_spelling, refuse_as_ambiguous, strip_new_marker};
+pub use written::{
+    AnswersInUse, Respellings, UnclearLabel, is_mark, is_same_spelling, refuse_as_ambiguous, strip_new_marker,
+};
 pub(crate) use written::{ListedNames, find_listed_form};

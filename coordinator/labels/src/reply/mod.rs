@@ -56,12 +56,22 @@ pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> 
     }
     let text = strip_markup(reply);
     let Some(mut fields) = schema.read_reply(&text) else { return Err(describe_no_object(&text)) };
+    let has_values = |fields: &ReplyFields| !fields.values.values().all(Value::is_null);
+    let preface = text.split('{').next().unwrap_or_default().trim();
+    if (!has_values(&fields) || preface.contains("example")) && !preface.is_empty() && refusal::is_refusal(preface) {
+        return Err(describe_refusal(preface));
+    }
     for field in schema.fields.iter().filter(|field| field.is_free_text()) {
         if let Some(text) =
             fields.values.get(&field.name).and_then(Value::as_str).filter(|text| is_refusal_for_value(text))
         {
-            fields.faults.push(describe_refusal(text));
+            let refusal = describe_refusal(text);
             fields.values.shift_remove(&field.name);
+            // Beside a refusal, null says nothing about the image.
+            if !has_values(&fields) {
+                return Err(refusal);
+            }
+            fields.faults.push(refusal);
         }
     }
     Ok(fields)
@@ -80,7 +90,10 @@ fn describe_no_object(text: &str) -> String {
 pub(crate) fn is_refusal_for_value(text: &str) -> bool {
     let words = text.split_whitespace().count();
     let capitalised = text.split_whitespace().filter(|word| word.starts_with(char::is_uppercase)).count();
-    words <= LONGEST_REFUSAL && 2 * capitalised <= words && refusal::is_refusal(text)
+    // `Sorry for the delay` may be what the image says.
+    let is_about_task =
+        !text.is_ascii() || pattern!(r"(?i)\b(i|ai|images?|picture|photo|unable|can'?t|cannot)\b").is_match(text);
+    words <= LONGEST_REFUSAL && 2 * capitalised <= words && is_about_task && refusal::is_refusal(text)
 }
 
 /// What a local model's response gives as the value of a text field, without a sentence around it. Other rows'

@@ -67,11 +67,20 @@ impl ReviewState {
         let has_several_pools = groups.iter().any(|group| group.example.pool > 0);
         let mut described = Vec::new();
         for AnswerGroup { key, rows, example } in groups.iter().take(MOST_ANSWERS) {
-            let question = match self.inputs.training_record(example.row) {
-                Some(record) if has_several_pools => Some(without_images(&record.question)),
-                _ => None,
-            };
-            described.push(json!({"group": key, "answer": example.answer, "rows": rows, "question": question}));
+            let record = self.inputs.training_record(example.row);
+            let question = record.filter(|_| has_several_pools).map(|record| match &record.field {
+                Some(question) => question.name(),
+                None => without_images(&record.question),
+            });
+            let text = record.filter(|record| record.field.is_some()).zip(example.answer);
+            let text = text.map(|(record, answer)| self.display_answer(record, answer));
+            described.push(json!({
+                "group": key,
+                "answer": example.answer,
+                "text": text,
+                "rows": rows,
+                "question": question,
+            }));
         }
         described
     }

@@ -4,6 +4,7 @@ use super::grid::MOST_ANSWERS;
 use super::state::{ReviewState, compare_by_doubt, name_row};
 use crate::forms::images::encode_image_urls;
 use quorum_core::text::one_line;
+use quorum_data::schema::is_ambiguous;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::{Guess, NONE_OF_THESE};
 use serde_json::{Value, json};
@@ -63,6 +64,15 @@ impl ReviewState {
 
         let mut options = Vec::new();
         for (answer, confidence) in offered {
+            if let Some(question) = record.field.as_ref().filter(|_| is_ambiguous(answer)) {
+                let meanings = question.field.list_meanings(answer);
+                let share = confidence / meanings.len() as f32;
+                for label in &meanings {
+                    options
+                        .push(json!({"answer": label, "text": question.field.show_label(label), "confidence": share}));
+                }
+                continue;
+            }
             let text = self.display_answer(record, answer);
             options.push(json!({"answer": answer, "text": text, "confidence": confidence}));
         }

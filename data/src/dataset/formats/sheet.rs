@@ -9,7 +9,7 @@ use crate::dataset::name::quoted;
 use crate::error::DataError;
 use crate::schema::write_number_label;
 use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -20,6 +20,9 @@ const MAX_BYTES: u64 = 128 << 20;
 
 /// The most rows that Excel gives a sheet.
 const MAX_ROWS: u32 = 1 << 20;
+
+/// Stands for an error, and for a formula that nothing has computed.
+const NO_VALUE: &str = "#VALUE!";
 
 /// Rows by their numbers, counted from 0.
 type Rows = BTreeMap<u32, Vec<Cell>>;
@@ -37,7 +40,7 @@ struct FoundSheet {
 fn show_row(number: u32, cells: &[Cell], shown: &BTreeMap<(u32, usize), String>) -> Vec<Cell> {
     let show = |(column, cell): (usize, &Cell)| match shown.get(&(number, column)) {
         Some(text) => Cell::Text(text.clone()),
-        None if *cell == Cell::NaN => Cell::Text("#VALUE!".into()),
+        None if *cell == Cell::NaN => Cell::Text(NO_VALUE.into()),
         None => cell.clone(),
     };
     cells.iter().enumerate().map(show).collect()
@@ -143,13 +146,17 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
         let mut cells = book.worksheet_cells_reader(&sheet.name)?;
         let mut rows = Rows::new();
         let mut shown = BTreeMap::new();
+        let mut blanks = HashSet::new();
         while let Some((found, style)) = cells.next_cell_with_style_id()? {
             let (row, column) = found.get_position();
             let value = cell(found.get_value());
             let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
-            if let Some(text) = format.and_then(|format| show_number(&value, &format.format_code)) {
+            if let Some(text) = format.and_then(|format| show_cell(found.get_value(), &value, &format.format_code)) {
                 spend(&mut left, (size_of::<Cell>() + text.len()) as u64)?;
                 shown.insert((row, column as usize), text);
+            }
+            if *found.get_value() == DataRef::Empty && blanks.len() < MAX_ROWS as usize {
+                blanks.insert((row, column));
             }
             if value != Cell::Null {
                 let row = rows.entry(row).or_default();
@@ -158,6 +165,22 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
                 spend(&mut left, (more * size_of::<Cell>() + value.size()) as u64)?;
                 row.resize(row.len() + more, Cell::Null);
                 row[column] = value;
+            }
+        }
+        drop(cells);
+        // A library such as openpyxl stores a formula without its value, which must not pass for a blank.
+        let width = rows.values().map(Vec::len).max().unwrap_or_default();
+        let mut formulas = book.worksheet_cells_reader(&sheet.name)?;
+        while !blanks.is_empty()
+            && let Some(formula) = formulas.next_formula()?
+        {
+            let (row, column) = formula.get_position();
+            let is_uncomputed = blanks.remove(&(row, column)) && !formula.get_value().is_empty();
+            let column = column as usize;
+            if let Some(cells) = rows.get_mut(&row).filter(|_| is_uncomputed && column < width) {
+                spend(&mut left, (width * size_of::<Cell>()) as u64)?;
+                cells.resize(cells.len().max(column + 1), Cell::Null);
+                shown.insert((row, column), NO_VALUE.to_owned());
             }
         }
         let has_columns = grid::header(rows.values(), options).is_some_and(|(_, known)| known > 0);
@@ -170,6 +193,14 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
     }
     notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&best.name))));
     Ok(best)
+}
+
+/// A cell as it is shown, if its format is a part of its value.
+fn show_cell(stored: &DataRef, cell: &Cell, format: &str) -> Option<String> {
+    match (stored, cell.as_str()) {
+        (DataRef::DateTime(_), Some(day)) if !day.contains(':') && format.contains(':') => Some(format!("{day} 00:00")),
+        _ => show_number(cell, format),
+    }
 }
 
 /// A number as it is shown, if its format makes it a percentage or gives it leading zeros.

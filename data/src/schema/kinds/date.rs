@@ -28,6 +28,10 @@ impl Kind for Date {
     }
 
     fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+        // Parquet keeps a local midnight as a time in UTC, which may be of the day before.
+        if !self.has_time && text.ends_with(" +00:00") && !text.contains(" 00:00:00") {
+            return Err("it is stored as a time in UTC, whose local day may be another; store it as a date");
+        }
         read_date(text, self.has_time, context)
     }
 

@@ -2,6 +2,7 @@
 
 use super::{Kind, plain_text};
 use crate::schema::read::chars::normalize;
+use crate::schema::read::number::read_number;
 use crate::schema::read::{Context, Meanings};
 use crate::schema::{ABSENT, ColumnType};
 use quorum_core::spelling::names::natural;
@@ -16,6 +17,13 @@ pub(super) struct Listed {
 impl Listed {
     pub fn new(values: &[Value]) -> Self {
         Self { values: values.to_vec(), names: ListedNames::new(values.iter().map(plain_text).collect()) }
+    }
+
+    /// The place of the one listed number that a text may mean, as `5,5 %` means 5.5.
+    fn find_number(&self, text: &str, context: &Context) -> Option<usize> {
+        let meanings = read_number(text, context).ok()?;
+        let places = Vec::from_iter(meanings.labels().into_iter().filter_map(|label| self.names.find(label)));
+        if let [only] = places[..] { Some(only) } else { None }
     }
 }
 
@@ -91,8 +99,10 @@ impl Kind for Listed {
         &self.names.all
     }
 
-    fn read(&self, text: &str, _: &Context) -> Result<Meanings, &'static str> {
-        let at = self.names.find(text).ok_or("")?;
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+        let is_other_number = self.values[0].is_number() && !self.names.places[0].contains_key(text);
+        let at = if is_other_number { self.find_number(text, context) } else { self.names.find(text) };
+        let at = at.ok_or("")?;
         Ok(Meanings::only(self.names.all[at].clone()))
     }
 

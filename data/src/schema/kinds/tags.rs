@@ -35,8 +35,7 @@ impl Tags {
 }
 
 fn says_no_tags(text: &str) -> bool {
-    text.eq_ignore_ascii_case(NO_TAGS)
-        || matches!(read_placeholder(text, "tags", false), Some(Reading::Absent | Reading::Blank))
+    text.eq_ignore_ascii_case(NO_TAGS) || matches!(read_placeholder(text, None), Some(Reading::Absent | Reading::Blank))
 }
 
 impl Kind for Tags {

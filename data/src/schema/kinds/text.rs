@@ -84,21 +84,36 @@ pub fn text_key(text: &str) -> String {
     let text = text.replace(['ـ', '\u{fe0e}', '\u{fe0f}'], "");
     let words = Vec::from_iter(text.split(' ').filter(|word| !word.is_empty()));
     let chars = Vec::from_iter(words.join(" ").chars());
-    let is_address = words.len() == 1 && (text.contains(['@']) || text.contains("://") || text.starts_with("www."));
+    let mark_inside = |word: &&str| {
+        let length = word.chars().count();
+        let is_address = is_address(word);
+        // The last mark is for the space after the word.
+        (0..=length).map(move |at| is_address && at > 0 && at + 1 < length)
+    };
+    let are_inside_addresses = Vec::from_iter(words.iter().flat_map(mark_inside));
     let mut key = String::new();
     for (at, &c) in chars.iter().enumerate() {
-        let is_inside_address = is_address && at > 0 && at + 1 < chars.len();
         if c.is_numeric()
             || is_letter(c)
             || is_symbol(c)
             || SIGNS.contains(c)
-            || is_inside_address
+            || are_inside_addresses[at]
             || counts(&chars, at)
         {
             key.push(c);
         }
     }
     key
+}
+
+fn is_address(word: &str) -> bool {
+    let has_domain = [".com", ".org", ".net"].iter().any(|domain| word.ends_with(domain));
+    has_domain || word.contains('@') || word.contains("://") || word.starts_with("www.")
+}
+
+/// Whether the characters are a number with at most a currency's code.
+fn is_amount(chars: &[char]) -> bool {
+    chars.iter().any(|c| c.is_numeric()) && chars.iter().filter(|c| is_letter(**c)).count() <= "USD".len()
 }
 
 /// Whether the space or punctuation mark at this place carries meaning.
@@ -116,13 +131,13 @@ fn counts(chars: &[char], at: usize) -> bool {
         ' ' => touches_last_digit && touches_next_digit && !is_in_long_number(before, after),
         _ if follows_number && precedes_number => true,
         '-' => {
-            let is_sign = precedes_number && (touches_next_digit || before.is_empty());
+            let is_sign = touches_next_digit || before.is_empty() && (precedes_number || is_amount(after));
             let precedes_amount = after.first().is_some_and(|c| is_symbol(*c) || *c == '.');
             is_sign || precedes_amount || touches_last_digit || after.is_empty() || follows_word && ends_word
         }
         '.' | ',' => touches_next_digit && !follows_word && before.last() != Some(&'.'),
         // An accountant's negative amount.
-        '(' => before.is_empty() && after.last() == Some(&')') && !after.iter().any(|c| is_letter(*c)),
+        '(' => before.is_empty() && after.last() == Some(&')') && is_amount(after),
         // Feet and inches, unless they close a quotation.
         '\'' | '"' => touches_last_digit && chars[0] != chars[at],
         '?' => touches_last_digit || touches_next_digit,

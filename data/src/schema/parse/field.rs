@@ -1,7 +1,7 @@
 //! Finds a field's kind, question and limits in the variants of its schema.
 
 use super::Unused;
-use super::variants::{Expander, Variant};
+use super::variants::{DEFINITIONS_DESCRIPTION, Expander, Variant};
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::schema::kinds::{Behaviour, plain_text};
 use crate::schema::limits::{Limited, ValueLimits};
@@ -33,6 +33,8 @@ struct Merged<'a> {
     /// Those of `enum` and `const`, without null; `None` if it lists no values.
     values: Option<Vec<&'a Value>>,
     is_nullable: bool,
+    /// Whether an alternative to a number was left out that has values or bounds of its own.
+    has_lost_alternative: bool,
 }
 
 impl<'a> FieldReader<'a> {
@@ -67,6 +69,12 @@ impl<'a> FieldReader<'a> {
         };
         if self.rules.whole_values {
             self.read_limits(&mut field, &merged.variant);
+            if merged.has_lost_alternative {
+                self.note_unused("anyOf".to_owned(), &format!("{name} (read as a number)"));
+            }
+            if description.is_none() && merged.variant.get(DEFINITIONS_DESCRIPTION).is_some() {
+                self.note_unused(DEFINITIONS_DESCRIPTION.to_owned(), &format!("{name} (give the field its own)"));
+            }
         }
         Ok(field)
     }
@@ -77,15 +85,21 @@ impl<'a> FieldReader<'a> {
         let allows_null = |variant: &Variant| is_null(variant) || variant.get("nullable") == Some(&Value::Bool(true));
         let mut is_nullable = variants.iter().any(allows_null);
         variants.retain(|variant| !is_null(variant));
+        let mut has_lost_alternative = false;
         // Pydantic writes a Decimal as a number or a string, and `int | float` is a number too.
         if variants.iter().any(|variant| variant.has_type("number") && !lists_values(variant)) {
-            variants.retain(|variant| !variant.has_type("string") && !variant.has_type("integer"));
+            let lost = Vec::from_iter(
+                variants.extract_if(.., |variant| variant.has_type("string") || variant.has_type("integer")),
+            );
+            let is_kept = |keyword: &(&str, &Value)| variants.iter().any(|kept| kept.keywords.contains(keyword));
+            let mut keywords = lost.iter().flat_map(|variant| variant.list_other_keywords(&["pattern"]));
+            has_lost_alternative = keywords.any(|keyword| !is_kept(&keyword));
         }
         let mut values = None;
         if variants.iter().all(lists_values) {
             let mut all = Vec::new();
             for variant in &variants {
-                all.extend(list_values(variant));
+                all.extend(list_values(variant, self.rules));
                 if all.len() > MOST_VALUES && (self.rules.whole_values || variants.len() > 1) {
                     return Err(format!("lists more than {MOST_VALUES} values; give fewer, or make it a string"));
                 }
@@ -106,7 +120,7 @@ impl<'a> FieldReader<'a> {
         if values.is_some() {
             variant.keywords.retain(|(_, value)| others.iter().all(|other| is_shared(value, other)));
         }
-        Ok(Merged { variant, values, is_nullable })
+        Ok(Merged { variant, values, is_nullable, has_lost_alternative })
     }
 
     fn read_kind(&mut self, name: &str, merged: &Merged<'a>) -> Result<FieldKind, String> {
@@ -208,10 +222,17 @@ fn lists_values(variant: &Variant) -> bool {
     variant.get("const").or(variant.get("enum")).is_some()
 }
 
-fn list_values<'a>(variant: &Variant<'a>) -> impl Iterator<Item = &'a Value> + use<'a> {
-    let values = match variant.get("const") {
-        Some(only) => std::slice::from_ref(only),
-        None => variant.get("enum").and_then(Value::as_array).map_or(&[][..], Vec::as_slice),
-    };
-    values.iter()
+fn list_values<'a>(variant: &Variant<'a>, rules: DataRules) -> Vec<&'a Value> {
+    if let Some(only) = variant.get("const") {
+        return vec![only];
+    }
+    let mut values = Vec::from_iter(variant.get("enum").and_then(Value::as_array).into_iter().flatten());
+    let mut lists = Vec::from_iter(variant.get_all("enum").filter_map(Value::as_array));
+    lists.pop();
+    // With `allOf`, a value must be in the lists of all parts.
+    for list in lists.into_iter().filter(|_| rules.whole_values) {
+        let allowed: HashSet<String> = list.iter().map(Value::to_string).collect();
+        values.retain(|value| allowed.contains(&value.to_string()));
+    }
+    values
 }

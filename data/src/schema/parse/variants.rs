@@ -11,6 +11,9 @@ const COMBINING: [&str; 5] = ["$ref", "allOf", "anyOf", "oneOf", "type"];
 /// Keywords that ask nothing of a value.
 const SILENT: [&str; 7] = ["title", "$schema", "$id", "$comment", "$defs", "definitions", "nullable"];
 
+/// Stands in the place of `description` among the keywords of a definition.
+pub(super) const DEFINITIONS_DESCRIPTION: &str = "$ref.description";
+
 /// One of the forms that a value may have.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Variant<'a> {
@@ -36,8 +39,9 @@ impl<'a> Variant<'a> {
 
     /// Its keywords that ask for something, and are not `known`.
     pub fn list_other_keywords(&self, known: &[&str]) -> Vec<(&'a str, &'a Value)> {
-        let asks_nothing =
-            |keyword: &str, value: &Value| SILENT.contains(&keyword) || keyword == "default" && value.is_null();
+        let asks_nothing = |keyword: &str, value: &Value| {
+            SILENT.contains(&keyword) || keyword == "default" && value.is_null() || keyword == DEFINITIONS_DESCRIPTION
+        };
         let mut others = self.keywords.clone();
         others.retain(|(keyword, value)| !known.contains(keyword) && !asks_nothing(keyword, value));
         others
@@ -91,8 +95,9 @@ impl<'a> Expander<'a> {
         for base in target.into_iter().chain(list_parts(schema, "allOf")?) {
             let mut inherited = self.expand(base, depth + 1)?;
             // A definition's description is the docstring of a class, which several fields may share, and no question.
-            for variant in &mut inherited {
-                variant.keywords.retain(|(keyword, _)| *keyword != "description");
+            let keywords = inherited.iter_mut().flat_map(|variant| &mut variant.keywords);
+            for (keyword, _) in keywords.filter(|(keyword, _)| *keyword == "description") {
+                *keyword = DEFINITIONS_DESCRIPTION;
             }
             variants = self.combine(&variants, &inherited)?;
         }

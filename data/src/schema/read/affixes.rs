@@ -8,7 +8,7 @@ use iso_currency::{Country, Currency};
 use std::collections::HashSet;
 
 /// Currencies that are written in letters, beside their ISO codes.
-const CURRENCIES: &str = "r p q rs rp rm kr kn km kc ft zl lei lv tl ls lt fr sfr dm bs gs ksh tsh ush sh tk br dh da dt \
+const CURRENCIES: &str = "r p q rs rp rm kr kn km kc ft zl zł lei lv tl ls lt fr sfr dm bs gs ksh tsh ush sh tk br dh da dt \
                           kz rmb nt ntd fcfa cfa cfpf rd ar le nu rf db esc dkr nkr skr kshs dhs euro euros dollar \
                           dollars yen won yuan rupees pesos francs руб р грн лв ден дин сом тг so'm din den rub ман \
                           ብር नेरू රු ரூ రూ leke щд 円 元 圓 圆 원 đ d บาท रु रू دإ رس دك دب رع رق جم دم دت دج دا دع لل ريال درهم دينار ریال تومان";
@@ -17,14 +17,17 @@ const WHOLE_CURRENCIES: &str = "¥ ₩ ₫ ₲ 円 元 圓 圆 원 đ rp idr yen
 /// Units that may touch the digits. Any other letter there may be a misread digit.
 const UNITS: &str = "g kg KG Kg mg t lb lbs LB LBS oz OZ ml mL ML cl dl L gal mm cm m km MM CM KM ft in mi h hr hrs min \
                      s ms sec d x pc pcs PCS st nd rd th V W kW kWh Wh mA mAh Hz kHz MHz GHz MB GB TB kcal kJ cal mph \
-                     ppm px pt ha kV hp º ª";
+                     ppm px pt ha kV hp pk pkg pkt bx ctn yr yrs wk wks mth mths pp pg pgs tbsp tsp kph kmh rpm bpm \
+                     dpi º ª";
 /// Scales that locale data lacks: those of finance, of everyday speech and of a currency's smaller coins.
 const SCALES: &str = "k m b mm mn bn tn mil mill mio mln mrd bil bln thou grand hundred hundreds thousands millions \
-                      billions dozen dozens lakh lakhs lac lacs crore crores cr tsd teur keur meur kusd musd ksek msek \
+                      billions dozen dozens lakh lakhs lac lacs crore crores dutzend trn mds mdr ths тр ngan tsd teur keur meur kusd musd ksek msek \
                       tkr mkr knok mnok tchf tdkk cent cents ct cts c p pence sen paise centimes centavos groszy коп \
                       十 百 千 萬 万 億 亿 兆 角 分 십 백";
 /// Words that change a number's sign, make it a bound, or add to it.
-const CHANGES: &str = "minus negative neg credit debit dr moins menos meno минус マイナス 负 負 less more fewer over under \
+const CHANGES: &str = "minus negative neg credit debit cr dr soll haben gutschrift refund ab bis unter uber \
+                       mindestens hochstens desde hasta oltre vanaf от до mehr weniger eksi سالب \
+                       ติดลบ 마이너스 零下 小于 大于 少于 低于 高于 超过 moins menos meno минус マイナス 负 負 less more fewer over under \
                        above below than least most up between from to or not maybe perhaps half quarter third point \
                        one two three four five six seven eight nine ten twenty thirty forty fifty sixty seventy \
                        eighty ninety 以上 以下 未満 半 이상 이하";
@@ -39,7 +42,7 @@ const CLOSERS: [&str; 9] = [".--", ",--", ".-", ",-", ".—", ",—", ":-", "/-"
 /// Markup, quotation marks and the like, which say nothing about the value.
 const HARMLESS: &str = "*\"'`“”„«»[].,;:!|";
 
-const SCALE: &str = "it has a word or letter for a scale, such as millions";
+const SCALE: &str = "a word or letter beside it may be a scale, such as millions or cents";
 const LETTER: &str = "a letter touches its digits";
 const SIGN: &str = "its sign is unclear";
 const REMARK: &str = "the words or signs around it may change its value";
@@ -51,6 +54,8 @@ pub(super) struct Affixes {
     pub is_whole: bool,
     /// Whether its unit is a scale in some language, as the `m` of `12 m` is.
     pub may_be_scaled: bool,
+    /// Whether a word beside it is not known, and is taken for a unit or a label.
+    pub has_unknown_word: bool,
 }
 
 /// What has been found around a number so far.
@@ -112,6 +117,10 @@ impl Found {
                 Token::Space => {}
                 // As in `12US$`, but not in `12M€`.
                 Token::Word(word) if is_country_of_sign(word, tokens.get(at + 1)) => {}
+                Token::Word("US" | "CA" | "AU") if self.has_currency => {}
+                // A longitude or a latitude.
+                Token::Word("W" | "S" | "O") if tokens[..at].contains(&Token::Sign('°')) => return Err(SIGN),
+                Token::Word(word) if self.may_scale_currency(word, &tokens[at + 1..]) => return Err(SCALE),
                 Token::Word(word) => self.read_following_word(word, at == 0, context)?,
                 Token::Sign(sign) if is_currency_sign(sign) => self.add_currency(&sign.to_string())?,
                 // As in `5-star`, `12 US-Dollar` and `12.50 - paid in cash`.
@@ -138,9 +147,29 @@ impl Found {
         Ok(())
     }
 
+    /// Whether a short word stands between the number and its currency, as in `5 Mds €` and `5 mdkr`.
+    fn may_scale_currency(&self, word: &str, after: &[Token]) -> bool {
+        let folded = fold(word);
+        let is_known = is_currency(word) || is_in(UNITS, word) || is_in(LABELS, &folded) || is_in("in en de", &folded);
+        if is_known || is_long(&folded) || self.words > 0 || self.has_currency {
+            return false;
+        }
+        let precedes_currency = match after.iter().find(|token| !matches!(token, Token::Space | Token::Sign('.' | '׳')))
+        {
+            Some(Token::Sign(sign)) => is_currency_sign(*sign),
+            Some(Token::Word(next)) => is_currency(next),
+            _ => false,
+        };
+        let has_scale = |scale: &str| folded.strip_prefix(scale).is_some_and(|rest| is_in("kr dh eur usd zl", rest));
+        precedes_currency && word.parse::<Country>().is_err() || ["k", "m", "md"].into_iter().any(has_scale)
+    }
+
     fn read_following_word(&mut self, word: &str, touches: bool, context: &Context) -> Result<(), &'static str> {
         let folded = fold(word);
-        if is_change(&folded) && !(self.words > 0 && is_in("from to up over", &folded)) {
+        // Banks mark a debit so.
+        let is_debit = matches!(word, "D" | "DB");
+        let is_asked_for = is_in("refund gutschrift", &folded) && context.has_word(&folded);
+        if is_debit || is_change(&folded) && !is_asked_for && !(self.words > 0 && is_in("from to up over", &folded)) {
             return Err(REMARK);
         }
         let is_unit = is_in(UNITS, word);
@@ -158,6 +187,8 @@ impl Found {
             return self.add_currency(word);
         } else if touches && !is_unit && is_suspect(word) || is_next && word.chars().all(|c| "Oo".contains(c)) {
             return Err(LETTER);
+        } else if is_next && !is_unit && !self.has_currency && !is_in(LABELS, &folded) && !context.has_word(&folded) {
+            self.affixes.has_unknown_word = true;
         }
         self.words += 1;
         Ok(())
@@ -174,6 +205,8 @@ impl Found {
                 Token::Sign('-') if is_separating_dash(&tokens[..at], inner) => return Err(SIGN),
                 // Japanese accounts mark a negative amount with a triangle.
                 Token::Sign('-' | '▲' | '△') => self.minus_signs += 1,
+                // These letters look like a minus sign.
+                Token::Word("ー" | "一") => return Err(SIGN),
                 Token::Sign('(') => self.has_opening_bracket = true,
                 Token::Sign('/') if matches!(tokens[..at].last(), Some(Token::Word("S" | "B"))) => {}
                 Token::Sign(sign) if HARMLESS.contains(sign) || "+#№~≈%٪×".contains(sign) => {}
@@ -206,6 +239,7 @@ impl Found {
         let is_one_word = words.len() == 1 && (has_decimals || runs_together(nearest));
         let names_it = is_frame && !is_negated || are_labels || self.has_currency || is_one_word;
         self.words += 1;
+        self.affixes.has_unknown_word |= !is_frame && !are_labels;
         if names_it && !is_changed { Ok(()) } else { Err(REMARK) }
     }
 }
@@ -220,8 +254,17 @@ fn check_label(tokens: &[Token], context: &Context) -> Result<(), &'static str> 
     if tokens.split(|token| *token == Token::Space).any(has_sign) {
         return Err(SIGN);
     }
-    let is_scale =
-        |word: &String| is_long(word) && !is_in(LABELS, word) && !context.has_word(word) && is_scale_anywhere(word);
+    if tokens.windows(3).any(|marks| marks == ['(', '-', ')'].map(Token::Sign)) {
+        return Err(SIGN);
+    }
+    // A short word is a scale in too many languages, and one letter only counts beside a currency, as in `$m`.
+    let has_currency = tokens.iter().any(|token| matches!(token, Token::Sign(sign) if is_currency_sign(*sign)));
+    let may_be_scale = |word: &String| match word.chars().count() {
+        _ if is_long(word) => is_scale_anywhere(word),
+        1 => has_currency && is_in("k m b", word),
+        _ => is_in(SCALES, word),
+    };
+    let is_scale = |word: &String| !is_in(LABELS, word) && !context.has_word(word) && may_be_scale(word);
     if fold_words(tokens).iter().any(is_scale) { Err(SCALE) } else { Ok(()) }
 }
 

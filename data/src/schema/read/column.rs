@@ -1,5 +1,6 @@
 //! The format of a column of numbers or dates: what `data.locale` states, or what several of its cells show. Pure.
 
+use super::style::{STYLES, find_style};
 use super::{Meaning, Meanings, Notation, Reading, list_labels, mark_ambiguous};
 use crate::schema::SchemaField;
 use crate::schema::lenient::LenientFormat;
@@ -24,12 +25,20 @@ pub struct WrittenCell<'a> {
 /// How the numbers and dates of a column are written, as far as that is known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ColumnFormat {
+    general: CellFormat,
+    /// For each style whose cells do not follow the rest, as American receipts among German ones do not.
+    exceptions: [Option<CellFormat>; STYLES],
+    pub(in crate::schema) lenient: LenientFormat,
+}
+
+/// The notations that some cells of a column may be written in.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct CellFormat {
     /// One bit for each [`Notation`].
     ruled_out: u8,
     /// Whether its dates' first numbers vary so little that they may well be years.
     may_begin_with_years: bool,
-    pub(super) basis: Basis,
-    pub(super) lenient: LenientFormat,
+    pub basis: Basis,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,6 +53,7 @@ pub(super) enum Basis {
 }
 
 /// A written cell that is a value under some notations.
+#[derive(Clone)]
 struct Evidence<'a> {
     text: &'a str,
     meanings: Vec<&'a Meaning>,
@@ -58,9 +68,12 @@ impl Evidence<'_> {
 impl ColumnFormat {
     /// The format of the tables that Quorum writes.
     pub const OWN: Self = Self {
-        ruled_out: 1 << Notation::DecimalComma as u8,
-        may_begin_with_years: false,
-        basis: Basis::Cells(0),
+        general: CellFormat {
+            ruled_out: 1 << Notation::DecimalComma as u8,
+            may_begin_with_years: false,
+            basis: Basis::Cells(0),
+        },
+        exceptions: [None; STYLES],
         lenient: LenientFormat::OWN,
     };
 
@@ -73,7 +86,7 @@ impl ColumnFormat {
     /// This format, with `other` for what its values show nothing about.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        let known = if self.basis == Basis::Unknown { other } else { self };
+        let known = if self.is_unknown() { other } else { self };
         Self { lenient: self.lenient.or(other.lenient), ..known }
     }
 
@@ -102,15 +115,61 @@ impl ColumnFormat {
         formats
     }
 
+    fn is_unknown(self) -> bool {
+        self.general.basis == Basis::Unknown && self.exceptions == [None; STYLES]
+    }
+
+    /// The format of the cells that are written like this one.
+    pub(super) fn select(self, field: &SchemaField, text: &str) -> CellFormat {
+        find_style(field, text).and_then(|style| self.exceptions[style]).unwrap_or(self.general)
+    }
+
+    fn weigh(field: &SchemaField, evidence: &[Evidence]) -> Self {
+        let mut format = Self { general: CellFormat::weigh(field, evidence), ..Self::default() };
+        let styles = Vec::from_iter(evidence.iter().map(|cell| find_style(field, cell.text)));
+        // An amount in euros says nothing about one in dollars, but one without a currency may be either.
+        let have_currencies = field.is_number() && styles.iter().all(Option::is_some);
+        for style in 0..STYLES {
+            let alike = evidence.iter().zip(&styles).filter(|(_, own)| **own == Some(style));
+            let alike = Vec::from_iter(alike.map(|(cell, _)| cell.clone()));
+            if !alike.is_empty() && alike.len() < evidence.len() {
+                format.exceptions[style] = format.general.find_exception(field, &alike, have_currencies);
+            }
+        }
+        format
+    }
+}
+
+impl CellFormat {
+    /// The format of the cells of one style, if it is not this one, which is their column's.
+    fn find_exception(self, field: &SchemaField, alike: &[Evidence], needs_own_evidence: bool) -> Option<Self> {
+        let own = Self::weigh(field, alike);
+        let also_ruled_out = own.ruled_out & !self.ruled_out & !(1 << Notation::YearFirst as u8);
+        if also_ruled_out != 0 || own.basis == Basis::Contradiction {
+            return Some(own);
+        }
+        let fits = |cell: &Evidence| cell.meanings.iter().any(|meaning| self.admits(field, meaning.notation));
+        let rivals = &field.behaviour.notations()[..2];
+        let tells_apart = |cell: &Evidence| rivals.iter().any(|&notation| cell.under(notation).is_none());
+        if alike.iter().any(|cell| fits(cell) && tells_apart(cell)) {
+            return None;
+        }
+        match (&field.locale, alike.iter().all(fits)) {
+            (Some(_), true) => None,
+            (Some(_), false) => Some(Self { basis: Basis::Contradiction, ..Self::default() }),
+            (None, do_fit) => (self != Self::default() && (!do_fit || needs_own_evidence)).then(Self::default),
+        }
+    }
+
     fn weigh(field: &SchemaField, evidence: &[Evidence]) -> Self {
         let notations = field.behaviour.notations();
         let mut format = Self::default();
-        let mut cells = 0;
+        let mut supports = Vec::new();
         for &loser in notations {
             let support = notations.iter().filter_map(|&winner| count_clear_support(evidence, winner, loser)).max();
             if let Some(support) = support {
                 format.ruled_out |= 1 << loser as u8;
-                cells = cells.max(support);
+                supports.push(support);
             }
         }
         if let Some(locale) = &field.locale {
@@ -121,10 +180,10 @@ impl ColumnFormat {
             };
         }
         if format.allows(Notation::YearFirst) {
-            cells = cells.max(format.compare_years(evidence));
+            supports.extend(Some(format.compare_years(evidence)).filter(|cells| *cells > 0));
         }
         if format != Self::default() {
-            format.basis = Basis::Cells(cells);
+            format.basis = Basis::Cells(supports.into_iter().min().unwrap_or_default());
         }
         format
     }
@@ -255,7 +314,10 @@ impl<'a> Sources<'a> {
     fn find_value(&self, source: usize, row: usize, format: ColumnFormat) -> Option<&'a str> {
         let labels = match self.meanings[source].get(row)?.as_ref()? {
             Meanings::Only { label, .. } => return Some(label),
-            Meanings::ByNotation { meanings, .. } => list_labels(format.narrow(self.field, meanings)),
+            Meanings::ByNotation { meanings, .. } => {
+                let cell = self.columns[source][row]?;
+                list_labels(format.select(self.field, cell.text).narrow(self.field, meanings))
+            }
         };
         if let [only] = labels[..] { Some(only) } else { None }
     }
@@ -271,6 +333,7 @@ impl<'a> Sources<'a> {
             let Some(mut cell) = self.find_evidence(source, row) else { continue };
             if self.find_value(source, row, own).is_none() {
                 let values = Vec::from_iter(others().filter_map(|other| self.find_value(other, row, formats[other])));
+                let own = own.select(self.field, cell.text);
                 let is_confirmed =
                     |meaning: &&Meaning| own.allows(meaning.notation) && values.contains(&&*meaning.label);
                 if cell.meanings.iter().any(is_confirmed) {
@@ -287,9 +350,10 @@ impl<'a> Sources<'a> {
         }
         let format = ColumnFormat::weigh(self.field, &evidence);
         // A source that writes numbers exactly as programs do, where another has a comma, has converted them.
-        let is_undecided = format.basis == Basis::Unknown && self.field.locale.is_none();
+        let is_undecided = format.is_unknown() && self.field.locale.is_none();
         if is_undecided && are_plain && converted > FEWEST_CELLS && 2 * converted > open {
-            return ColumnFormat { basis: Basis::Cells(converted), ..ColumnFormat::OWN };
+            let general = CellFormat { basis: Basis::Cells(converted), ..ColumnFormat::OWN.general };
+            return ColumnFormat { general, ..ColumnFormat::OWN };
         }
         format
     }

@@ -15,6 +15,8 @@ const ENDINGS: &str = "st nd rd th er re e º ª t z";
 /// Words that show another calendar, or that the date is not meant.
 const ERAS: &str = "bc bce be ah bs vs ec saka hijri heisei reiwa showa taisho minguo roc not هـ ه هش هق ش ዓም शक बिसं \
                     विसं พศ 平成 令和 昭和 大正 明治 民國 民国 紀元前 公元前 农历 農曆 단기 음력";
+/// Between the day and the year.
+const MOST_WORDS: usize = 6;
 const ROMAN_MONTHS: &str = "i ii iii iv v vi vii viii ix x xi xii";
 
 const CALENDAR: &str = "its year may be of another calendar";
@@ -45,12 +47,13 @@ pub(in crate::schema) fn read_date(text: &str, needs_time: bool, context: &Conte
     let timed = split_off_time(&normalize(text));
     let parts = split_parts(&timed.rest).ok_or("")?;
     check_surroundings(&parts)?;
+    check_shift(&list_words(parts.gaps[0]), context)?;
     let mut meanings = match parts.numbers.len() {
         2 => read_named(&parts, context)?,
         _ => read_numeric(&parts, context)?,
     };
     if needs_time {
-        let time = timed.time.ok_or("it has no time of day")?;
+        let time = timed.time.ok_or("it has no clear time of day")?;
         let after = list_words(parts.gaps[parts.numbers.len()]);
         if !after.iter().all(|word| is_filler(word, context) || find_month(word, context).is_ok()) {
             return Err("a word beside its time may be a time zone or a half of the day");
@@ -88,18 +91,38 @@ fn check_surroundings(parts: &Parts) -> Result<(), &'static str> {
     }
     let before = split_tokens(parts.gaps[0]);
     let has_long_year = parts.numbers.iter().any(|number| number.length >= 4);
+    // Beside a Thai month, a short year is Buddhist.
+    if !has_long_year && parts.gaps.iter().any(|gap| gap.contains(|c| matches!(c, '\u{e01}'..='\u{e4e}'))) {
+        return Err(CALENDAR);
+    }
     // Japanese eras are shortened to one letter.
-    if !has_long_year && list_words(parts.gaps[0]).last().is_some_and(|word| is_in("m t s h r", word)) {
+    if !has_long_year && list_words(parts.gaps[0]).last().is_some_and(|word| is_in("m t s h r 明 大 昭 平 令", word))
+    {
         return Err(CALENDAR);
     }
     if matches!(before.last(), Some(Token::Word(word)) if word.len() <= 2 && word.is_ascii()) {
         return Err(LETTER);
     }
     let last = parts.numbers[parts.numbers.len() - 1];
-    match split_tokens(parts.gaps[parts.numbers.len()]).first() {
+    let after = parts.gaps[parts.numbers.len()];
+    let lacks_last_digits = !has_long_year && (after.starts_with(['_', '…']) || after.starts_with(".."));
+    if lacks_last_digits || parts.numbers[0].length == 1 && parts.gaps[0].ends_with('_') {
+        return Err("some of its digits may be missing");
+    }
+    match split_tokens(after).first() {
         Some(Token::Word(word)) if word.is_ascii() && last.length < 4 && !is_in(ENDINGS, &fold(word)) => Err(LETTER),
         _ => Ok(()),
     }
+}
+
+/// Refuses `two weeks from` and `before` ahead of a date, but not `best before`.
+fn check_shift(words: &[String], context: &Context) -> Result<(), &'static str> {
+    let is_span = |word: &String| is_in("day week fortnight month year", word.trim_end_matches('s'));
+    let is_shifted = match words {
+        [only] => is_in("before after", only) && !context.has_word(only),
+        _ => words.windows(2).any(|pair| is_span(&pair[0]) && is_in("from before after", &pair[1])),
+    };
+    if is_shifted { Err("the words before it make it another day") } else { Ok(()) }
 }
 
 /// Reads two numbers and the name of a month, which leave no doubt about their order.
@@ -113,15 +136,28 @@ fn read_named(parts: &Parts, context: &Context) -> Result<Meanings, &'static str
         Err(_) if first.length == 4 => find_outer_month(list_words(parts.gaps[2]), Side::After, context)?,
         // `March 15-16` is two days.
         Err(_) if parts.gaps[1].trim() == "-" && !parts.gaps[0].ends_with('-') && second.length < 4 => return Err(""),
+        // So is `March 15 & 16`, and `March 5 at 10` has no year.
+        Err(_) if second.length < 4 && (parts.gaps[1].contains(['&', '+']) || !are_endings(&between)) => {
+            return Err("");
+        }
         Err(_) => find_outer_month(list_words(parts.gaps[0]), Side::Before, context)?,
     };
     let month = Digits { value: month, length: 2 };
+    let begins_with_years = context.locale.is_some_and(|locale| locale.notations.contains(&Notation::YearFirst));
+    let are_alike = first.length == 2 && second.length == 2 && second.value <= 31 && first.value != second.value;
+    if begins_with_years && are_alike && !are_endings(&between) {
+        return Err("its year may come first or last");
+    }
     let date = match first.length {
         4 => Day { year: first, month, day: second },
         _ => Day { year: second, month, day: first },
     };
     let label = date.write(true, context)?;
     Ok(Meanings::Only { label, assumption: (date.year.length == 2).then_some(Assumption::Century) })
+}
+
+fn are_endings(words: &[String]) -> bool {
+    words.iter().all(|word| is_in(ENDINGS, word))
 }
 
 /// Reads three numbers, or eight digits.
@@ -135,6 +171,11 @@ fn read_numeric(parts: &Parts, context: &Context) -> Result<Meanings, &'static s
     let mut is_marked = parts.numbers.len() == 1 && first.length == 4;
     if let [_, early, late, _] = parts.gaps[..] {
         check_separators(parts, context)?;
+        if early.contains(['月', '월']) {
+            let date = Day { year: third, month: first, day: second };
+            let assumption = (third.length < 4).then_some(Assumption::Century);
+            return Ok(Meanings::Only { label: date.write(false, context)?, assumption });
+        }
         let is_iso = first.length == 4 && early == "-" && late == "-";
         is_marked = is_iso || early.contains(['年', '년']);
     }
@@ -156,10 +197,11 @@ fn read_numeric(parts: &Parts, context: &Context) -> Result<Meanings, &'static s
                 let is_unusual = notation == Notation::YearFirst && first.value <= 31;
                 meanings.push(Meaning { notation, label, is_unusual });
             }
+            Err(CALENDAR) => return Err(CALENDAR),
             Err(why) => reason = reason.max(why),
         }
     }
-    if meanings.is_empty() || reason == CALENDAR {
+    if meanings.is_empty() {
         return Err(reason);
     }
     Ok(Meanings::ByNotation { meanings, assumption })
@@ -238,11 +280,16 @@ fn find_month_in<'a>(name: &str, languages: impl Iterator<Item = &'a DateWords>)
 /// The month that some of the words name, if all others are fillers.
 fn find_month_among(words: &[String], context: &Context) -> Result<u32, &'static str> {
     let mut reason = "";
+    if words.len() > MOST_WORDS {
+        return Err(reason);
+    }
     for length in (1..=words.len().min(3)).rev() {
         for start in 0..=words.len() - length {
             let mut others = words[..start].iter().chain(&words[start + length..]);
+            // Passports name the month in two languages.
+            let fits = |word: &str, month: u32| is_filler(word, context) || find_month(word, context) == Ok(month);
             match find_month(&words[start..start + length].concat(), context) {
-                Ok(month) if others.all(|word| is_filler(word, context)) => return Ok(month),
+                Ok(month) if others.all(|word| fits(word, month)) => return Ok(month),
                 Ok(_) => {}
                 Err(why) => reason = reason.max(why),
             }
@@ -278,10 +325,9 @@ impl Day {
         if self.month.length > 2 || self.day.length > 2 || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
             return Err("");
         }
-        let has_buddhist_years = context.locale.is_some_and(|locale| locale.has_buddhist_years);
+        let is_local_year = |year| context.locale.is_some_and(|locale| locale.local_years.contains(&year));
         let year = match (self.year.length, self.year.value) {
-            // The Buddhist year 2540 is 1997.
-            (2, 40..) if has_buddhist_years => return Err(CALENDAR),
+            (_, year) if is_local_year(year) => return Err(CALENDAR),
             (2, short) => expand_year(short),
             // The Persian and Islamic years of the last century or so.
             (4, 1300..1500) if !is_month_named => return Err(CALENDAR),
@@ -289,7 +335,10 @@ impl Day {
             (4, 2400..2700) | (3, 100..130) => return Err(CALENDAR),
             _ => return Err(""),
         };
-        if day > count_days(year, month) { Err("") } else { Ok(format!("{year}-{month:02}-{day:02}")) }
+        if day > count_days(year, month) {
+            return Err("its month has no such day");
+        }
+        Ok(format!("{year}-{month:02}-{day:02}"))
     }
 }
 
@@ -297,16 +346,21 @@ fn expand_year(short: u32) -> u32 {
     FIRST_SHORT_YEAR + (short + 100 - FIRST_SHORT_YEAR % 100) % 100
 }
 
-/// A date's label in the century that `text` would be read in, if that has no year of four digits. Any other label
+/// A date's label as `text` would be read, if a program had only left out its century or its seconds. Any other label
 /// stays as it is.
 #[doc(hidden)]
-pub fn write_short_year_as_read(label: &str, text: &str) -> String {
-    let has_long_year = normalize(text).split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4);
-    let date = label.get(.."YYYY-MM-DD".len()).filter(|date| is_iso_date(date) && !has_long_year);
-    match date.and_then(|date| date[2..4].parse().ok()) {
-        Some(short) => format!("{}{}", expand_year(short), &label[4..]),
-        None => label.to_owned(),
+pub fn shorten_date_like(label: &str, text: &str) -> String {
+    let mut label = label.to_owned();
+    let date = label.get(.."YYYY-MM-DD".len()).filter(|date| is_iso_date(date));
+    let Some(short_year) = date.and_then(|date| date[2..4].parse().ok()) else { return label };
+    if !normalize(text).split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4) {
+        label.replace_range(..4, &expand_year(short_year).to_string());
     }
+    let lacks_seconds = text.matches(':').count() == 1 && !text.contains('T');
+    if lacks_seconds && label.is_ascii() && label.len() == "YYYY-MM-DDThh:mm:ss".len() {
+        label.replace_range("YYYY-MM-DDThh:mm:".len().., "00");
+    }
+    label
 }
 
 /// Whether the text is a day of the calendar as `YYYY-MM-DD`.

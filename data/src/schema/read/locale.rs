@@ -36,8 +36,8 @@ pub(in crate::schema) struct Locale {
     pub notations: [Notation; 2],
     pub(super) dates: DateWords,
     pub(super) scales: ScaleWords,
-    /// Whether people there count years from the Buddha, as in Thailand.
-    pub(super) has_buddhist_years: bool,
+    /// The years that may be of a local calendar.
+    pub(super) local_years: std::ops::Range<u32>,
 }
 
 impl Locale {
@@ -60,14 +60,20 @@ impl Locale {
         november.ok_or_else(unknown)?;
         let decimal = find_decimal_mark(&locale).ok_or_else(unknown)?;
         let order = find_order(&locale).ok_or_else(unknown)?;
-        let has_buddhist_years = locale.id.language.as_str() == "th";
+        let local_years = match locale.id.language.as_str() {
+            // The Buddhist year 2540 is 1997.
+            "th" => 40..100,
+            "fa" | "ps" => 0..100,
+            "ne" => 2050..2200,
+            _ => 0..0,
+        };
         let alone = [locale];
         Ok(Self {
             name: tag,
             notations: [decimal, order],
             dates: DateWords::learn(&alone),
             scales: ScaleWords::learn(&alone),
-            has_buddhist_years,
+            local_years,
         })
     }
 }

@@ -10,6 +10,7 @@ pub(super) mod date;
 pub(super) mod locale;
 mod notes;
 pub(super) mod number;
+mod style;
 mod time;
 mod words;
 
@@ -73,7 +74,7 @@ pub(super) enum Notation {
 pub(super) enum Assumption {
     /// The century of a year of two digits.
     Century,
-    /// That a letter such as `m` is a unit, and not a scale.
+    /// That a letter such as `m`, or an unknown word, is no scale or sign.
     Unit,
 }
 
@@ -114,7 +115,7 @@ impl Meanings {
     }
 
     /// Its different labels.
-    fn labels(&self) -> Vec<&str> {
+    pub fn labels(&self) -> Vec<&str> {
         match self {
             Self::Only { label, .. } => vec![label],
             Self::ByNotation { meanings, .. } => list_labels(meanings),
@@ -186,15 +187,25 @@ impl SchemaField {
 
     /// What a text says in the place of a value, if it is such a word. A list may have a value such as `unknown`.
     pub(crate) fn read_placeholder(&self, text: &str) -> Option<Reading> {
-        if self.behaviour.lists(text) { None } else { read_placeholder(text, &self.name, self.is_free_text()) }
+        if self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }
+    }
+
+    fn is_number(&self) -> bool {
+        self.behaviour.notations().contains(&Notation::DecimalPoint)
     }
 
     /// The typed value of a text that is exactly how Quorum writes a number of this field.
     #[doc(hidden)]
     pub fn read_own_number(&self, text: &str) -> Option<Value> {
-        let is_number = self.behaviour.notations().contains(&Notation::DecimalPoint);
-        let number = text.parse::<serde_json::Number>().ok().filter(|_| is_number)?;
+        let number = text.parse::<serde_json::Number>().ok().filter(|_| self.is_number())?;
         (number.to_string() == text).then(|| number.into())
+    }
+
+    /// The labels that a text has under some notation, and that the field allows.
+    #[doc(hidden)]
+    pub fn list_meanings(&self, text: &str) -> Vec<String> {
+        let Ok(meanings) = self.find_meanings(text) else { return Vec::new() };
+        meanings.labels().into_iter().filter(|label| self.check_label(label).is_ok()).map(str::to_owned).collect()
     }
 
     /// Whether a text has this label under some notation.
@@ -227,7 +238,7 @@ impl FieldQuestion {
             return reading;
         }
         match field.find_meanings(text) {
-            Ok(meanings) => format.choose(field, text, &meanings),
+            Ok(meanings) => format.select(field, text).choose(field, text, &meanings),
             Err(why) => Reading::Failed(why),
         }
     }

@@ -1,8 +1,8 @@
 //! Says what was assumed in reading a column of numbers or dates. Pure.
 
-use super::column::Basis;
+use super::column::{Basis, CellFormat};
 use super::date::FIRST_SHORT_YEAR;
-use super::{Assumption, ColumnFormat, Meanings, Notation, Reading, list_labels, quote};
+use super::{Assumption, ColumnFormat, Meaning, Meanings, Notation, Reading, list_labels, quote};
 use crate::schema::SchemaField;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ enum Remark {
     Century,
     DoubtfulCentury,
     Unit,
+    Allowed,
     Doubtful,
 }
 
@@ -25,7 +26,8 @@ struct Cases {
     number: u64,
     /// The first of them, with its value.
     example: String,
-    /// The notation in which that one was read.
+    /// The format and the notation in which that one was read.
+    format: CellFormat,
     notation: Option<Notation>,
 }
 
@@ -58,23 +60,26 @@ impl SchemaField {
         let mut remarks = BTreeMap::new();
         for text in texts {
             let Ok(meanings) = self.find_meanings(text) else { continue };
+            let format = format.select(self, text);
             let reading = format.choose(self, text, &meanings);
             for remark in self.list_remarks(&meanings, &reading, format) {
-                remarks.entry(remark).or_insert_with(|| self.begin_cases(text, &meanings, &reading, format)).number +=
-                    1;
+                let cases = self.begin_cases(text, &meanings, &reading, format);
+                // A column may have several formats, each of which gets a note.
+                let notation = cases.notation.filter(|_| remark == Remark::Format).map(name_notation);
+                remarks.entry((remark, notation)).or_insert(cases).number += 1;
             }
         }
-        if remarks.contains_key(&Remark::DoubtfulCentury) {
-            remarks.remove(&Remark::Century);
+        if remarks.contains_key(&(Remark::DoubtfulCentury, None)) {
+            remarks.remove(&(Remark::Century, None));
         }
-        let to_note = |(remark, cases): (&Remark, &Cases)| ColumnNote {
-            text: self.describe_remark(remark, cases, format),
+        let to_note = |((remark, _), cases)| ColumnNote {
+            text: self.describe_remark(&remark, &cases),
             is_warning: matches!(remark, Remark::DoubtfulCentury | Remark::Doubtful),
         };
-        remarks.iter().map(to_note).collect()
+        remarks.into_iter().map(to_note).collect()
     }
 
-    fn list_remarks(&self, meanings: &Meanings, reading: &Reading, format: ColumnFormat) -> Vec<Remark> {
+    fn list_remarks(&self, meanings: &Meanings, reading: &Reading, format: CellFormat) -> Vec<Remark> {
         let label = match reading {
             Reading::Value(label) => label,
             Reading::Doubtful(_) => return vec![Remark::Doubtful],
@@ -85,6 +90,10 @@ impl SchemaField {
             let left = format.narrow(self, meanings);
             if left.iter().any(|meaning| format.assumes_against(self, meaning) && meaning.label != *label) {
                 remarks.push(Remark::YearLast);
+            }
+            let is_forbidden = |meaning: &&Meaning| self.check_label(&meaning.label).is_err();
+            if left.iter().any(is_forbidden) {
+                remarks.push(Remark::Allowed);
             }
             if list_labels(left).len() < list_labels(meanings).len() {
                 remarks.push(Remark::Format);
@@ -99,8 +108,8 @@ impl SchemaField {
         remarks
     }
 
-    fn begin_cases(&self, text: &str, meanings: &Meanings, reading: &Reading, format: ColumnFormat) -> Cases {
-        let mut cases = Cases { number: 0, example: quote(text), notation: None };
+    fn begin_cases(&self, text: &str, meanings: &Meanings, reading: &Reading, format: CellFormat) -> Cases {
+        let mut cases = Cases { number: 0, example: quote(text), format, notation: None };
         let Reading::Value(label) = reading else { return cases };
         cases.example += &format!(" as {}", self.show_label(label));
         if let Meanings::ByNotation { meanings, .. } = meanings {
@@ -110,7 +119,8 @@ impl SchemaField {
         cases
     }
 
-    fn describe_remark(&self, remark: &Remark, cases: &Cases, format: ColumnFormat) -> String {
+    fn describe_remark(&self, remark: &Remark, cases: &Cases) -> String {
+        let format = cases.format;
         let values = count(cases.number, "value");
         let example = &cases.example;
         let last_year = FIRST_SHORT_YEAR + 99;
@@ -131,7 +141,10 @@ impl SchemaField {
                 "took years of two digits to be from {FIRST_SHORT_YEAR} to {last_year}, and read {example}; \
                  check the century of {values}"
             ),
-            Remark::Unit => format!("assumed a unit, and no scale such as millions, in {values}, and read {example}"),
+            Remark::Unit => {
+                format!("assumed that a word beside the number is no scale or sign in {values}, and read {example}")
+            }
+            Remark::Allowed => format!("read {values} in the only way that the schema allows, such as {example}"),
             Remark::Doubtful if format.basis == Basis::Contradiction => {
                 format!("its cells contradict --locale, so {values} such as {example} can be read in two ways")
             }

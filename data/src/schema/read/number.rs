@@ -40,14 +40,22 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
     }
     let has_decimals = meanings.iter().all(|meaning| meaning.label.contains('.'));
     let affixes = read_affixes(&text[..start], &text[end..], has_decimals, context)?;
-    if affixes.is_whole && !has_decimals {
+    // In `-,50 €` and `Fr. -.50`, the dash stands for a zero.
+    let is_swiss = digits.starts_with('.') && ["Fr", "CHF"].iter().any(|franc| text.contains(franc));
+    if text[..start].ends_with('-') && (digits.starts_with(',') || is_swiss) {
+        return Err("its dash may be a zero or a minus sign");
+    }
+    // The yuan shares its signs with the yen, but has decimals.
+    let may_be_yuan = text.contains(['¥', '元']) && digits.contains('.');
+    if affixes.is_whole && !has_decimals && !may_be_yuan {
         meanings.retain(|meaning| !meaning.label.contains('.'));
     }
     let sign = if affixes.is_negative { "-" } else { "" };
     for meaning in &mut meanings {
         meaning.label = write_label(&format!("{sign}{}", meaning.label));
     }
-    Ok(Meanings::ByNotation { meanings, assumption: affixes.may_be_scaled.then_some(Assumption::Unit) })
+    let assumes_unit = affixes.may_be_scaled || affixes.has_unknown_word;
+    Ok(Meanings::ByNotation { meanings, assumption: assumes_unit.then_some(Assumption::Unit) })
 }
 
 /// `.50` and `,89` have no whole part, but the mark in `Rs.50` and `S/.50` belongs to the currency.

@@ -1,7 +1,11 @@
 //! Finds the time of day in a date's text. Pure.
 
+use super::chars::is_in;
 use super::pattern;
 use fancy_regex::Captures;
+
+const PLAIN_WORDS: &str = "AT ON UM UHR TIME DATE ZEIT HORA MON TUE WED THU FRI SAT SUN JAN FEB MAR APR MAY JUN JUL AUG \
+                           SEP OCT NOV DEC";
 
 /// A text, parted at its time of day.
 pub(super) struct Timed {
@@ -34,7 +38,16 @@ pub(super) fn split_off_time(text: &str) -> Timed {
     );
     let Some(found) = clock.captures(text).ok().flatten() else { return Timed { rest: text.to_owned(), time: None } };
     let place = found.get(0).map_or(0..0, |whole| whole.range());
-    Timed { rest: format!("{} {}", &text[..place.start], &text[place.end..]), time: write_time(&found) }
+    let before = &text[..place.start];
+    let after = &text[place.end..];
+    let neighbours = [before.trim_end().rsplit(' ').next(), after.trim_start().split(' ').next()];
+    let is_qualified = neighbours.into_iter().flatten().any(may_qualify_time);
+    Timed { rest: format!("{before} {after}"), time: write_time(&found).filter(|_| !is_qualified) }
+}
+
+/// Whether a word beside a time may be its zone or its half of the day, as `PST` and `ÖS` are.
+fn may_qualify_time(word: &str) -> bool {
+    (2..=4).contains(&word.chars().count()) && word.chars().all(char::is_uppercase) && !is_in(PLAIN_WORDS, word)
 }
 
 fn write_time(found: &Captures) -> Option<String> {
@@ -46,6 +59,12 @@ fn write_time(found: &Captures) -> Option<String> {
     let mut hour = number("h")?;
     let minute = number("m").unwrap_or(0);
     let second = number("s").unwrap_or(0);
+    // `9:00-11:00` is a range, and twelve in the evening may be of the next day.
+    let has_t = found.get(0)?.as_str().trim_start().starts_with(['T', 't']);
+    let is_range = text("sign") == Some("-") && !has_t && text("utc").is_none() && number("s").is_none();
+    if is_range || text("early") == Some("晚上") && hour == 12 {
+        return None;
+    }
     if let Some(half) = text("late").or(text("early")).filter(|_| hour <= 12) {
         let is_morning = ["a", "A", "午前", "上午", "오전"].contains(&half);
         hour = hour % 12 + if is_morning { 0 } else { 12 };

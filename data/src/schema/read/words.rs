@@ -1,15 +1,27 @@
 //! The words that stand in the place of a value. One list serves replies, voters' files and a person's labels. Pure.
 
 use super::chars::{is_in, normalize};
-use super::{Reading, pattern};
+use super::{Context, Reading, pattern};
+use crate::schema::SchemaField;
 
 /// What tools write into an empty cell. In a text, other cases may be names, as `Nan` and `Null` are.
 const BLANKS: &str = "null NULL None none NONE nan NaN NaT n/a N/A N/a n.a N.A <NA> <na> undefined \\N";
 /// In a text, these are values unless they stand in brackets.
 const MAYBE_NAMES: &str = "blank missing empty nil na nothing keine kein aucun aucune ninguno nenhum 无 無";
 
-/// What a text says in the place of a value, if it is such a word. `name` is the field's name.
-pub(in crate::schema) fn read_placeholder(text: &str, name: &str, is_free_text: bool) -> Option<Reading> {
+/// What a denial may be about, beside the field itself.
+const SUBJECTS: &str = "value information data text entry field name";
+
+/// What a text says in the place of a value of this field, or of a list of tags, if it is such a word.
+pub(in crate::schema) fn read_placeholder(text: &str, field: Option<&SchemaField>) -> Option<Reading> {
+    // As in `N/A (not shown)`.
+    let remarked = text.trim().strip_suffix(')').and_then(|text| text.split_once(" ("));
+    if let Some(reading) = remarked.and_then(|(words, _)| read_placeholder(words, field)) {
+        return Some(if reading == Reading::Blank { Reading::Absent } else { reading });
+    }
+    let name = field.map_or("tags", |field| &field.name);
+    let text_field = field.filter(|field| field.is_free_text());
+    let is_free_text = text_field.is_some();
     let text = normalize(text);
     let bare = text.trim().trim_end_matches(['.', '。']);
     let is_blank = BLANKS.split(' ').any(|blank| blank == bare || !is_free_text && blank.eq_ignore_ascii_case(bare));
@@ -24,7 +36,7 @@ pub(in crate::schema) fn read_placeholder(text: &str, name: &str, is_free_text: 
     let words = inner.to_lowercase().replace('_', " ");
     let may_be_name = is_in(MAYBE_NAMES, &words) || is_in(BLANKS, &words);
     let denies_field = words.strip_prefix("no ").is_some_and(|rest| rest == name.to_lowercase().replace('_', " "));
-    if says_absent(&words) || denies_field || may_be_name && (is_bracketed || !is_free_text) {
+    if says_absent(&words, text_field) || denies_field || may_be_name && (is_bracketed || !is_free_text) {
         return Some(Reading::Absent);
     }
     says_unknown(&words).then_some(Reading::Unknown)
@@ -35,17 +47,18 @@ fn is_spreadsheet_error(text: &str) -> bool {
     pattern!(r"^(#[\p{Lu}/0_ ]{3,}[!?]|#N/[AD]|#NV|#{4,}|(Err|Fehler):[0-9]{3})$").is_match(text).unwrap_or(false)
 }
 
-fn says_absent(words: &str) -> bool {
+fn says_absent(words: &str, text_field: Option<&SchemaField>) -> bool {
     let phrases = pattern!(
         r"(?x)^(
             absent | unspecified | unavailable | no\ (value|data|information|info|entry)
-          | ( (the\ [\w\ ']{1,40}\ (is|was|are)\ |(value|information)\ )?not\ (explicitly\ |clearly\ )?
-              | none\ | no\ [\w\ ']{1,40}\ )
+          | ( (the\ (?<subject>[\w\ ']{1,40})\ (is|was|are)\ |(value|information)\ )?not\ (explicitly\ |clearly\ )?
+              | none\ | no\ (?<denied>[\w\ ']{1,40})\ )
             (available|visible|shown|given|specified|found|provided|present|applicable|stated|listed|mentioned
               |included|indicated|detected|printed|displayed)
             (\ (in|on)\ (the\ |this\ )?[\w\ ]{1,30})?
           | (not|there\ (is|are)\ no\ [\w\ ']{1,40})\ (in|on)\ (the\ |this\ )?
             (image|picture|photo|document|page|receipt|invoice|form|card|label)
+          | (the|this)\ (image|picture|photo|document)\ does\ not\ (show|contain|have|include)\ [\w\ ']{1,40}
           | nicht\ (angegeben|vorhanden|gefunden|verfügbar|sichtbar|zutreffend|ersichtlich) | keine\ angaben? | k\.\ ?a
           | non\ (spécifiée?|indiquée?|disponible|renseignée?|précisée?|trouvée?|applicable|mentionnée?) | sans\ objet
           | no\ (especificad[oa]|disponible|aplica|indicad[oa]|encontrad[oa]|consta|proporcionad[oa]) | sin\ datos
@@ -56,7 +69,13 @@ fn says_absent(words: &str) -> bool {
           | 未(提供|找到|注明|显示|提及) | 不适用 | (該当|記載)?なし | (해당\ ?|정보\ ?)?없음 | غير\ (متوفر|موجود|محدد)
         )$"
     );
-    phrases.is_match(words).unwrap_or(false)
+    let Some(found) = phrases.captures(words).ok().flatten() else { return false };
+    let Some((subject, field)) = found.name("subject").or(found.name("denied")).zip(text_field) else { return true };
+    // `No refunds given` may be what the image says.
+    let context = Context { locale: None, field };
+    let is_about_field = |word: &str| is_in(SUBJECTS, word) || word.len() > 3 && context.has_word(word);
+    let names_image = words.split(' ').any(|word| is_in("visible image picture photo", word));
+    names_image || subject.as_str() == field.name || subject.as_str().split(' ').any(is_about_field)
 }
 
 fn says_unknown(words: &str) -> bool {

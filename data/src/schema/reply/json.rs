@@ -94,7 +94,14 @@ impl Parser<'_> {
         if self.take('{') {
             let read_entry = |parser: &mut Self| {
                 let key = parser.read_key()?;
-                parser.take(':').then_some((key, parser.read_value(depth)?))
+                let node = match parser.take(':').then(|| parser.read_value(depth))?? {
+                    // A tool call has its object as a string.
+                    Node::Text(text) if key == "arguments" && text.starts_with('{') => {
+                        Parser { rest: &text }.read_value(depth).unwrap_or_else(|| Node::Text(text.clone()))
+                    }
+                    node => node,
+                };
+                Some((key, node))
             };
             return self.read_items('}', read_entry).map(Node::Object);
         }
@@ -145,6 +152,8 @@ impl Parser<'_> {
         let mut json = String::from('"');
         loop {
             match chars.next()? {
+                // As in 'Joe's Diner'.
+                '\'' if chars.as_str().starts_with(char::is_alphabetic) => json.push('\''),
                 c if c == close => break,
                 '\\' => match chars.next()? {
                     '\'' => json.push('\''),

@@ -3,6 +3,7 @@
 
 mod json;
 
+use super::read::chars::is_in;
 use super::read::quote;
 use super::{Schema, SchemaField};
 use json::{Node, find_objects};
@@ -14,6 +15,8 @@ const VALUE_KEYS: [&str; 4] = ["value", "text", "choices", "content"];
 /// Keys beside it that do not change it. A `unit` might.
 const REMARK_KEYS: &str = "confidence score type title description currency page bbox box source evidence reason \
                            reasoning explanation";
+/// Keys under which an answer may stand beside other entries. Under any other, it may be a line item.
+const WRAPPER_KEYS: &str = "answer data result results output response fields values arguments parameters input json";
 /// What templates have in the place of a value.
 const TYPE_NAMES: [&str; 9] = ["string", "str", "number", "integer", "float", "boolean", "...", "…", "YYYY-MM-DD"];
 
@@ -34,6 +37,8 @@ impl Schema {
     /// `None` if the reply has no whole object.
     #[doc(hidden)]
     pub fn read_reply(&self, reply: &str) -> Option<ReplyFields> {
+        let decoded = serde_json::from_str::<String>(reply).ok();
+        let reply = decoded.as_deref().unwrap_or(reply);
         let objects = find_objects(reply).filter(|objects| !objects.is_empty())?;
         let mut found = Vec::new();
         for object in &objects {
@@ -54,13 +59,36 @@ impl Schema {
                 }
             }
         }
+        if merged.values.values().all(Value::is_null) && !self.has_field("error") && objects.iter().any(has_error) {
+            return Some(ReplyFields { values: Map::new(), faults: vec!["it reports an error".to_owned()] });
+        }
         let is_empty_object = objects == [Node::Object(Vec::new())];
         if merged.faults.is_empty() && (is_empty_object || !merged.values.is_empty()) {
             for field in self.fields.iter().filter(|field| field.is_optional) {
-                merged.values.entry(&field.name).or_insert(Value::Null);
+                if merged.values.contains_key(&field.name) {
+                    continue;
+                }
+                if objects.iter().any(|object| self.has_key_like(object, &fold_key(&field.name))) {
+                    merged.faults.push(format!("it may have `{}` under another key", field.name));
+                } else {
+                    merged.values.insert(field.name.clone(), Value::Null);
+                }
             }
         }
         Some(merged)
+    }
+
+    /// Whether any key that is no other field's has this folded name in it.
+    fn has_key_like(&self, node: &Node, name: &str) -> bool {
+        let is_other_field = |key: &str| key != name && self.fields.iter().any(|field| fold_key(&field.name) == key);
+        let is_alike = |key: &str| key.contains(name) && !is_other_field(key);
+        match node {
+            Node::Object(entries) => {
+                entries.iter().any(|(key, inner)| is_alike(&fold_key(key)) || self.has_key_like(inner, name))
+            }
+            Node::List(items) => items.iter().any(|item| self.has_key_like(item, name)),
+            _ => false,
+        }
     }
 
     /// Collects the objects that have fields of the schema, looking inside those that only wrap them.
@@ -71,31 +99,41 @@ impl Schema {
             _ => return,
         };
         let own = self.match_keys(entries);
+        if !has_any(&own) && has_error(node) {
+            return;
+        }
         // A schema's own `type` and `title` may be fields too, and so may the name of the model's class.
-        let wraps = |(key, inner): &&(String, Node)| match inner {
-            Node::Object(inner) if key == "properties" || entries.len() == 1 => has_any(&self.match_keys(inner)),
-            _ => false,
+        let wraps = |(key, node): &&(String, Node)| {
+            let Node::Object(inner) = node else { return false };
+            let given = count_given(&self.match_keys(inner));
+            let is_value = has_any(&own) && holds_one_value(node);
+            let is_alone = entries.len() == 1 && !is_value;
+            given > 0 && (key == "properties" || is_alone)
+                || given > count_given(&own).max(1) && is_in(WRAPPER_KEYS, key)
         };
-        if let Some((_, inner)) =
-            entries.iter().find(wraps).filter(|(_, inner)| !holds_one_value(inner) || !has_any(&own))
-        {
+        if let Some((_, inner)) = entries.iter().find(wraps) {
             self.collect_objects(inner, found);
         } else if has_any(&own) {
             found.push(own);
         } else {
-            entries.iter().for_each(|(_, inner)| self.collect_objects(inner, found));
+            let subjects = Vec::from_iter(entries.iter().filter(|(key, _)| !is_in(REMARK_KEYS, key)));
+            for (key, inner) in &subjects {
+                let mut nested = Vec::new();
+                self.collect_objects(inner, &mut nested);
+                let is_wrapper = subjects.len() == 1 || is_in(WRAPPER_KEYS, key);
+                found.extend(nested.into_iter().filter(|entries| is_wrapper || has_most(entries)));
+            }
         }
     }
 
     /// A key may be in another style than the field's name, as `shopName` and `Shop Name` are.
     fn match_keys<'a>(&self, entries: &'a [(String, Node)]) -> Entries<'a> {
-        let fold = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
         let mut by_field = vec![Vec::new(); self.fields.len()];
         for (key, node) in entries {
-            let folded = fold(key);
+            let folded = fold_key(key);
             let exact = self.fields.iter().position(|field| field.name == *key);
             let alike = || {
-                let mut alike = (0..self.fields.len()).filter(|&at| fold(&self.fields[at].name) == folded);
+                let mut alike = (0..self.fields.len()).filter(|&at| fold_key(&self.fields[at].name) == folded);
                 alike.next().filter(|_| alike.next().is_none())
             };
             if let Some(at) = exact.or_else(alike) {
@@ -127,8 +165,29 @@ impl Schema {
     }
 }
 
+fn fold_key(key: &str) -> String {
+    key.to_lowercase().replace([' ', '_', '-'], "")
+}
+
+fn count_given(entries: &Entries) -> usize {
+    entries.iter().filter(|nodes| !nodes.is_empty()).count()
+}
+
 fn has_any(entries: &Entries) -> bool {
     entries.iter().any(|nodes| !nodes.is_empty())
+}
+
+/// Whether an object has several fields, and more than half of all.
+fn has_most(entries: &Entries) -> bool {
+    let given = count_given(entries);
+    given > 1 && 2 * given > entries.len()
+}
+
+fn has_error(node: &Node) -> bool {
+    let Node::Object(entries) = node else { return false };
+    let is_set =
+        |value: &Node| !matches!(value, Node::Null | Node::Truth(false)) && *value != Node::Text(String::new());
+    entries.iter().any(|(key, value)| key == "error" && is_set(value))
 }
 
 fn holds_one_value(node: &Node) -> bool {
@@ -148,6 +207,9 @@ fn may_be_template(value: &Value) -> bool {
 
 impl SchemaField {
     fn is_echo(&self, value: &Value) -> bool {
+        if let Some(type_name) = value.get("type").filter(|_| value.as_object().and_then(find_value_entry).is_none()) {
+            return self.is_echo(type_name);
+        }
         let Some(text) = value.as_str().map(str::trim) else { return false };
         if self.behaviour.choices().iter().any(|name| name == text) {
             return false;
@@ -156,9 +218,15 @@ impl SchemaField {
         let is_bracketed_name = inner.len() < text.len() && inner.replace(' ', "_").eq_ignore_ascii_case(&self.name);
         let is_description = self.is_open() && inner == self.describe_type();
         // The prompt has the type in brackets after the question.
-        let is_question =
-            text.strip_prefix(&self.question).is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("));
-        TYPE_NAMES.contains(&inner) || text == self.name || is_question || is_bracketed_name || is_description
+        let is_question = text
+            .to_lowercase()
+            .strip_prefix(&self.question.to_lowercase())
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("));
+        let type_name = inner.trim_end_matches(" or null").trim_end_matches(" | null");
+        let is_type = TYPE_NAMES.contains(&type_name) || type_name == "String";
+        let is_in_angles = text.starts_with('<') && text.ends_with('>');
+        let is_slot = is_in_angles && inner.contains(' ') && inner.chars().all(|c| c.is_ascii_lowercase() || c == ' ');
+        is_type || is_slot || text == self.name || is_question || is_bracketed_name || is_description
     }
 }
 
@@ -182,7 +250,7 @@ pub(super) fn unwrap_value(value: &Value, is_list: bool) -> Cow<'_, Value> {
 }
 
 fn find_value_entry(entries: &Map<String, Value>) -> Option<&Value> {
-    let mut others = entries.iter().filter(|(key, _)| !REMARK_KEYS.split(' ').any(|remark| remark == *key));
+    let mut others = entries.iter().filter(|(key, _)| !is_in(REMARK_KEYS, key));
     let (key, value) = others.next()?;
     (others.next().is_none() && VALUE_KEYS.contains(&key.as_str())).then_some(value)
 }

@@ -94,3 +94,28 @@ fn a_column_that_contradicts_the_locale_keeps_its_doubt() {
     assert_eq!(column.values, "?|12.5|3.99");
     assert!(column.notes.contains("contradict --locale"), "{}", column.notes);
 }
+
+#[test]
+fn cells_of_another_style_have_their_own_format() {
+    let german = "19.03.2024|20.03.2024|21.03.2024|22.03.2024|23.03.2024|24.03.2024|25.03.2024|26.03.2024";
+    let mixed = format!("01.06.2024|11/03/2024|08/27/2024|08/28/2024|{german}");
+    let column = read_first(date(), "", &[&mixed]);
+    assert!(column.values.starts_with("2024-06-01|2024-11-03|"), "{}", column.values);
+    assert!(column.notes.contains("the month first, such as `11/03/2024` as 2024-11-03, as 2 cells show"));
+    assert!(column.notes.contains("the day first, such as `01.06.2024` as 2024-06-01, as 8 cells show"));
+    let column = read_first(date(), "de-DE", &[&mixed]);
+    assert!(column.values.starts_with("2024-06-01|?|") && column.notes.contains("contradict --locale"));
+
+    assert!(read_first(number(), "", &["$2,500|2.500 €|3,50 €|4,50 €|5,50 €"]).values.starts_with("?|2500|"));
+    assert_eq!(read_first(number(), "de-DE", &["$2,500|$1.50|2,50 €"]).values, "?|1.5|2.5");
+}
+
+#[test]
+fn the_note_says_when_an_unknown_word_or_a_bound_decides() {
+    assert!(
+        read_first(number(), "", &["5 zorks"]).notes.contains("no scale or sign in 1 value, and read `5 zorks` as 5")
+    );
+    assert_eq!(read_first(number(), "", &["5 kg|Total: $5"]).notes, "");
+    let bounded = read_first(serde_json::json!({"type": "number", "maximum": 100}), "", &["12,500"]);
+    assert!(bounded.notes.contains("the only way that the schema allows, such as `12,500` as 12.5"));
+}

@@ -26,6 +26,10 @@ fn a_reply_that_is_nearly_json_or_wrapped_is_read() {
         r#"{"shop_name": "Cafe", "total": 1212.5, "items": [{"type": "food", "total": 3}]}"#,
         r#"{"shop_name": "Cafe", "total": 1212.5} The format was {"shop_name": "string", "total": 0}"#,
         r#"{"shop_name": "Cafe", "total": 1212.5, "total": 1212.5}"#,
+        r#"{"type": "success", "data": {"shop_name": "Cafe", "total": 1212.5}}"#,
+        r#"{"data": {"shop_name": "Cafe", "total": 1212.5}, "confidence": {"total": 0.8}}"#,
+        r#"{"name": "Receipt", "arguments": "{\"shop_name\": \"Cafe\", \"total\": 1212.5}"}"#,
+        r#""{\"shop_name\": \"Cafe\", \"total\": 1212.5}""#,
     ] {
         assert_eq!(read(reply), json!({"shop_name": "Cafe", "total": 1212.5}), "{reply}");
     }
@@ -51,6 +55,9 @@ fn echoes_conflicts_and_broken_objects_give_no_value() {
         r#"{"shop_name": "Cafe", "items": [{"total": 3}], "total": 12"#,
         r#"{"total": {"value": 1.2, "unit": "million"}}"#,
         r#"{"total": 12.5 + 3}"#,
+        r#"{"shop_name": "<name of the shop>", "total": 0}"#,
+        r#"{"store": "Cafe", "sum": 9, "items": [{"name": "Tea", "total": 2}]}"#,
+        r#"{"error": {"message": "bad image", "total": 0}}"#,
         &"{".repeat(100_000),
     ] {
         assert_eq!(read(reply), Value::Null, "{reply:.200}");
@@ -65,5 +72,7 @@ fn only_an_optional_field_that_is_left_out_is_absent() {
     let values = |reply| Value::from(load(&schema, "").unwrap().read_reply(reply).unwrap().values);
     assert_eq!(values(r#"{"total": 3}"#), json!({"total": 3, "tip": null}));
     assert_eq!(values(r#"{"error": "no image"}"#), json!({}));
+    assert_eq!(values(r#"{"total": null, "tax": null, "error": "too blurry"}"#), json!({}));
+    assert_eq!(values(r#"{"total": 3, "payment": {"tip_amount": 1}}"#), json!({"total": 3}));
     assert_eq!(values(r#"{"total": 3, "tip": 1, "tip": 2}"#), json!({"total": 3}));
 }

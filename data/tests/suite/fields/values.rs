@@ -57,6 +57,34 @@ fn what_could_change_an_amount_gives_no_vote() {
 }
 
 #[test]
+fn scales_signs_and_bounds_of_other_languages_give_no_vote_on_either_side() {
+    let texts = "5 Mds €|5 mdkr|5 MDH|5 trn|5 т.р.|5 ngàn|5 Dutzend|1 א׳ ₪|Mio. € 5,2|TEUR 5,2|Mrd. 1,2|Sales ($m): 1.2|\
+        Rs. in lakh: 1.2|bn $1.2|ー500|118.2° W|108.43 Soll|108.43 DB|CR 12.50|Discount (-): 5.00|零下5度|ติดลบ5|小于5|\
+        ab 5 €|mehr als $5|-,50 €|Fr. -.50";
+    assert_reads(number(), "", &format!("{} => -", texts.replace('|', " => -|")));
+    assert_reads(number(), "", "-.50 => -0.5 | 12 US dollars => 12 | 12.50 in USD => 12.5 | 8,99 A => 8.99");
+    assert_reads(number(), "zh-CN", "¥7.125 => 7.125 | 1.588元 => 1.588 | ¥1,200 => 1200");
+    assert_reads(json!({"enum": [1, 5.5, 19, 1000]}), "", "19% => 19 | 5,5 => 5.5 | 19.0 => 19 | 1.000 => - | 7 => -");
+}
+
+#[test]
+fn a_date_is_not_read_in_part() {
+    let texts = "15 มี.ค. 67|平30.4.12|15.03.20__|15.03.20..|_5.03.2024|March 15 & 16|March 5 at 10|before 15 March 2024|\
+        two weeks from 15 March 2024|2024-03-14 23:00:00.000000 +00:00";
+    assert_reads(date(), "", &format!("{} => -", texts.replace('|', " => -|")));
+    assert_reads(
+        date(),
+        "",
+        "15 MAR/MARS 2024 => 2024-03-15 | 6月4日2024年 => 2024-06-04 | March 5th, 24 => 2024-03-05",
+    );
+    assert_reads(date(), "hu-HU", "24 márc. 15 => - | 2024. márc. 15. => 2024-03-15");
+    assert_reads(date(), "fa-IR", "03/01/15 => -");
+    let moments = "15.03.2024 09:00-12:00 => - | PM 3:30 15/03/2024 => - | 10:30 PST 15 March 2024 => -
+        2024年3月15日 晚上12:30 => - | 2024-03-15T10:30-05:00 => 2024-03-15T10:30:00-05:00";
+    assert_reads(json!({"type": "string", "format": "date-time"}), "", moments);
+}
+
+#[test]
 fn dates_are_read_in_many_languages_and_with_a_time() {
     let texts = "15/03/2024 8:13:39 PM|Date: 03-15-24|2024-03-15T10:30:00.000Z|Fri, 15 Mar 2024 10:30:00 +0100|\
         15.03.2024 14.30 Uhr|2024年3月15日 10時30分|March 15, 2024 at 11 am|2024-03-15 00:00:00.000000 +00:00|15MAR2024|\
@@ -115,6 +143,8 @@ fn words_for_absent_and_unknown_are_no_texts_but_names_are() {
         NOT_AVAILABLE => absent | [blank] => absent | No amount => absent | nan => absent | None => absent
         The shop name is not visible in the image. => absent | Unknown => - | <UNKNOWN> => - | illegible => - | ? => -
         Unknown Pleasures => Unknown Pleasures | Nan => Nan | Null => Null | NA => NA | Blank => Blank | € => €
+        No refunds given => No refunds given | No amount given => absent | N/A (not shown) => absent
+        The item is not available => The item is not available | The image does not show a sum. => absent
         No Frills => No Frills | #1 Hits! => #1 Hits! | #REF! => - | 2.4952E+19 => - | What is the amount? => -";
     assert_reads(json!({"type": "string"}), "", cases);
     assert_reads(number(), "", "NA => absent | NULL => absent | Not provided => absent | unknown => -");
@@ -126,6 +156,12 @@ fn words_for_absent_and_unknown_are_no_texts_but_names_are() {
 fn a_value_outside_its_limits_does_not_vote() {
     let price = json!({"type": "number", "exclusiveMinimum": 0, "maximum": 10, "multipleOf": 0.001});
     assert_reads(price, "", "0 => - | 10 => 10 | 10.5 => - | 1.859 => 1.859 | 0.0705 => - | 0.07 => 0.07");
+    assert_reads(
+        json!({"type": "integer", "multipleOf": 2}),
+        "",
+        "4006381333931 => - | 4006381333932 => 4006381333932",
+    );
+    assert_reads(json!({"allOf": [{"enum": ["a", "b", "c"]}, {"enum": ["b", "c", "d"]}]}), "", "b => b | d => -");
     assert_reads(json!({"type": "integer", "minimum": 1, "exclusiveMinimum": true}), "", "1 => - | 2 => 2");
     assert_reads(json!({"type": "string", "pattern": "^(?!XX)[A-Z]{2}$"}), "", "DE => DE | XX => - | Germany => -");
     assert_reads(json!({"type": "string", "minLength": 2, "maxLength": 3}), "", "梨子 => 梨子 | a => - | four => -");
@@ -137,7 +173,8 @@ fn a_value_outside_its_limits_does_not_vote() {
 fn texts_agree_only_if_nothing_that_carries_meaning_differs() {
     let different = "-5|5 ; -18 °C|18 °C ; <5|>5 ; $20|€20 ; .5 mg|5 mg ; 1 1/2|11/2 ; O−|O ; A-1|A1 ; 1.000|1000 ; \
         jo.ann@example.org|joann@example.org ; ไม้|ไม่ ; ข้าว|ขาว ; B+|B- ; 1.5 kg|15 kg ; (5.00)|5.00 ; -$5|$5 ; 5'|5\" ; \
-        10²|102 ; कम|काम ; Williams|William ; C++|C ; O- blood|O blood ; 2 100 ml|2100 ml ; € |$";
+        10²|102 ; कम|काम ; Williams|William ; C++|C ; O- blood|O blood ; 2 100 ml|2100 ml ; € |$ ; \
+        -RM5.00|RM5.00 ; - $5|$5 ; (USD 48.20)|USD 48.20 ; a.b.com|ab.com ; Email: jo.ann@x.org|Email: joann@x.org";
     for pair in different.split(" ; ") {
         let (a, b) = pair.split_once('|').unwrap();
         assert_ne!(text_key(a), text_key(b), "{pair}");

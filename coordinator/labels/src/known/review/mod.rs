@@ -14,6 +14,7 @@ use crate::table::{Answers, NO_ANSWER, Table, spell};
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
+use quorum_data::schema::is_ambiguous;
 use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap};
 
@@ -183,7 +184,10 @@ impl Review {
     /// What the item's label would be without a decision on it.
     fn prediction(&self, item: usize) -> Prediction {
         let item = &self.items[item];
-        self.pools[item.pool].spread.predictions[item.index_in_pool]
+        let predicted = self.pools[item.pool].spread.predictions[item.index_in_pool];
+        // However sure the voters are, a number or a date that can be read in two ways needs a person.
+        let lacks_value = predicted.answer.and_then(|answer| self.name(item, answer)).is_some_and(is_ambiguous);
+        if lacks_value { Prediction { margin: 0.0, confidence: 0.0, ..predicted } } else { predicted }
     }
 
     /// The row to show next, of which the share `random` is drawn at random.

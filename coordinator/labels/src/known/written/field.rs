@@ -4,7 +4,7 @@ use super::{NONE_OF_THESE, UnclearLabel, is_same_spelling, strip_new_marker};
 use crate::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Reading};
+use quorum_data::schema::{ABSENT, ColumnFormat, FieldQuestion, Reading};
 
 /// The cell's canonical label, or `None` for a blank.
 pub(super) fn read_label(
@@ -45,9 +45,8 @@ pub(super) fn read_label(
 /// The refusal of a number or a date that can be read in two ways.
 #[doc(hidden)]
 pub fn refuse_as_ambiguous(question: &FieldQuestion, text: &str) -> UnclearLabel {
-    let form = match question.field.column_type() {
-        ColumnType::Text => "YYYY-MM-DD",
-        _ => "1234 without a mark for thousands, or as 1.2340 with a fourth decimal",
-    };
-    UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {form}"))
+    // As labels, even numbers with three decimals have one meaning.
+    let meanings = question.field.list_meanings(text).join(" or ");
+    let advice = if meanings.is_empty() { "YYYY-MM-DD" } else { &meanings };
+    UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {advice}"))
 }

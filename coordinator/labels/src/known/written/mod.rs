@@ -15,6 +15,7 @@ pub(crate) use forms::find_listed_form;
 pub use in_use::AnswersInUse;
 pub(crate) use listed::ListedNames;
 pub use listed::is_same_spelling;
+pub use slips::is_mark;
 pub use unclear::UnclearLabel;
 
 use super::{KnownLabel, NONE_OF_THESE, Origin};

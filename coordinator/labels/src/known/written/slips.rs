@@ -111,7 +111,9 @@ fn letter_set(text: &str) -> u32 {
     set
 }
 
-fn is_mark(text: &str) -> bool {
+/// Whether people write this to judge a label rather than to give one.
+#[doc(hidden)]
+pub fn is_mark(text: &str) -> bool {
     let folded = fold(text);
     let word = folded.trim_end_matches(|c: char| !c.is_alphanumeric() && !SIGNS.contains(&c));
     !text.contains(char::is_alphanumeric) || MARKS.split(' ').any(|mark| mark == word)

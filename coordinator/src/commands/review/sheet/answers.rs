@@ -7,7 +7,7 @@ use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::foreign::printable;
 use quorum_corrections::history::LineHistory;
 use quorum_data::Record;
-use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_same_spelling};
+use quorum_labels::known::{AnswersInUse, KnownLabel, Origin, is_mark, is_same_spelling};
 use quorum_preflight::prepare::labels_file::may_become;
 
 const MISTYPED_OK: [&str; 8] = ["ko", "okk", "ook", "oki", "0k", "oj", "ol", "pk"];
@@ -149,8 +149,9 @@ impl MatchedLine<'_> {
             && !is_answer(self.state, self.record, cell);
         let is_tick = matches!(cell, "0" | "1") && !self.line.pseudo_label.contains(char::is_numeric);
         let is_mistyped = MISTYPED_OK.contains(&normalize_keyword(cell).as_str());
+        let is_text = self.record.field.as_ref().is_some_and(|question| question.field.is_free_text());
         ensure!(
-            !(is_new && (is_tick || is_mistyped)),
+            !(is_new && (is_tick || is_mistyped || is_text && is_mark(cell))),
             "`{cell}` looks like a mark, not an answer; did you mean `{word}`? If it is an answer of its own, write \
              `new: {cell}`"
         );

@@ -128,6 +128,59 @@ fn a_swapped_day_or_another_century_is_a_correction_in_a_saved_file() {
 }
 
 #[test]
+fn corrections_of_one_kind_are_no_programs_work_if_other_cells_are_intact() {
+    let project = project_with(3, json!({"day": {"type": "string", "format": "date"}, "total": {"type": "number"}}));
+    write_table(&project, "a.csv", "day;total", &["2024-03-04;25", "2024-05-06;12,5", "2024-01-20;8"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --locale de-DE --to out.csv"));
+    let days = [("2024-03-04", "03.04.2024"), ("2024-05-06", "05.06.2024")];
+    edit(&project, "out.csv", &[days, [(",25.0,", ",25.000,"), (",12.5,", ",12.500,")]].concat());
+    assert_eq!(export(&project, "day").0, json!(["2024-04-03", "2024-06-05", "2024-01-20"]));
+    assert_eq!(export(&project, "total").0, json!([25000.0, 12500.0, 8.0]));
+}
+
+#[test]
+fn lost_digits_and_seconds_are_no_corrections() {
+    let fields = json!({"code": {"type": "integer"}, "at": {"type": "string", "format": "date-time"}});
+    let project = project_with(2, fields);
+    let lines = ["4006381333931;2024-03-13T10:30:15", "4006382333934;2024-03-14T10:30:15"];
+    write_table(&project, "a.csv", "code;at", &lines);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
+    edit(&project, "out.csv", &[("4006381333931", "4.00638E+12"), ("2024-03-13T10:30:15", "3/13/2024 10:30")]);
+    let (codes, said) = export(&project, "code");
+    assert_eq!(codes, json!([4006381333931u64, 4006382333934u64]));
+    assert!(said.contains("line 2 in `code`, that a spreadsheet") && !said.contains("correction"), "{said}");
+}
+
+#[test]
+fn a_yes_is_no_list_of_tags_and_no_text_in_a_sheet() {
+    let marks = json!({"type": "array", "items": {"enum": ["stamp", "tear"]}});
+    let project = project_with(1, json!({"marks": marks}));
+    write_table(&project, "a.csv", "marks", &["[]"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
+    edit(&project, "out.csv", &[("[]", "yes")]);
+    project.refuses("export out.csv --to x.jsonl", "list the tags");
+
+    let project = project_with(1, json!({"shop": {"type": "string"}}));
+    write_table(&project, "a.csv", "shop", &["Acme"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
+    project.output_of("review out.csv --csv sheet.csv");
+    edit(&project, "sheet.csv", &[("Acme,,,", "Acme,,yes,")]);
+    project.refuses("review out.csv --csv sheet.csv", "looks like a mark");
+}
+
+#[test]
+fn the_review_begins_with_a_cell_that_has_two_meanings_and_offers_both() {
+    let project = project_with(9, json!({"day": {"type": "string", "format": "date"}}));
+    let mut days = vec!["2024-01-20"; 9];
+    days[4] = "03/04/2024";
+    write_table(&project, "a.csv", "day", &days);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.jsonl"));
+    let state = Page::start(&mut project.command("review out.jsonl")).state();
+    let offered = Value::from_iter(state["row"]["options"].as_array().unwrap().iter().map(|one| one["answer"].clone()));
+    assert_eq!(offered, json!(["2024-03-04", "2024-04-03"]));
+}
+
+#[test]
 fn a_blank_from_pandas_is_no_correction_unless_it_left_another_alone() {
     let project = project_with(2, json!({"country": {"type": ["string", "null"]}}));
     write_table(&project, "a.csv", "country", &["NA", "NA"]);
