@@ -147,6 +147,34 @@ pub fn poll_for<T>(timeout: Duration, mut check: impl FnMut() -> Option<T>) -> O
 /// It cannot be started, exceeds `timeout` or fails.
 /// The message is then its last line that begins with `error: `, or else its last line.
 pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
+    ask_with_status(command, timeout).map_err(|failure| failure.message)
+}
+
+/// Exit status of a check whose backend is not installed, as opposed to broken.
+#[doc(hidden)]
+pub const NOT_INSTALLED: u8 = 69;
+
+/// Why a program gave no output.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ProgramFailure {
+    pub message: String,
+    /// Its exit status, if it ended by itself.
+    pub code: Option<i32>,
+}
+
+impl From<String> for ProgramFailure {
+    fn from(message: String) -> Self {
+        Self { message, code: None }
+    }
+}
+
+/// As [`ask`], with the exit status of a failure.
+///
+/// # Errors
+/// As for [`ask`].
+#[doc(hidden)]
+pub fn ask_with_status(command: &mut Command, timeout: Duration) -> Result<String, ProgramFailure> {
     dies_with_us(command, libc::SIGKILL);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Child::spawn(command).map_err(|e| e.to_string())?;
@@ -154,7 +182,7 @@ pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
     let errors = child.stderr.take().map(read_in_background);
     let Some(status) = child.wait(timeout) else {
         child.kill_and_wait();
-        return Err(format!("it did not finish within {} s", timeout.as_secs()));
+        return Err(format!("it did not finish within {} s", timeout.as_secs()).into());
     };
     // A process that it left behind may hold a pipe open for a while.
     let text = |pipe: Option<Receiver<String>>| {
@@ -165,7 +193,7 @@ pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
     }
     let errors = text(errors);
     let message = errors.lines().rev().find_map(|line| line.strip_prefix("error: ")).or(errors.trim().lines().last());
-    Err(message.map_or_else(|| status.to_string(), str::to_owned))
+    Err(ProgramFailure { message: message.map_or_else(|| status.to_string(), str::to_owned), code: status.code() })
 }
 
 fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<String> {

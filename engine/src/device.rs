@@ -139,6 +139,16 @@ fn on_one_stream(ordinal: usize) -> candle_core::Result<candle_core::Device> {
 pub struct Devices(Vec<Device>);
 
 impl Devices {
+    /// Whether this executable was built with what they need.
+    #[doc(hidden)]
+    pub fn are_built_in(&self) -> bool {
+        match self.first() {
+            Device::Cpu => true,
+            Device::CandleCpu => cfg!(feature = "candle"),
+            Device::Cuda(_) => cfg!(feature = "cuda") && (self.count() == 1 || cfg!(feature = "nccl")),
+        }
+    }
+
     /// Refuses what this executable or this machine cannot do.
     ///
     /// # Errors

@@ -77,6 +77,8 @@ pub enum LearnerError {
     Torch(String),
     #[error("torch backend: python3 was killed, perhaps for lack of memory")]
     PythonKilled,
+    #[error("torch backend: {0}")]
+    TorchMissing(String),
 }
 
 impl LearnerError {

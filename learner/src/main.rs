@@ -6,6 +6,7 @@
 
 use clap::Parser;
 use quorum_cluster::member::{JoinOptions, RUN_FAILED, Session, set_ready, shutdown_signal};
+use quorum_cluster::process::NOT_INSTALLED;
 use quorum_cluster::{listen, logging};
 use quorum_engine::Device;
 use quorum_learner::connection::Connection;
@@ -46,13 +47,16 @@ fn main() -> ExitCode {
         }
         Err(error) => {
             logging::fail(&error.to_string());
-            to_exit_code(&error)
+            to_exit_code(&error, &options)
         }
     }
 }
 
-fn to_exit_code(error: &anyhow::Error) -> ExitCode {
+fn to_exit_code(error: &anyhow::Error, options: &Options) -> ExitCode {
+    let lacks_device = !options.uses_torch() && !options.device.are_built_in();
     match error.downcast_ref::<LearnerError>() {
+        Some(LearnerError::TorchMissing(_)) if options.check_device => ExitCode::from(NOT_INSTALLED),
+        _ if options.check_device && lacks_device => ExitCode::from(NOT_INSTALLED),
         Some(error) if error.is_run_failed() => ExitCode::from(RUN_FAILED),
         // As a shell reports a command that got SIGKILL.
         Some(LearnerError::PythonKilled) => ExitCode::from(128 + 9),

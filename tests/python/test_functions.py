@@ -57,6 +57,12 @@ def test_a_pydantic_model_gives_typed_columns():
         assert Item.model_validate(rows[1], strict=True) == Item(colour="green", total=1.5)
 
 
+def test_the_locale_decides_how_a_number_is_read():
+    pd.DataFrame({"image": ["0.png"], "total": ["1.234"]}).to_csv("totals.csv", index=False)
+    schema = {"properties": {"total": {"type": "number"}}}
+    assert quorum.label("photos", voters="totals.csv", schema=schema, locale="de-DE")[0]["total"] == 1234
+
+
 def test_synonyms_and_known_labels_count_and_the_labels_can_be_exported():
     frame = pd.DataFrame({"image": ["photos/0.png", "photos/1.png"], "mine": [None, "blue"]})
     choices = [["crimson", "red"], "green", "blue"]

@@ -22,6 +22,7 @@ def label(
     question: str | None = None,
     choices: Choices | None = None,
     schema: Schema | None = None,
+    locale: str | None = None,
     known_labels: Sources = (),
     to: PathLike | None = None,
     int8: bool = False,
@@ -37,6 +38,7 @@ def label(
         question: What to ask about every image.
         choices: The possible answers. Each is a name, or a list of a name and its synonyms.
         schema: A JSON Schema or a Pydantic model, to read several fields from each image.
+        locale: How the numbers and dates of those fields are written, such as "de-DE".
         known_labels: Files or runs with a person's labels.
         to: A file to write the labels to. You need one to review them, or to resume after an interruption.
         int8: Whether to run vision towers in 8 bits, which is about twice as fast on a CPU.
@@ -53,6 +55,7 @@ def label(
             question=question,
             choices=store.save_choices(choices),
             schema=store.save_schema(schema),
+            locale=locale,
             known_labels=list_sources(known_labels),
             to=output,
             int8=int8,
@@ -70,6 +73,7 @@ def train(
     question: str | None = None,
     choices: Choices | None = None,
     schema: Schema | None = None,
+    locale: str | None = None,
     voters: Sources = (),
     known_labels: Sources = (),
     recipe: str | None = None,
@@ -94,6 +98,7 @@ def train(
         question=question,
         choices=store.save_choices(choices),
         schema=store.save_schema(schema),
+        locale=locale,
         voter=list_sources(voters),
         known_labels=list_sources(known_labels),
         recipe=recipe,

@@ -1,6 +1,6 @@
 //! A check's result, and how checks run: in parallel, until a common deadline.
 
-use quorum_cluster::process::ask;
+use quorum_cluster::process::{ProgramFailure, ask_with_status};
 use quorum_server::launcher::{CHECK, executable};
 use std::process::Command;
 use std::time::Instant;
@@ -41,18 +41,22 @@ pub(super) struct Deadline(pub Instant);
 impl Deadline {
     /// Runs `command`, and returns its output or why it failed.
     pub fn run(self, command: &mut Command) -> Finding {
+        self.run_with_status(command).map_err(|failure| failure.message)
+    }
+
+    fn run_with_status(self, command: &mut Command) -> Result<String, ProgramFailure> {
         let Self(deadline) = self;
-        let finding = ask(command, deadline.saturating_duration_since(Instant::now()));
+        let finding = ask_with_status(command, deadline.saturating_duration_since(Instant::now()));
         if finding.is_err() && Instant::now() >= deadline {
-            return Err("it did not finish in time; allow more with --seconds".to_owned());
+            return Err("it did not finish in time; allow more with --seconds".to_owned().into());
         }
         finding
     }
 
     /// Checks that the learner can compute on `device`.
-    pub fn check_learner(self, backend: &str, device: &str) -> Finding {
+    pub fn check_learner(self, backend: &str, device: &str) -> Result<String, ProgramFailure> {
         let learner = executable("learner").map_err(|e| e.to_string())?;
-        self.run(Command::new(learner).args(CHECK).args([device, "--backend", backend]))
+        self.run_with_status(Command::new(learner).args(CHECK).args([device, "--backend", backend]))
     }
 }
 

@@ -10,6 +10,7 @@ use crate::show::print;
 use check::{Check, Deadline, Finding, map_in_parallel};
 use clap::Args;
 use gradient::GradientTrial;
+use quorum_cluster::process::{NOT_INSTALLED, ProgramFailure};
 use quorum_core::text::count;
 use quorum_server::launcher::executable;
 use std::process::{Command, ExitCode};
@@ -110,18 +111,18 @@ fn check_libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<
             finding => Check::new(&name, finding),
         });
     };
-    add("native", native, is_native_optional);
-    add("torch", torch, is_torch_optional);
+    add("native", native.map_err(|failure| failure.message), is_native_optional);
+    add("torch", torch.map_err(|failure| failure.message), is_torch_optional);
     (checks, backends)
 }
 
-fn is_not_installed(finding: &Finding) -> bool {
-    let Err(problem) = finding else { return false };
-    ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| problem.contains(phrase))
+fn is_not_installed(result: &Result<String, ProgramFailure>) -> bool {
+    result.as_ref().is_err_and(|failure| failure.code == Some(NOT_INSTALLED.into()))
 }
 
 fn check_kernel(backend: &str, device: &str, deadline: Deadline) -> Check {
-    let finding = deadline.check_learner(backend, device).map(|_| "a kernel ran".into());
+    let finding =
+        deadline.check_learner(backend, device).map(|_| "a kernel ran".into()).map_err(|failure| failure.message);
     Check::new(&format!("{backend} on {device}"), finding)
 }
 

@@ -45,17 +45,17 @@ fn build_command(verb: &str, devices: &Devices) -> Result<Command, LearnerError>
 /// What is missing, and how to get it.
 pub fn check(devices: &Devices) -> Result<String, LearnerError> {
     let mut command = build_command("check", devices)?;
-    ask(&mut command, CHECK_TIMEOUT).map_err(|message| LearnerError::torch(explain_check_failure(message)))
+    ask(&mut command, CHECK_TIMEOUT).map_err(explain_check_failure)
 }
 
 /// Replaces the messages for a missing Python or package with instructions for installing it.
-fn explain_check_failure(message: String) -> String {
+fn explain_check_failure(message: String) -> LearnerError {
     if let Some((python, _)) = message.split_once(": No module named quorum_torch") {
-        format!("{python} lacks the package quorum-torch; {INSTALL_HINT}")
+        LearnerError::TorchMissing(format!("{python} lacks the package quorum-torch; {INSTALL_HINT}"))
     } else if message.contains("(os error 2)") {
-        format!("python3 is not on PATH; install Python 3.11 or newer and, {INSTALL_HINT}")
+        LearnerError::TorchMissing(format!("python3 is not on PATH; install Python 3.11 or newer and, {INSTALL_HINT}"))
     } else {
-        message
+        LearnerError::torch(message)
     }
 }
 
