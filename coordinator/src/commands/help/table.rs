@@ -40,6 +40,7 @@ const COMMON: &[(&str, &str)] = &[
     ("answer", "model data question short-answers choices schema to step samples set workers int8"),
     ("eval", "model test question short-answers choices schema to against step set int8 json"),
     ("probe", "model data question short-answers recipe set prompts workers int8 json"),
+    ("data", "model data test question short-answers choices schema recipe config set log"),
     ("data show", "model data question choices schema recipe set limit json"),
     ("config", "explain json model data recipe config set"),
     ("doctor", "set device ranks engine-url engine-launch json"),

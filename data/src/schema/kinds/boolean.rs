@@ -1,6 +1,6 @@
 //! A boolean. Its label is `yes` or `no`.
 
-use super::Kind;
+use super::ValueKind;
 use crate::schema::read::chars::{is_in, normalize};
 use crate::schema::read::{Context, Meanings};
 use crate::schema::{ColumnType, NO, YES};
@@ -22,7 +22,7 @@ impl Boolean {
     }
 }
 
-impl Kind for Boolean {
+impl ValueKind for Boolean {
     fn describe(&self) -> String {
         "true or false".to_owned()
     }

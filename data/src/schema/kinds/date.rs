@@ -1,6 +1,6 @@
 //! A date, with or without a time of day. Its label is in ISO form.
 
-use super::{Kind, SCALAR_TOKENS, TEXT_TOKENS};
+use super::{SCALAR_TOKENS, TEXT_TOKENS, ValueKind};
 use crate::schema::read::date::{is_iso_date, read_date};
 use crate::schema::read::{Context, Meanings, Notation, pattern};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ pub(super) struct Date {
     pub has_time: bool,
 }
 
-impl Kind for Date {
+impl ValueKind for Date {
     fn describe(&self) -> String {
         if self.has_time { "a date and time as YYYY-MM-DDThh:mm:ss" } else { "a date as YYYY-MM-DD" }.to_owned()
     }

@@ -1,6 +1,6 @@
 //! One of the strings or numbers of an `enum`. Its label is that value as text.
 
-use super::{Kind, plain_text};
+use super::{ValueKind, plain_text};
 use crate::schema::read::chars::normalize;
 use crate::schema::read::number::read_number;
 use crate::schema::read::{Context, Meanings};
@@ -59,7 +59,7 @@ fn list_forms(name: &str) -> [Option<String>; 3] {
     [Some(name.to_owned()), Some(folded), number.map(|number| number.to_string())]
 }
 
-impl Kind for Listed {
+impl ValueKind for Listed {
     fn describe(&self) -> String {
         format!("one of {}", Value::from(self.values.clone()))
     }

@@ -1,5 +1,5 @@
 //! The kinds of field. Each has one file, which says how its values are asked for, read, compared and written. Votes,
-//! rewards and grades know a kind only through [`Kind`].
+//! rewards and grades know a kind only through [`ValueKind`].
 
 mod boolean;
 mod date;
@@ -26,7 +26,7 @@ pub(super) const SCALAR_TOKENS: usize = 16;
 /// Quotation marks, a colon, a comma and white space around a name or a tag.
 pub(super) const PUNCTUATION_TOKENS: usize = 6;
 
-pub(super) trait Kind: Send + Sync {
+pub(super) trait ValueKind: Send + Sync {
     /// What a value must be, in words for a model or a person.
     fn describe(&self) -> String;
 
@@ -104,7 +104,7 @@ pub(super) trait Kind: Send + Sync {
     fn to_json(&self, labels: &[&str]) -> Option<Value>;
 }
 
-fn split_scalar(kind: &(impl Kind + ?Sized), value: &Value) -> Result<Vec<String>, String> {
+fn split_scalar(kind: &(impl ValueKind + ?Sized), value: &Value) -> Result<Vec<String>, String> {
     match value {
         Value::Array(_) | Value::Object(_) => {
             Err(format!("{} is not {:.200}", quote(&value.to_string()), kind.describe()))
@@ -118,9 +118,9 @@ pub(super) fn plain_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// The [`Kind`] of a [`FieldKind`]. It follows from that, so it takes no part in comparing fields.
+/// The [`ValueKind`] of a [`FieldKind`]. It follows from that, so it takes no part in comparing fields.
 #[derive(Clone)]
-pub(super) struct Behaviour(Arc<dyn Kind>);
+pub(super) struct Behaviour(Arc<dyn ValueKind>);
 
 impl Behaviour {
     pub fn new(kind: &FieldKind) -> Self {
@@ -138,7 +138,7 @@ impl Behaviour {
 }
 
 impl Deref for Behaviour {
-    type Target = dyn Kind;
+    type Target = dyn ValueKind;
 
     fn deref(&self) -> &Self::Target {
         &*self.0

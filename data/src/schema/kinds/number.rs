@@ -1,6 +1,6 @@
 //! A number or a whole number. Its label has a decimal point, and no marks between its thousands.
 
-use super::{Kind, split_scalar};
+use super::{ValueKind, split_scalar};
 use crate::schema::ColumnType;
 use crate::schema::read::number::{read_number, write_label};
 use crate::schema::read::{Context, Meanings, Notation};
@@ -10,7 +10,7 @@ pub(super) struct Amount {
     pub is_whole: bool,
 }
 
-impl Kind for Amount {
+impl ValueKind for Amount {
     fn describe(&self) -> String {
         if self.is_whole { "a whole number" } else { "a number" }.to_owned()
     }

@@ -2,7 +2,7 @@
 
 use super::boolean::Boolean;
 use super::listed::ListedNames;
-use super::{Kind, PUNCTUATION_TOKENS, plain_text};
+use super::{PUNCTUATION_TOKENS, ValueKind, plain_text};
 use crate::schema::read::{Context, Meanings, Reading, quote, read_placeholder};
 use crate::schema::{ABSENT, NO, YES};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ fn says_no_tags(text: &str) -> bool {
     text.eq_ignore_ascii_case(NO_TAGS) || matches!(read_placeholder(text, None), Some(Reading::Absent | Reading::Blank))
 }
 
-impl Kind for Tags {
+impl ValueKind for Tags {
     fn describe(&self) -> String {
         format!("a list of any of {}", Value::from(self.names.all.clone()))
     }

@@ -1,6 +1,6 @@
 //! A text. Its label is a spelling that somebody gave.
 
-use super::{Kind, TEXT_TOKENS, split_scalar};
+use super::{TEXT_TOKENS, ValueKind, split_scalar};
 use crate::schema::ABSENT;
 use crate::schema::read::chars::{is_letter, is_symbol, normalize};
 use crate::schema::read::{Context, Meanings, pattern};
@@ -15,7 +15,7 @@ const LARGEST_EXACT: f64 = 9_007_199_254_740_992.0;
 
 pub(super) struct Text;
 
-impl Kind for Text {
+impl ValueKind for Text {
     fn describe(&self) -> String {
         "text".to_owned()
     }

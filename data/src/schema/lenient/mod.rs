@@ -37,19 +37,19 @@ const MORE_DAYS_THAN_YEARS: usize = 4;
 /// How the numbers and dates of a column are written, as far as those that can be read in only one way show it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct LenientFormat {
-    decimal: Evidence<char>,
-    order: Evidence<Order>,
+    decimal: LenientEvidence<char>,
+    order: LenientEvidence<Order>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Evidence<T> {
+enum LenientEvidence<T> {
     #[default]
     None,
     Mixed,
     For(T),
 }
 
-impl<T: Copy + PartialEq> Evidence<T> {
+impl<T: Copy + PartialEq> LenientEvidence<T> {
     fn weigh(shown: &[T], candidates: &[T]) -> Self {
         let count = |candidate: &T| shown.iter().filter(|one| *one == candidate).count() as f64;
         match candidates.iter().find(|candidate| count(candidate) >= CLEAR_SHARE * shown.len() as f64) {
@@ -66,7 +66,7 @@ impl<T: Copy + PartialEq> Evidence<T> {
 
 impl LenientFormat {
     /// The format of the tables that Quorum writes.
-    pub const OWN: Self = Self { decimal: Evidence::For('.'), order: Evidence::None };
+    pub const OWN: Self = Self { decimal: LenientEvidence::For('.'), order: LenientEvidence::None };
 
     /// The format of each source. One whose own cells show none is taken to write as the others do.
     pub fn infer_each(field: &SchemaField, columns: &[Vec<Option<WrittenCell>>]) -> Vec<Self> {
@@ -78,8 +78,10 @@ impl LenientFormat {
 
     fn infer<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
         match field.kind {
-            FieldKind::Number | FieldKind::Integer => Self { decimal: infer_decimal(texts), order: Evidence::None },
-            FieldKind::Date => Self { decimal: Evidence::None, order: infer_order(texts) },
+            FieldKind::Number | FieldKind::Integer => {
+                Self { decimal: infer_decimal(texts), order: LenientEvidence::None }
+            }
+            FieldKind::Date => Self { decimal: LenientEvidence::None, order: infer_order(texts) },
             _ => Self::default(),
         }
     }
@@ -93,7 +95,7 @@ impl LenientFormat {
     fn read_number(self, text: &str, is_integer: bool) -> Option<String> {
         let written = find_number(text)?;
         let fits = |number: &String| !is_integer || number.parse::<i64>().is_ok();
-        if let Evidence::For(decimal) = self.decimal
+        if let LenientEvidence::For(decimal) = self.decimal
             && let Some(number) = written.read(decimal)
         {
             return Some(number).filter(fits);
@@ -106,7 +108,7 @@ impl LenientFormat {
 
     fn read_date(self, text: &str) -> Option<String> {
         let written = find_date(text)?;
-        if let Evidence::For(order) = self.order
+        if let LenientEvidence::For(order) = self.order
             && let Some(date) = written.read(order)
         {
             return Some(date);
@@ -116,27 +118,27 @@ impl LenientFormat {
     }
 }
 
-fn infer_decimal<'a>(texts: impl IntoIterator<Item = &'a str>) -> Evidence<char> {
+fn infer_decimal<'a>(texts: impl IntoIterator<Item = &'a str>) -> LenientEvidence<char> {
     let shown =
         texts.into_iter().filter_map(find_number).filter_map(|number| match ['.', ','].map(|d| number.read(d)) {
             [Some(_), None] => Some('.'),
             [None, Some(_)] => Some(','),
             _ => None,
         });
-    Evidence::weigh(&Vec::from_iter(shown), &['.', ','])
+    LenientEvidence::weigh(&Vec::from_iter(shown), &['.', ','])
 }
 
-fn infer_order<'a>(texts: impl IntoIterator<Item = &'a str>) -> Evidence<Order> {
+fn infer_order<'a>(texts: impl IntoIterator<Item = &'a str>) -> LenientEvidence<Order> {
     let dates = Vec::from_iter(texts.into_iter().filter_map(find_date));
     // In `18/12/25` the year may come first. Then the first numbers take few values, and the last ones many.
     let short = Vec::from_iter(dates.iter().filter_map(|date| date.short_ends()));
     let [firsts, lasts] = [0, 1].map(|end| HashSet::<u32>::from_iter(short.iter().map(|ends| ends[end])).len());
     let are_days = short.iter().all(|[_, last]| (1..=31).contains(last));
     if 2 * short.len() > dates.len() && are_days && lasts >= MORE_DAYS_THAN_YEARS * firsts.max(2) {
-        return Evidence::For(Order::YearMonthDay);
+        return LenientEvidence::For(Order::YearMonthDay);
     }
     let shown = Vec::from_iter(dates.iter().filter_map(|date| date.shown_order()));
-    Evidence::weigh(&shown, &[Order::DayMonthYear, Order::MonthDayYear, Order::YearMonthDay])
+    LenientEvidence::weigh(&shown, &[Order::DayMonthYear, Order::MonthDayYear, Order::YearMonthDay])
 }
 
 /// What two readings of a text must share to be the same: all but case, spaces and punctuation. Marks within a number

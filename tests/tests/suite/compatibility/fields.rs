@@ -11,7 +11,7 @@ use std::fs;
 const CONFIG: &str = "labels.csv.run/config.resolved.toml";
 
 /// The cells of a line by column.
-type Line = Map<String, Value>;
+type OutputLine = Map<String, Value>;
 
 fn copy_fields() -> ReleasedFolder {
     let folder = ReleasedFolder::copy("1594bb59", "fields");
@@ -21,13 +21,13 @@ fn copy_fields() -> ReleasedFolder {
     folder
 }
 
-fn read_lines(folder: &ReleasedFolder, name: &str) -> Vec<Line> {
+fn read_lines(folder: &ReleasedFolder, name: &str) -> Vec<OutputLine> {
     if name.ends_with(".jsonl") {
         return folder.read(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     }
     let table = folder.table(name);
     let to_line = |row: &csv::StringRecord| {
-        Line::from_iter(table[0].iter().zip_eq(row).map(|(column, cell)| (column.to_owned(), cell.into())))
+        OutputLine::from_iter(table[0].iter().zip_eq(row).map(|(column, cell)| (column.to_owned(), cell.into())))
     };
     table[1..].iter().map(to_line).collect()
 }

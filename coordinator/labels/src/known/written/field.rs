@@ -4,7 +4,7 @@ use super::{NONE_OF_THESE, UnclearLabel, is_same_spelling, strip_new_marker};
 use crate::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
-use quorum_data::schema::{ABSENT, ColumnFormat, FieldQuestion, Reading};
+use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, Reading};
 
 /// The cell's canonical label, or `None` for a blank.
 pub(super) fn read_label(
@@ -47,6 +47,6 @@ pub(super) fn read_label(
 pub fn refuse_as_ambiguous(question: &FieldQuestion, text: &str) -> UnclearLabel {
     // As labels, even numbers with three decimals have one meaning.
     let meanings = question.field.list_meanings(text).join(" or ");
-    let advice = if meanings.is_empty() { "YYYY-MM-DD" } else { &meanings };
-    UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {advice}"))
+    let form = if question.field.column_type() == ColumnType::Text { "YYYY-MM-DD, so as " } else { "" };
+    UnclearLabel::refuse(text, &format!("can be read in two ways; write it as {form}{meanings}"))
 }

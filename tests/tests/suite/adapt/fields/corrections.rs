@@ -78,7 +78,7 @@ fn changed_cells_of_the_output_are_corrections_and_what_a_spreadsheet_rewrites_i
 fn a_table_of_known_labels_may_be_partly_filled() {
     let project = labelled("jsonl");
     write_table(&project, "mine.csv", "date;total", &["03/04/18;", "absent;nan", "31/01/18;-1"]);
-    project.output_of(&format!("{LABEL} --voter a.csv --known-labels mine.csv --to next.jsonl"));
+    project.output_of(&format!("{LABEL} --voter a.csv --locale en-GB --known-labels mine.csv --to next.jsonl"));
     assert_eq!(column(&project, "next.jsonl", "date"), json!(["2018-04-03", null, "2018-01-31"]));
     assert_eq!(column(&project, "next.jsonl", "total"), json!([9.0, 12.5, -1.0]));
     write_table(&project, "mine.csv", "date", &["03/04/18"]);

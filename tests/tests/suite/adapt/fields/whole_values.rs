@@ -55,9 +55,9 @@ fn the_locale_decides_what_a_column_leaves_open_and_the_run_says_so() {
 
 #[test]
 fn an_open_reading_does_not_confirm_another_voters_value() {
-    let project = project_with(1, json!({"day": {"type": "string", "format": "date"}}));
-    write_table(&project, "a.csv", "day", &["03/04/2026"]);
-    write_table(&project, "b.csv", "day", &["2026-03-04"]);
+    let project = project_with(2, json!({"day": {"type": "string", "format": "date"}}));
+    write_table(&project, "a.csv", "day", &["03/04/2026", "2026-01-20"]);
+    write_table(&project, "b.csv", "day", &["2026-03-04", "2026-01-20"]);
     project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --to out.jsonl"));
     let line = &project.lines("out.jsonl")[0];
     assert_eq!(json!([line["day"], line["day_confidence"]]), json!(["2026-03-04", 0.5]));
