@@ -43,7 +43,7 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     let labels = Vec::from_iter(changed.iter().map(|cell| label_as_read(cell)));
     let texts = changed.iter().map(|cell| Some(WrittenCell { text: &cell.text, is_typed: false }));
     let written = labels.iter().map(|text| Some(WrittenCell { text, is_typed: true }));
-    let column = Column {
+    let column = ComparedColumn {
         question,
         format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), written.collect()])[0],
         typed_format: ColumnFormat::infer(&question.field, changed.iter().map(|cell| cell.text.as_str())),
@@ -92,7 +92,7 @@ fn restates_label(question: &FieldQuestion, cell: &ComparedCell) -> bool {
     question.interpret(&cell.text, ColumnFormat::default()) == Reading::Value(label_as_read(cell))
 }
 
-struct Column<'a> {
+struct ComparedColumn<'a> {
     question: &'a FieldQuestion,
     /// The question without the stated locale.
     neutral: FieldQuestion,
@@ -107,7 +107,7 @@ struct Column<'a> {
     has_types: bool,
 }
 
-impl Column<'_> {
+impl ComparedColumn<'_> {
     fn compare(&self, cell: &ComparedCell) -> CellChange {
         if is_intact(self.question, cell) {
             return CellChange::None;

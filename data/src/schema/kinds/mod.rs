@@ -17,6 +17,7 @@ use super::{ColumnType, FieldKind};
 use serde_json::Value;
 use std::fmt;
 use std::ops::Deref;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 /// The most tokens of a text that is read from an image, which is enough for an address.
@@ -26,7 +27,7 @@ pub(super) const SCALAR_TOKENS: usize = 16;
 /// Quotation marks, a colon, a comma and white space around a name or a tag.
 pub(super) const PUNCTUATION_TOKENS: usize = 6;
 
-pub(super) trait ValueKind: Send + Sync {
+pub(super) trait ValueKind: Send + Sync + RefUnwindSafe {
     /// What a value must be, in words for a model or a person.
     fn describe(&self) -> String;
 
