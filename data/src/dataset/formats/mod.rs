@@ -9,6 +9,7 @@ mod items;
 mod jsonl;
 mod lines;
 mod nan;
+mod number_format;
 mod object;
 mod parquet_file;
 mod sheet;
@@ -17,6 +18,7 @@ mod whole;
 
 pub use self::csv::{CsvExpectation, SavedCsv, SavedRow};
 pub(super) use encoding::TextFile;
+pub use number_format::shows_percentage_or_date;
 pub use sheet::{Worksheet, read_worksheet, workbook_as_csv};
 
 use super::OpenOptions;

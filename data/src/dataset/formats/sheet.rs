@@ -2,12 +2,12 @@
 //! Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
+use super::number_format::show_cell;
 use super::{Header, Opened, Projection, Row, Sink, TYPED, TableReader, guarded};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::quoted;
 use crate::error::DataError;
-use crate::schema::write_number_label;
 use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
 use std::collections::{BTreeMap, HashSet};
 use std::error::Error;
@@ -193,26 +193,6 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
     }
     notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&best.name))));
     Ok(best)
-}
-
-/// A cell as it is shown, if its format is a part of its value.
-fn show_cell(stored: &DataRef, cell: &Cell, format: &str) -> Option<String> {
-    match (stored, cell.as_str()) {
-        (DataRef::DateTime(_), Some(day)) if !day.contains(':') && format.contains(':') => Some(format!("{day} 00:00")),
-        _ => show_number(cell, format),
-    }
-}
-
-/// A number as it is shown, if its format makes it a percentage or gives it leading zeros.
-fn show_number(cell: &Cell, format: &str) -> Option<String> {
-    let Cell::Number(digits) = cell else { return None };
-    // A sign in quotation marks or after a backslash is only text.
-    if format.split('"').step_by(2).any(|code| code.replace("\\%", "").contains('%')) {
-        let percent: f64 = format!("{digits}e2").parse().ok()?;
-        return Some(format!("{}%", write_number_label(&percent.to_string())));
-    }
-    let is_padded = format.len() > digits.len() && format.bytes().all(|byte| byte == b'0');
-    (is_padded && digits.parse::<u64>().is_ok()).then(|| format!("{digits:0>width$}", width = format.len()))
 }
 
 fn cell(value: &DataRef) -> Cell {

@@ -2,6 +2,7 @@
 
 use super::Result;
 use super::xml::{find_elements, replace_elements};
+use quorum_data::dataset::shows_percentage_or_date;
 use std::collections::HashMap;
 
 /// The ids of built-in number formats.
@@ -89,40 +90,9 @@ impl Styles {
     }
 }
 
-/// Whether a format's code has a percent sign or a part of a date or time, outside of its literal text.
-fn shows_percentage_or_date(code: &str) -> bool {
-    let mut letters = code.chars().map(|letter| letter.to_ascii_lowercase());
-    while let Some(letter) = letters.next() {
-        match letter {
-            '%' | 'y' | 'm' | 'd' | 'h' | 's' => return true,
-            '\\' | '_' | '*' => _ = letters.next(),
-            '"' => _ = letters.find(|letter| *letter == '"'),
-            '[' => {
-                // Brackets hold a colour, a condition or a currency, or the unit of a duration.
-                let inside = String::from_iter(letters.by_ref().take_while(|letter| *letter != ']'));
-                if inside.chars().all(|letter| matches!(letter, 'h' | 'm' | 's')) {
-                    return true;
-                }
-            }
-            _ => {}
-        }
-    }
-    false
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn literal_text_makes_no_percentage_or_date() {
-        for code in ["0.0%", r"DD\.MM\.YY", "[$-407]mmmm", "[h]", r#""x"0%"#] {
-            assert!(shows_percentage_or_date(code), "{code}");
-        }
-        for code in ["General", "0.00E+00", r#"0" days""#, r"0\%", "[Red]0.00_m", "#,##0.00 [$USD]"] {
-            assert!(!shows_percentage_or_date(code), "{code}");
-        }
-    }
 
     #[test]
     fn a_derived_style_keeps_its_looks_and_is_added_once() {
