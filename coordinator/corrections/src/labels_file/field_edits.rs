@@ -1,12 +1,13 @@
 //! Tells which cells of a field's column a person has changed. A cell that still means what Quorum wrote is none of
 //! them, whichever program saved it.
 
-use super::rewritten::{has_lost_digits, is_rounded_to_float, may_become};
+use super::rewritten::{Rounding, find_rounding, may_become};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
 use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like};
 use quorum_labels::known::strip_new_marker;
+use std::collections::HashSet;
 
 /// A cell of the file, beside the label that was written into it.
 pub(super) struct ComparedCell<'a> {
@@ -39,27 +40,31 @@ pub(super) enum CellChange {
 pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has_types: bool) -> Vec<CellChange> {
     // The program that saved the file need not have the locale of the images.
     let neutral = question.without_locale();
-    let (intact, changed): (Vec<_>, Vec<_>) = cells.iter().partition(|cell| is_intact(question, cell));
-    let labels = Vec::from_iter(changed.iter().map(|cell| label_as_read(cell)));
-    let texts = changed.iter().map(|cell| Some(WrittenCell { text: &cell.text, is_typed: false }));
-    let written = labels.iter().map(|text| Some(WrittenCell { text, is_typed: true }));
+    let changes = Vec::from_iter(cells.iter().map(|cell| ChangedCell::find(&neutral, cell)));
+    let changed = || changes.iter().flatten();
+    let unchanged = cells.iter().zip(&changes).filter(|(_, change)| change.is_none());
+    let intact: HashSet<_> = unchanged.map(|(cell, _)| cell.text.as_str()).filter(|text| !text.is_empty()).collect();
+    let texts = changed().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
+    let labels = changed().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
     let column = ComparedColumn {
         question,
-        format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), written.collect()])[0],
-        typed_format: ColumnFormat::infer(&question.field, changed.iter().map(|cell| cell.text.as_str())),
-        is_restated: changed.iter().any(|cell| restates_label(&neutral, cell)),
+        format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
+        typed_format: ColumnFormat::infer(&question.field, changed().map(|cell| cell.text)),
+        is_restated: changed().any(|cell| matches!(&cell.alone, Reading::Value(label) if *label == cell.old_label)),
         neutral,
-        intact: intact.iter().map(|cell| cell.text.as_str()).filter(|text| !text.is_empty()).collect(),
+        intact_shapes: intact.iter().map(|text| to_shape(text)).collect(),
+        intact,
         has_types,
     };
-    cells.iter().map(|cell| column.compare(cell)).collect()
+    changes.iter().map(|cell| cell.as_ref().map_or(CellChange::None, |cell| column.compare(cell))).collect()
 }
 
 /// Whether a cell may be that which was written with this label, judged by the cell alone.
 pub(super) fn may_be_unchanged(question: &FieldQuestion, cell: &ComparedCell) -> bool {
-    is_intact(question, cell)
+    let old_text = write_cell(question, cell);
+    is_intact(cell, &old_text)
         || question.field.may_mean(&cell.text, &label_as_read(cell))
-        || may_become(&write_cell(question, cell), &cell.text)
+        || may_become(&old_text, &cell.text)
 }
 
 /// The text that Quorum put into the cell.
@@ -75,9 +80,8 @@ fn write_cell(question: &FieldQuestion, cell: &ComparedCell) -> String {
     }
 }
 
-fn is_intact(question: &FieldQuestion, cell: &ComparedCell) -> bool {
-    let text = write_cell(question, cell);
-    cell.text == text.trim()
+fn is_intact(cell: &ComparedCell, old_text: &str) -> bool {
+    cell.text == old_text.trim()
         || cell.written == Some(&cell.text)
         || cell.text.is_empty() && cell.blank_label.as_deref() == cell.written
 }
@@ -87,9 +91,31 @@ fn label_as_read(cell: &ComparedCell) -> String {
     shorten_date_like(cell.written.unwrap_or_default(), &cell.text)
 }
 
-/// Whether a cell's one meaning is the label that was written into it.
-fn restates_label(question: &FieldQuestion, cell: &ComparedCell) -> bool {
-    question.interpret(&cell.text, ColumnFormat::default()) == Reading::Value(label_as_read(cell))
+/// A text with 0 for each digit.
+fn to_shape(text: &str) -> String {
+    text.replace(|c: char| c.is_ascii_digit(), "0")
+}
+
+/// A cell whose text is no longer the one that was written.
+struct ChangedCell<'a> {
+    compared: &'a ComparedCell<'a>,
+    text: &'a str,
+    old_text: String,
+    /// As [`label_as_read`] gives it.
+    old_label: String,
+    /// What the text says without its column or a locale.
+    alone: Reading,
+}
+
+impl<'a> ChangedCell<'a> {
+    fn find(neutral: &FieldQuestion, cell: &'a ComparedCell<'a>) -> Option<Self> {
+        let old_text = write_cell(neutral, cell);
+        if is_intact(cell, &old_text) {
+            return None;
+        }
+        let alone = neutral.interpret(&cell.text, ColumnFormat::default());
+        Some(Self { compared: cell, text: &cell.text, old_text, old_label: label_as_read(cell), alone })
+    }
 }
 
 struct ComparedColumn<'a> {
@@ -103,62 +129,64 @@ struct ComparedColumn<'a> {
     /// Whether any changed cell plainly has its old value in another form, which shows a program's work.
     is_restated: bool,
     /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
-    intact: Vec<&'a str>,
+    intact: HashSet<&'a str>,
+    intact_shapes: HashSet<String>,
     has_types: bool,
 }
 
 impl ComparedColumn<'_> {
-    fn compare(&self, cell: &ComparedCell) -> CellChange {
-        if is_intact(self.question, cell) {
-            return CellChange::None;
-        }
-        if strip_new_marker(&cell.text).is_some() {
-            return CellChange::Typed(cell.text.clone());
+    fn compare(&self, cell: &ChangedCell) -> CellChange {
+        if strip_new_marker(cell.text).is_some() {
+            return CellChange::Typed(cell.text.to_owned());
         }
         let field = &self.neutral.field;
-        let label = label_as_read(cell);
-        let written = write_cell(self.question, cell);
-        if field.read_own_number(&written).is_some() && is_rounded_to_float(&written, &cell.text) {
+        let was_number = field.read_own_number(&cell.old_text).is_some();
+        if was_number && find_rounding(&cell.old_text, cell.text) == Some(Rounding::Float) {
             return CellChange::None;
         }
-        let alone = self.neutral.interpret(&cell.text, ColumnFormat::default());
-        let is_open = matches!(alone, Reading::Doubtful(_));
-        let is_own_number = field.read_own_number(&cell.text).is_some();
-        let is_by_person = is_open && !self.is_restated && self.was_left_alone(&written, &cell.text);
+        let is_open = matches!(cell.alone, Reading::Doubtful(_));
+        let is_own_number = field.read_own_number(cell.text).is_some();
+        let is_by_person = is_open && !self.is_restated && self.was_left_alone(cell);
         let reading = if is_by_person && !is_own_number {
-            self.question.interpret(&cell.text, self.typed_format)
+            self.question.interpret(cell.text, self.typed_format)
         } else {
-            self.neutral.interpret(&cell.text, self.format)
+            self.neutral.interpret(cell.text, self.format)
         };
         let typed = match reading {
-            Reading::Value(value) if value == label && !field.is_free_text() => {
+            Reading::Value(value) if value == cell.old_label && !field.is_free_text() => {
                 let is_plain = !is_open || self.is_restated || is_by_person;
                 return if is_plain { CellChange::None } else { CellChange::Rewritten };
             }
-            Reading::Doubtful(_) if is_own_number => self.read_own_number(&cell.text),
-            Reading::Doubtful(_) if field.may_mean(&cell.text, &label) && !is_by_person => {
+            Reading::Doubtful(_) if is_own_number => self.read_own_number(cell.text),
+            Reading::Doubtful(_) if field.may_mean(cell.text, &cell.old_label) && !is_by_person => {
                 return CellChange::Rewritten;
             }
-            Reading::Value(value) => CellChange::Typed(value),
-            Reading::Absent => CellChange::Typed(self.question.absent_label().to_owned()),
-            Reading::Blank if field.is_nullable && !cell.text.is_empty() => {
-                CellChange::Typed(self.question.absent_label().to_owned())
-            }
-            Reading::Blank => CellChange::Typed(cell.blank_label.clone().unwrap_or_default()),
-            Reading::Doubtful(_) | Reading::Unknown | Reading::Failed(_) => CellChange::Typed(cell.text.clone()),
+            reading => CellChange::Typed(self.to_label(reading, cell)),
         };
         match typed {
-            CellChange::Typed(text) if cell.written == Some(&text) => CellChange::None,
-            _ if !is_by_person && self.may_be_rewritten(&written, &cell.text) => CellChange::Rewritten,
+            CellChange::Typed(text) if cell.compared.written == Some(&text) => CellChange::None,
+            _ if !is_by_person && self.may_be_rewritten(&cell.old_text, cell.text) => CellChange::Rewritten,
             typed => typed,
         }
     }
 
-    /// Whether an intact cell shows that no program made `text` of `written`, as it would have changed that cell too.
-    fn was_left_alone(&self, written: &str, text: &str) -> bool {
+    /// The label of a reading, or else the cell's text, which is refused later.
+    fn to_label(&self, reading: Reading, cell: &ChangedCell) -> String {
+        let absent = self.question.absent_label();
+        match reading {
+            Reading::Value(label) => label,
+            Reading::Absent => absent.to_owned(),
+            Reading::Blank if self.question.field.is_nullable && !cell.text.is_empty() => absent.to_owned(),
+            Reading::Blank => cell.compared.blank_label.clone().unwrap_or_default(),
+            Reading::Doubtful(_) | Reading::Unknown | Reading::Failed(_) => cell.text.to_owned(),
+        }
+    }
+
+    /// Whether an intact cell shows that no program changed this one, as it would have changed that cell too.
+    fn was_left_alone(&self, cell: &ChangedCell) -> bool {
         let count_digits = |number: &str| number.matches(char::is_numeric).count();
-        let is_padded = count_digits(text) > count_digits(written);
-        self.has_intact_like(written) || is_padded && !self.intact.is_empty()
+        let is_padded = count_digits(cell.text) > count_digits(&cell.old_text);
+        self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
     }
 
     /// A number such as `1.625` is in the notation in which Quorum wrote the file.
@@ -175,21 +203,22 @@ impl ComparedColumn<'_> {
     /// Whether a program may have turned what was written into another value, as one with decimal commas turns
     /// `1.859` into 1859, and pandas `NA` into a blank.
     fn may_be_rewritten(&self, written: &str, text: &str) -> bool {
+        if matches!(find_rounding(written, text), Some(Rounding::Float | Rounding::Exponent)) {
+            return true;
+        }
         let field = &self.question.field;
         let is_number = field.read_own_number(written).is_some();
         // Dates are compared by their values, except for the numbers that spreadsheets keep them as.
         let is_date = field.has_formats() && !is_number;
         let is_percentage = text.ends_with('%');
         let is_other_value = is_number && self.has_types && !is_percentage || is_date && text.parse::<u32>().is_err();
-        let is_refuted = self.intact.contains(&written) || is_number && self.has_intact_like(written);
+        let is_refuted = self.intact.contains(written) || is_number && self.has_intact_like(written);
         let is_refuted = is_refuted && !(is_percentage && self.has_types);
-        has_lost_digits(written, text) || !is_other_value && !is_refuted && may_become(written, text)
+        !is_other_value && !is_refuted && may_become(written, text)
     }
 
     /// Whether a cell with digits and marks in the same places is intact.
     fn has_intact_like(&self, written: &str) -> bool {
-        let is_alike = |(a, b): (char, char)| a == b || a.is_ascii_digit() && b.is_ascii_digit();
-        let has_shape = |text: &&str| text.len() == written.len() && text.chars().zip(written.chars()).all(is_alike);
-        self.intact.iter().any(has_shape)
+        self.intact_shapes.contains(&to_shape(written))
     }
 }

@@ -12,6 +12,8 @@ const DAYS: std::ops::Range<u32> = 10_000..73_051;
 const EXACT_DIGITS: usize = 15;
 /// How many characters of a number Excel writes into CSV.
 const COLUMN_WIDTH: usize = 11;
+/// Half a digit, with room for the error of floating-point numbers.
+const HALF: f64 = 0.55;
 
 /// Whether opening and saving a file can turn the text `written` into `cell`.
 pub fn may_become(written: &str, cell: &str) -> bool {
@@ -27,37 +29,56 @@ pub fn may_become(written: &str, cell: &str) -> bool {
         "TRUE" | "True" | "true" | "WAHR" | "VRAI" | "VERDADERO" => ["true", "wahr", "vrai"].contains(&&*lower),
         "FALSE" | "False" | "false" | "FALSCH" | "FAUX" | "FALSO" => ["false", "falsch", "faux"].contains(&&*lower),
         _ if cell.strip_prefix('=') == Some(written) => written.starts_with(['+', '-', '@']),
-        _ if has_lost_digits(written, cell) => true,
+        _ if find_rounding(written, cell).is_some() => true,
         _ => is_same_number(written, cell) || is_same_date(&lower, &cell.to_lowercase()) || is_garbled(written, cell),
     }
 }
 
-/// Whether `cell` is the number `written`, with the digits that a spreadsheet keeps of it.
-pub(super) fn is_rounded_to_float(written: &str, cell: &str) -> bool {
-    let kept = written.parse::<f64>().ok().and_then(|old| format!("{old:.*e}", EXACT_DIGITS - 1).parse::<f64>().ok());
-    let is_long = written.matches(char::is_numeric).count() > EXACT_DIGITS;
-    is_long && kept.is_some() && kept == cell.replace(',', ".").parse().ok()
+/// A way in which programs shorten a long number.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Rounding {
+    /// To the digits that a spreadsheet keeps.
+    Float,
+    /// To a form such as `4.00638E+12`.
+    Exponent,
+    /// To the width of a column. A person may round so too.
+    Width,
 }
 
-/// Whether `cell` is a long number that has been rounded as only programs round: to 15 digits or so, to the width of a
-/// column, or to a form such as `4.00638E+12`.
-pub(super) fn has_lost_digits(written: &str, cell: &str) -> bool {
+/// How a program may have shortened the number `written` to `cell`.
+pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
     let cell = cell.replace(',', ".");
-    let (Ok(old), Ok(new)) = (written.parse::<f64>(), cell.parse::<f64>()) else { return false };
+    let old: f64 = written.parse().ok()?;
+    let new: f64 = cell.parse().ok()?;
     if old.is_infinite() {
         // An id such as `12e345678` has overflowed.
-        return new.abs() > 1e308;
+        return (new.abs() > 1e308).then_some(Rounding::Exponent);
     }
-    let count_digits = |number: &str| {
-        let mantissa = number.split(['E', 'e']).next().unwrap_or_default();
-        mantissa.replace(['.', '-'], "").trim_matches('0').len()
-    };
+    let digits = count_digits(written);
     let kept = count_digits(&cell);
-    let is_long = written.contains('.') || count_digits(written) > EXACT_DIGITS;
-    let has_exponent = cell.contains("E+") || cell.contains("e+");
-    let is_wide = is_long && cell.len() >= COLUMN_WIDTH && (6..=EXACT_DIGITS + 2).contains(&kept);
-    let is_rounded = (old - new).abs() <= old.abs() * 0.1f64.powi(kept.clamp(3, EXACT_DIGITS) as i32 - 1);
-    (has_exponent || is_wide) && kept < count_digits(written) && is_rounded
+    if kept >= digits || old.signum() != new.signum() {
+        return None;
+    }
+    // What is lost, in units of the last of so many digits. It is negative if the number was rounded up.
+    let measure_loss =
+        |digits: usize| (old.abs() - new.abs()) / 10f64.powi(old.abs().log10().floor() as i32 + 1 - digits as i32);
+    let is_rounded_to = |digits: usize| measure_loss(digits).abs() < HALF;
+    let has_exponent = cell.split_once(['E', 'e']).is_some_and(|(_, exponent)| exponent.starts_with(['+', '-']));
+    let is_wide = cell.len() >= COLUMN_WIDTH && cell.contains('.') && !cell.ends_with('0');
+    // Excel cuts the further digits off, and LibreOffice rounds them.
+    if digits > EXACT_DIGITS && kept <= EXACT_DIGITS && (-HALF..1.0).contains(&measure_loss(EXACT_DIGITS)) {
+        Some(Rounding::Float)
+    } else if has_exponent {
+        is_rounded_to(kept.clamp(3, EXACT_DIGITS)).then_some(Rounding::Exponent)
+    } else {
+        (is_wide && is_rounded_to(kept.min(EXACT_DIGITS))).then_some(Rounding::Width)
+    }
+}
+
+/// The number of significant digits.
+fn count_digits(number: &str) -> usize {
+    let mantissa = number.split(['E', 'e']).next().unwrap_or_default();
+    mantissa.replace(['.', '-', '+'], "").trim_matches('0').len()
 }
 
 /// The values that a text may stand for: a comma or a point separates thousands or decimals.
@@ -87,22 +108,16 @@ fn is_same_number(written: &str, cell: &str) -> bool {
     if matches!(cell.as_bytes(), [b'0', b'0'..=b'9', ..]) || ['+', '$', '€', '£'].into_iter().any(adds) {
         return false;
     }
-    if written.len() > 15 && written.len() == cell.len() && written.bytes().all(|byte| byte.is_ascii_digit()) {
-        // Spreadsheets keep 15 digits.
-        return cell.strip_prefix(&written[..15]).is_some_and(|rest| rest.bytes().all(|digit| digit == b'0'));
+    // Long numbers that differ may be one floating-point number.
+    if [written, cell].iter().all(|number| number.bytes().all(|byte| byte.is_ascii_digit())) {
+        return !written.is_empty() && written.trim_start_matches('0') == cell.trim_start_matches('0');
     }
-    let tolerance = match cell.split_once(['E', 'e']) {
-        Some((mantissa, exponent)) if exponent.starts_with(['+', '-']) => {
-            5.0 * 0.1f64.powi(mantissa.bytes().filter(u8::is_ascii_digit).count().max(3) as i32)
-        }
-        _ => 2.0 * f64::EPSILON,
-    };
     // A spreadsheet may read `0.075` as 75, but never writes 75 so.
     let mut saved = values(cell);
     if cell.trim_start_matches('-').starts_with('0') {
         saved.truncate(1);
     }
-    values(written).iter().any(|old| saved.iter().any(|new| (old - new).abs() <= tolerance * old.abs()))
+    values(written).iter().any(|old| saved.iter().any(|new| (old - new).abs() <= 2.0 * f64::EPSILON * old.abs()))
 }
 
 /// A text that a spreadsheet takes for a date or a time.
@@ -184,8 +199,12 @@ mod tests {
             1234567890123456789>1234567890123450000|4-6>6-Apr|4-6>04. Jun|4-6>2026-04-06 00:00:00|4-6>46118|1/2>2-Jan|\
             -ve>=-ve|0.075>75|Infinity>inf|12 PM>12:00:00 PM|WAHR>TRUE|12e345678>1.79769313486232E+308|\
             1234567890123456789>1234567890123460000|48.858370123456>48.85837012|=1+1>#VALUE!|\
+            123456789.91>123456789.9|4111111111111119>4111111111111110|0.00001234567891>1.23457E-05|\
+            1234567890123456789>1.2345678901234568e+18|0.30000000000000004>0,3|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|75>0.075|9 AM>10 AM|1234567.891>1234567.89|4006381333931>4006381333930|\
+            12345678.91>12345678.90|123456789.91>123456789.90|123456789.96>123456789.9|4006381333931>4.00639E+12|\
+            4111111111111111>4111111111111112|4111111111111111>4111111111111120|\
             1,5>15|1.5>1.05|4006381333931>4006381333932|1234567890123456789>1234567890123456780|\
             4-6>6-4|4-6>4.6|4-6>12-Aug|2020-03-04>2020-04-03|2050-03-24>1950-03-24|B>B-|mW>MW|glass>glasses|pear>|true>FALSE|Äpfel>Apfel";
         for (pairs, expected) in [(rewritten, true), (corrected, false)] {
