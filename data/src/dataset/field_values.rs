@@ -24,7 +24,8 @@ const LINE_COLUMNS: [&str; 10] = [
 ];
 const CUT_OFF: [&str; 6] = ["length", "max_tokens", "content_filter", "safety", "recitation", "error"];
 const FAILED: [&str; 6] = ["error", "failed", "failure", "timeout", "timed out", "refused"];
-const NO_ERROR: [&str; 9] = ["false", "0", "0.0", "ok", "no", "none", "null", "nan", "-"];
+const NO_ERROR: [&str; 14] =
+    ["", "false", "0", "0.0", "ok", "success", "no", "none", "null", "nan", "n/a", "-", "[]", "{}"];
 
 /// What a line has for a field.
 #[doc(hidden)]
@@ -81,10 +82,7 @@ impl FieldValues {
 
     /// Undoes what a file without types does to a field's values.
     fn restore_types(&mut self, at: usize, field: &SchemaField) {
-        // The file of `label`, its tasks back from Label Studio, or the file of `answer`.
-        let is_own = self.is_labels() && (self.has("error") || self.has("image_hash"))
-            || self.has("image_hash") && self.has(ANNOTATION_ID)
-            || self.has("finish_reason") && self.has("response");
+        let is_own = self.is_own();
         let submitted = self.place_of(ANNOTATION_ID).filter(|_| self.table.found[at] && !field.tags().is_empty());
         let has_identifiers = field.is_free_text() && self.has_identifiers_as_numbers(at);
         for row in &mut self.table.rows {
@@ -102,6 +100,13 @@ impl FieldValues {
         if has_identifiers {
             self.notes.push(format!("every `{}` ends in `.0`, as pandas writes numbers; that is left out", field.name));
         }
+    }
+
+    /// Whether it is the file of `label`, its tasks back from Label Studio, or the file of `answer`.
+    fn is_own(&self) -> bool {
+        self.is_labels() && (self.has("error") || self.has("image_hash"))
+            || self.has("image_hash") && self.has(ANNOTATION_ID)
+            || self.has("finish_reason") && self.has("response") && self.columns().iter().any(|name| name == "row")
     }
 
     /// pandas writes whole numbers as `10045.0` once their column has a blank.
@@ -177,32 +182,52 @@ impl FieldValues {
         (format, notes.iter().map(|note| note.to_line(&format!("`{}`", field.name))).collect())
     }
 
+    /// A cell of test data or of a person's table. Its value counts even in a line that has failed, which somebody may
+    /// have filled in since.
     pub fn cell(&self, field: usize, line: usize) -> FieldCell<'_> {
-        let row = &self.table.rows[line];
-        let value = &row[field];
-        let text_in = |name: &str| {
-            let cell = &row[self.place_of(name).filter(|_| self.is_whole)?];
-            Some(cell.as_str().map_or_else(|| cell.to_string(), str::to_owned))
-        };
-        let is_one_of = |text: &String, words: &[&str]| words.contains(&text.to_lowercase().as_str());
-        if text_in("finish_reason").is_some_and(|reason| is_one_of(&reason, &CUT_OFF)) {
+        let value = &self.table.rows[line][field];
+        if self.read_line_column(line, "finish_reason").is_some_and(|reason| is_one_of(&reason, &CUT_OFF)) {
             return FieldCell::Failed("its response was cut off".into());
         }
         if !self.is_blank(field, value) {
             return FieldCell::Filled(value);
         }
-        let confidences_at = self.schema.fields.len() + field;
-        let has_confidence = !row[confidences_at].is_null();
-        let find_error = |name: &str| text_in(name).filter(|error| !is_one_of(error, &NO_ERROR));
-        let error = ["error", "error_message", "refusal"].into_iter().find_map(find_error);
-        let is_failure = |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<u16>(), Ok(400..600));
-        let no_success = text_in("success").filter(|success| is_one_of(success, &["false"]));
-        match error.or(text_in("status").filter(is_failure)).or(no_success.map(|_| "no success".to_owned())) {
-            _ if has_confidence => FieldCell::Empty,
-            Some(error) => FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))),
-            None if self.table.found[confidences_at] => FieldCell::Failed("it has no value and no confidence".into()),
-            None => FieldCell::Empty,
+        if let Some(failure) = self.find_failure(field, line) {
+            return failure;
         }
+        let confidences_at = self.schema.fields.len() + field;
+        if self.table.found[confidences_at] && self.table.rows[line][confidences_at].is_null() {
+            return FieldCell::Failed("it has no value and no confidence".into());
+        }
+        FieldCell::Empty
+    }
+
+    /// A cell of a voter. Programs put defaults such as 0 into a line that has failed, so these do not count either.
+    /// In Quorum's own files, an error is only about the cells that have no value.
+    pub fn read_vote(&self, field: usize, line: usize) -> FieldCell<'_> {
+        let failure = self.find_failure(field, line).filter(|_| !self.is_own());
+        failure.unwrap_or_else(|| self.cell(field, line))
+    }
+
+    /// The failure of a cell's line, unless a confidence above 0 shows that this field was read.
+    fn find_failure(&self, field: usize, line: usize) -> Option<FieldCell<'_>> {
+        let find_error = |name: &str| self.read_line_column(line, name).filter(|error| !is_one_of(error, &NO_ERROR));
+        let is_failure = |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<u16>(), Ok(400..600));
+        let lacks_success = || self.read_line_column(line, "success").is_some_and(|said| is_one_of(&said, &["false"]));
+        let error = ["error", "error_message", "refusal"]
+            .into_iter()
+            .find_map(find_error)
+            .or_else(|| self.read_line_column(line, "status").filter(is_failure))
+            .or_else(|| lacks_success().then(|| "no success".to_owned()))?;
+        let confidence = &self.table.rows[line][self.schema.fields.len() + field];
+        let is_read = !confidence.is_null() && to_text(confidence).parse() != Ok(0.0);
+        (!is_read).then(|| FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))))
+    }
+
+    /// What a line has in one of [`LINE_COLUMNS`]. Older rules read none of them.
+    fn read_line_column(&self, line: usize, name: &str) -> Option<String> {
+        let at = self.place_of(name).filter(|_| self.is_whole)?;
+        Some(to_text(&self.table.rows[line][at]))
     }
 
     fn is_blank(&self, field: usize, value: &Value) -> bool {
@@ -210,4 +235,12 @@ impl FieldValues {
         let is_word_for_blank = |text: &str| field.read_placeholder(text) == Some(Reading::Blank);
         value.is_null() || self.is_whole && value.as_str().is_some_and(is_word_for_blank)
     }
+}
+
+fn to_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn is_one_of(text: &str, words: &[&str]) -> bool {
+    words.contains(&text.to_lowercase().as_str())
 }

@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 pub(super) fn name_fields(run: &StoredRun, mut labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
     let Some(schema) = Schema::from_section(&run.config.data) else { return labels };
     for label in labels.iter_mut().filter(|label| label.field.is_none()) {
-        label.field = run.rows.by_item(&label.item).map(|key| schema.question_in(CellNumber(key.row)).name());
+        if let Some(key) = run.rows.by_item(&label.item) {
+            label.set_field(schema.question_in(CellNumber(key.row)));
+        }
     }
     labels
 }
@@ -79,7 +81,8 @@ pub fn take_misfits(inputs: &RunInputs, rows: &RowIndex, labels: &mut Vec<KnownL
     for label in labels.iter_mut().filter(|label| !label.skipped) {
         let Some((key, answer)) = rows.by_item(&label.item).zip(label.answer.as_ref()) else { continue };
         let question = schema.question_in(CellNumber(key.row));
-        match convert(question, answer) {
+        let as_text = label.as_text.as_ref().filter(|_| question.field.is_free_text());
+        match convert(question, as_text.unwrap_or(answer)) {
             Ok(answer) => {
                 label.answer = Some(answer);
                 reasons.remove(&label.item);

@@ -1,6 +1,7 @@
 //! A person's decision on a row, as journals and ledgers store it.
 
 use quorum_data::Record;
+use quorum_data::schema::FieldQuestion;
 use serde::{Deserialize, Serialize};
 
 /// What a person writes for a row that no answer fits.
@@ -48,11 +49,15 @@ pub struct KnownLabel {
     /// With a schema: the name of its field, and of its tag, which outlasts a reworded description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
+    /// With a schema: the answer as a table shows it, if that is another text, such as `false` for `no`. It is the
+    /// label if the field becomes a string.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_text: Option<String>,
 }
 
 impl KnownLabel {
     pub fn new(record: &Record, answer: Option<String>, origin: Origin) -> Self {
-        Self {
+        let mut label = Self {
             item: record.content(),
             row: record.row,
             id: record.id.clone(),
@@ -63,7 +68,20 @@ impl KnownLabel {
             image_hash: record.image_hash(),
             decided: None,
             source: None,
-            field: record.field.as_ref().map(|question| question.name()),
+            field: None,
+            as_text: None,
+        };
+        if let Some(question) = &record.field {
+            label.set_field(question);
         }
+        label
+    }
+
+    /// Records what it needs to follow its field into another schema.
+    #[doc(hidden)]
+    pub fn set_field(&mut self, question: &FieldQuestion) {
+        self.field = Some(question.name());
+        let shown = self.answer.as_deref().map(|answer| question.field.show_label(answer));
+        self.as_text = shown.filter(|shown| Some(shown) != self.answer.as_ref());
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
             };
             let first_cell = questions[0].index;
             let cells = &inputs.train().cells_in(image.input_row())[first_cell..first_cell + questions.len()];
-            let field_ballots = match (table.values.cell(index, line), confidence) {
+            let field_ballots = match (table.values.read_vote(index, line), confidence) {
                 (FieldCell::Filled(value), _) => {
                     Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0))
                 }

@@ -1,28 +1,7 @@
 //! Reads the one number in a text, whichever marks it has for decimals and thousands. Pure.
 
-const WORDS: [&str; 21] = [
-    "zero",
-    "one",
-    "two",
-    "three",
-    "four",
-    "five",
-    "six",
-    "seven",
-    "eight",
-    "nine",
-    "ten",
-    "eleven",
-    "twelve",
-    "thirteen",
-    "fourteen",
-    "fifteen",
-    "sixteen",
-    "seventeen",
-    "eighteen",
-    "nineteen",
-    "twenty",
-];
+use crate::schema::read::number::read_number_word;
+
 /// After a number, these change its value.
 const MULTIPLIERS: [&str; 10] = ["k", "mio", "mn", "bn", "hundred", "thousand", "million", "billion", "lakh", "crore"];
 /// Marks that only ever separate thousands.
@@ -39,7 +18,7 @@ pub(super) struct WrittenNumber {
 pub(super) fn find_number(text: &str) -> Option<WrittenNumber> {
     let text = to_ascii(text);
     let text = text.trim().trim_end_matches('.');
-    if let Some(value) = WORDS.iter().position(|word| text.eq_ignore_ascii_case(word)) {
+    if let Some(value) = read_number_word(text) {
         return Some(WrittenNumber { is_negative: false, digits: value.to_string() });
     }
     if let Some(value) = text.parse::<f64>().ok().filter(|value| value.is_finite() && text.contains(['e', 'E'])) {

@@ -1,9 +1,9 @@
 //! Accounts for what stands before and after the digits of a number. Each part is a sign, a currency, a unit or a
 //! label, or else the number is not read. Pure.
 
-use super::Context;
 use super::chars::{Token, fold, fold_words, is_currency_sign, is_in, runs_together, split_tokens};
 use super::locale::ALL_SCALES;
+use super::{Context, Notation};
 use iso_currency::{Country, Currency};
 use std::collections::HashSet;
 
@@ -12,8 +12,10 @@ const CURRENCIES: &str = "r p q rs rp rm kr kn km kc ft zl zł lei lv tl ls lt f
                           kz rmb nt ntd fcfa cfa cfpf rd ar le nu rf db esc dkr nkr skr kshs dhs euro euros dollar \
                           dollars yen won yuan rupees pesos francs руб р грн лв ден дин сом тг so'm din den rub ман \
                           ብር नेरू රු ரூ రూ leke щд 円 元 圓 圆 원 đ d บาท रु रू دإ رس دك دب رع رق جم دم دت دج دا دع لل ريال درهم دينار ریال تومان";
-/// Currencies whose amounts never have three decimals, beside those that ISO gives none.
-const WHOLE_CURRENCIES: &str = "¥ ₩ ₫ ₲ 円 元 圓 圆 원 đ rp idr yen won";
+/// Currencies without coins, beside the ISO codes that have no decimals.
+const COINLESS: &str = "₩ ₫ ₲ 円 원 đ rp idr yen won";
+/// These stand for the yen, which has no coins, or for the yuan, which has a decimal point.
+const YEN_OR_YUAN: &str = "¥ 元 圓 圆";
 /// Units that may touch the digits. Any other letter there may be a misread digit.
 const UNITS: &str = "g kg KG Kg mg t lb lbs LB LBS oz OZ ml mL ML cl dl L gal mm cm m km MM CM KM ft in mi h hr hrs min \
                      s ms sec d x pc pcs PCS st nd rd th V W kW kWh Wh mA mAh Hz kHz MHz GHz MB GB TB kcal kJ cal mph \
@@ -50,8 +52,10 @@ const REMARK: &str = "the words or signs around it may change its value";
 #[derive(Default)]
 pub(super) struct Affixes {
     pub is_negative: bool,
-    /// Whether its currency or a closing dash shows that it does not have three decimals.
-    pub is_whole: bool,
+    /// Whether a dash stands in the place of its decimals, as in `1.200,-`.
+    pub is_closed: bool,
+    /// The decimal marks that amounts in its currency hardly ever have.
+    pub unlikely_marks: &'static [Notation],
     /// Whether its unit is a scale in some language, as the `m` of `12 m` is.
     pub may_be_scaled: bool,
     /// Whether a word beside it is not known, and is taken for a unit or a label.
@@ -85,7 +89,7 @@ pub(super) fn read_affixes(
     found.read_prefix(&split_tokens(before), has_decimals, context)?;
 
     let is_bracketed = found.has_opening_bracket && found.has_closing_bracket;
-    let is_trailing_minus = found.has_trailing_dash && !(found.affixes.is_whole && before.contains('¥'));
+    let is_trailing_minus = found.has_trailing_dash && !before.contains('¥');
     let signs = found.minus_signs + u32::from(is_bracketed) + u32::from(is_trailing_minus);
     let has_odd_brackets = found.has_opening_bracket != found.has_closing_bracket || is_bracketed && found.words > 0;
     if signs > 1 || has_odd_brackets {
@@ -94,7 +98,7 @@ pub(super) fn read_affixes(
     if found.affixes.may_be_scaled && found.has_currency {
         return Err(SCALE);
     }
-    Ok(Affixes { is_negative: signs == 1, is_whole: found.affixes.is_whole || closer.is_some(), ..found.affixes })
+    Ok(Affixes { is_negative: signs == 1, is_closed: closer.is_some(), ..found.affixes })
 }
 
 impl Found {
@@ -103,7 +107,11 @@ impl Found {
             return Err(SCALE);
         }
         let has_no_coins = Currency::from_code(written).is_some_and(|currency| currency.exponent() == Some(0));
-        self.affixes.is_whole |= has_no_coins || is_in(WHOLE_CURRENCIES, &fold(written));
+        if has_no_coins || is_in(COINLESS, &fold(written)) {
+            self.affixes.unlikely_marks = &[Notation::DecimalPoint, Notation::DecimalComma];
+        } else if is_in(YEN_OR_YUAN, written) {
+            self.affixes.unlikely_marks = &[Notation::DecimalComma];
+        }
         self.has_currency = true;
         Ok(())
     }

@@ -154,7 +154,7 @@ impl CellFormat {
         if alike.iter().any(|cell| fits(cell) && tells_apart(cell)) {
             return None;
         }
-        match (&field.locale, alike.iter().all(fits)) {
+        match (field.find_stated_notation(), alike.iter().all(fits)) {
             (Some(_), true) => None,
             (Some(_), false) => Some(Self { basis: Basis::Contradiction, ..Self::default() }),
             (None, do_fit) => (self != Self::default() && (!do_fit || needs_own_evidence)).then(Self::default),
@@ -172,12 +172,9 @@ impl CellFormat {
                 supports.push(support);
             }
         }
-        if let Some(locale) = &field.locale {
-            let is_contradicted = locale.notations.iter().any(|&stated| !format.allows(stated));
-            return Self {
-                basis: if is_contradicted { Basis::Contradiction } else { Basis::Unknown },
-                ..Self::default()
-            };
+        if let Some(stated) = field.find_stated_notation() {
+            let basis = if format.allows(stated) { Basis::Unknown } else { Basis::Contradiction };
+            return Self { basis, ..Self::default() };
         }
         if format.allows(Notation::YearFirst) {
             supports.extend(Some(format.compare_years(evidence)).filter(|cells| *cells > 0));
@@ -219,22 +216,30 @@ impl CellFormat {
 
     /// Whether the column may be written in this notation, by its cells or else by the locale.
     pub(super) fn admits(self, field: &SchemaField, notation: Notation) -> bool {
-        match &field.locale {
-            Some(locale) if self.basis == Basis::Unknown => locale.notations.contains(&notation),
+        match field.find_stated_notation() {
+            Some(stated) if self.basis == Basis::Unknown => notation == stated,
             _ => self.allows(notation),
         }
     }
 
-    /// The meanings that fit the format. If none does, the text is an exception, and keeps all.
+    /// The meanings that fit the format and, unless a locale is stated, the currency. If none fits, the text is an
+    /// exception, and keeps all.
     pub(super) fn narrow<'a>(self, field: &SchemaField, meanings: &'a [Meaning]) -> Vec<&'a Meaning> {
-        let admitted = Vec::from_iter(meanings.iter().filter(|meaning| self.admits(field, meaning.notation)));
+        let heeds_currency = field.find_stated_notation().is_none();
+        let is_defiant = |meaning: &Meaning| heeds_currency && meaning.defies_currency;
+        // `Rp 25.000` is not 25 rupiah, even in a column of dollars.
+        let is_overruled = meanings.iter().any(|meaning| is_defiant(meaning) && meaning.is_unusual);
+        let fits = |meaning: &&Meaning| !is_defiant(meaning) && (is_overruled || self.admits(field, meaning.notation));
+        let admitted = Vec::from_iter(meanings.iter().filter(fits));
         if admitted.is_empty() { meanings.iter().collect() } else { admitted }
     }
 
     /// Whether this meaning has a short year first, and nothing shows that the column has.
     pub(super) fn assumes_against(self, field: &SchemaField, meaning: &Meaning) -> bool {
         let has_year_last = self.admits(field, Notation::DayFirst) || self.admits(field, Notation::MonthFirst);
-        meaning.notation == Notation::YearFirst && meaning.is_unusual && has_year_last && !self.may_begin_with_years
+        // Whoever states a locale is never given a guess.
+        let may_assume = has_year_last && !self.may_begin_with_years && !field.has_unsettled_locale();
+        meaning.notation == Notation::YearFirst && meaning.is_unusual && may_assume
     }
 
     pub(super) fn choose(self, field: &SchemaField, text: &str, meanings: &Meanings) -> Reading {
@@ -300,7 +305,10 @@ impl<'a> Sources<'a> {
         let cell = self.columns[source][row].filter(|cell| !cell.is_typed)?;
         match self.meanings[source][row].as_ref()? {
             Meanings::ByNotation { meanings, .. } => {
-                Some(Evidence { text: cell.text, meanings: meanings.iter().collect() })
+                // A currency speaks against a stated locale only in an amount such as `Rp 25.000`.
+                let is_stated = self.field.find_stated_notation().is_some();
+                let counts = |meaning: &&Meaning| !meaning.defies_currency || is_stated && !meaning.is_unusual;
+                Some(Evidence { text: cell.text, meanings: meanings.iter().filter(counts).collect() })
             }
             Meanings::Only { .. } => None,
         }
@@ -350,7 +358,7 @@ impl<'a> Sources<'a> {
         }
         let format = ColumnFormat::weigh(self.field, &evidence);
         // A source that writes numbers exactly as programs do, where another has a comma, has converted them.
-        let is_undecided = format.is_unknown() && self.field.locale.is_none();
+        let is_undecided = format.is_unknown() && self.field.find_stated_notation().is_none();
         if is_undecided && are_plain && converted > FEWEST_CELLS && 2 * converted > open {
             let general = CellFormat { basis: Basis::Cells(converted), ..ColumnFormat::OWN.general };
             return ColumnFormat { general, ..ColumnFormat::OWN };

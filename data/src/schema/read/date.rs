@@ -143,7 +143,7 @@ fn read_named(parts: &Parts, context: &Context) -> Result<Meanings, &'static str
         Err(_) => find_outer_month(list_words(parts.gaps[0]), Side::Before, context)?,
     };
     let month = Digits { value: month, length: 2 };
-    let begins_with_years = context.locale.is_some_and(|locale| locale.notations.contains(&Notation::YearFirst));
+    let begins_with_years = context.field.find_stated_notation() == Some(Notation::YearFirst);
     let are_alike = first.length == 2 && second.length == 2 && second.value <= 31 && first.value != second.value;
     if begins_with_years && are_alike && !are_endings(&between) {
         return Err("its year may come first or last");
@@ -195,7 +195,7 @@ fn read_numeric(parts: &Parts, context: &Context) -> Result<Meanings, &'static s
         match date.write(false, context) {
             Ok(label) => {
                 let is_unusual = notation == Notation::YearFirst && first.value <= 31;
-                meanings.push(Meaning { notation, label, is_unusual });
+                meanings.push(Meaning { notation, label, is_unusual, defies_currency: false });
             }
             Err(CALENDAR) => return Err(CALENDAR),
             Err(why) => reason = reason.max(why),

@@ -19,6 +19,10 @@ const LANGUAGES: &str = "af am ar ar-DZ ar-JO ar-MA as az be bg bn bs ca cs cy d
                          es-MX es-PE et eu fa fi fil fr fr-CA ga gl gu he hi hr hu hy id is it ja ka kk km kn ko ky lo \
                          lt lv mk ml mn mr ms my nb ne nl nn or pa pl ps pt pt-PT ro ru si sk sl sq sr sr-Latn sv sw \
                          ta te th tk tr uk ur uz vi zh zh-Hant zu";
+/// The locales whose order of dates differs between the versions or the patterns of CLDR, and so between programs.
+const UNSETTLED_ORDERS: &str = "ak brx cop cv en-CA en-PH ha ks mt om quc sat sd-Deva so ti xh zh-Hans-MO zh-SG zu";
+/// The same for the decimal mark.
+const UNSETTLED_MARKS: &str = "ba fr-RW km ksh lmo nds oc prg rm scn st szl vec vmw";
 
 pub(super) static ENGLISH_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all("en en-GB")));
 pub(super) static ALL_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all(LANGUAGES)));
@@ -32,8 +36,8 @@ fn parse_all(names: &str) -> Vec<IcuLocale> {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::schema) struct Locale {
     pub name: String,
-    /// Its decimal mark, and the order of its dates.
-    pub notations: [Notation; 2],
+    /// Its decimal mark and the order of its dates, as far as they are settled.
+    pub notations: Vec<Notation>,
     pub(super) dates: DateWords,
     pub(super) scales: ScaleWords,
     /// The years that may be of a local calendar.
@@ -60,6 +64,12 @@ impl Locale {
         november.ok_or_else(unknown)?;
         let decimal = find_decimal_mark(&locale).ok_or_else(unknown)?;
         let order = find_order(&locale).ok_or_else(unknown)?;
+        let mut notations = Vec::new();
+        for (notation, unsettled) in [(decimal, UNSETTLED_MARKS), (order, UNSETTLED_ORDERS)] {
+            if !parse_all(unsettled).iter().any(|general| is_kind_of(&locale, general)) {
+                notations.push(notation);
+            }
+        }
         let local_years = match locale.id.language.as_str() {
             // The Buddhist year 2540 is 1997.
             "th" => 40..100,
@@ -70,12 +80,19 @@ impl Locale {
         let alone = [locale];
         Ok(Self {
             name: tag,
-            notations: [decimal, order],
+            notations,
             dates: DateWords::learn(&alone),
             scales: ScaleWords::learn(&alone),
             local_years,
         })
     }
+}
+
+/// Whether a locale has all the parts of a more general one, as `zu-ZA` has those of `zu`.
+fn is_kind_of(locale: &IcuLocale, general: &IcuLocale) -> bool {
+    locale.id.language == general.id.language
+        && general.id.script.is_none_or(|script| locale.id.script == Some(script))
+        && general.id.region.is_none_or(|region| locale.id.region == Some(region))
 }
 
 fn find_decimal_mark(locale: &IcuLocale) -> Option<Notation> {

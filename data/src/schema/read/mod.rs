@@ -83,6 +83,8 @@ pub(super) struct Meaning {
     label: String,
     /// Whether people seldom write the label so: with a short year first, or with three decimals that end in 0.
     is_unusual: bool,
+    /// Whether it gives decimals to a currency that hardly has them, although the text has another meaning.
+    defies_currency: bool,
 }
 
 pub(super) enum Meanings {
@@ -192,6 +194,17 @@ impl SchemaField {
 
     fn is_number(&self) -> bool {
         self.behaviour.notations().contains(&Notation::DecimalPoint)
+    }
+
+    /// The notation of its values that `data.locale` states.
+    fn find_stated_notation(&self) -> Option<Notation> {
+        let stated = &self.locale.as_ref()?.notations;
+        self.behaviour.notations().iter().copied().find(|notation| stated.contains(notation))
+    }
+
+    /// Whether a locale is stated that writes its values in several ways.
+    fn has_unsettled_locale(&self) -> bool {
+        self.locale.is_some() && self.find_stated_notation().is_none()
     }
 
     /// The typed value of a text that is exactly how Quorum writes a number of this field.

@@ -13,6 +13,7 @@ const DOUBTFUL_YEARS: [std::ops::Range<u32>; 2] = [FIRST_SHORT_YEAR..1970, 2035.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Remark {
     Format,
+    Currency,
     YearLast,
     Century,
     DoubtfulCentury,
@@ -95,7 +96,10 @@ impl SchemaField {
             if left.iter().any(is_forbidden) {
                 remarks.push(Remark::Allowed);
             }
-            if list_labels(left).len() < list_labels(meanings).len() {
+            let is_passed_over = |meaning: &Meaning| meaning.defies_currency && meaning.label != *label;
+            if self.find_stated_notation().is_none() && meanings.iter().any(is_passed_over) {
+                remarks.push(Remark::Currency);
+            } else if list_labels(left).len() < list_labels(meanings).len() {
                 remarks.push(Remark::Format);
             }
         }
@@ -133,6 +137,11 @@ impl SchemaField {
                 };
                 format!("read {values} with {notation}, such as {example}, {basis}")
             }
+            Remark::Currency => {
+                format!(
+                    "assumed that the currency has no decimals in {values}, and read {example}; if not, give --locale"
+                )
+            }
             Remark::YearLast => {
                 format!("assumed that the year comes last in {values}, and read {example}; if not, give --locale")
             }
@@ -148,6 +157,10 @@ impl SchemaField {
             Remark::Doubtful if format.basis == Basis::Contradiction => {
                 format!("its cells contradict --locale, so {values} such as {example} can be read in two ways")
             }
+            Remark::Doubtful if self.has_unsettled_locale() => format!(
+                "{values} such as {example} can be read in two ways, and your locale has both; give a locale that \
+                 has only one, such as de-DE or en-US"
+            ),
             Remark::Doubtful => format!(
                 "{values} such as {example} can be read in two ways; state the format with --locale, such \
                  as de-DE or en-US"

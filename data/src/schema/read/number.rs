@@ -15,7 +15,7 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
     let text = normalize(text);
     let text = text.trim();
     let bare = text.trim_end_matches('.');
-    if let Some(value) = WORDS.split(' ').position(|word| bare.eq_ignore_ascii_case(word)) {
+    if let Some(value) = read_number_word(bare) {
         return Ok(Meanings::only(value.to_string()));
     }
     if pattern!(r"^[-+]?[0-9]+([.,][0-9]+)?[eE][-+]?[0-9]+$").is_match(bare).unwrap_or(false) {
@@ -32,7 +32,7 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
         if let Some(size) = read_digits(digits, decimal) {
             let is_padded =
                 size.split_once('.').is_some_and(|(_, decimals)| decimals.len() == 3) && size.ends_with('0');
-            meanings.push(Meaning { notation, label: size, is_unusual: is_padded });
+            meanings.push(Meaning { notation, label: size, is_unusual: is_padded, defies_currency: false });
         }
     }
     if meanings.is_empty() {
@@ -45,17 +45,22 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
     if text[..start].ends_with('-') && (digits.starts_with(',') || is_swiss) {
         return Err("its dash may be a zero or a minus sign");
     }
-    // The yuan shares its signs with the yen, but has decimals.
-    let may_be_yuan = text.contains(['¥', '元']) && digits.contains('.');
-    if affixes.is_whole && !has_decimals && !may_be_yuan {
+    if affixes.is_closed && !has_decimals {
         meanings.retain(|meaning| !meaning.label.contains('.'));
     }
     let sign = if affixes.is_negative { "-" } else { "" };
     for meaning in &mut meanings {
+        let adds_decimals = !has_decimals && meaning.label.contains('.');
+        meaning.defies_currency = adds_decimals && affixes.unlikely_marks.contains(&meaning.notation);
         meaning.label = write_label(&format!("{sign}{}", meaning.label));
     }
     let assumes_unit = affixes.may_be_scaled || affixes.has_unknown_word;
     Ok(Meanings::ByNotation { meanings, assumption: assumes_unit.then_some(Assumption::Unit) })
+}
+
+/// The value of an English word from `zero` to `twenty`. Stored runs with older rules read these too.
+pub(in crate::schema) fn read_number_word(text: &str) -> Option<usize> {
+    WORDS.split(' ').position(|word| text.eq_ignore_ascii_case(word))
 }
 
 /// `.50` and `,89` have no whole part, but the mark in `Rs.50` and `S/.50` belongs to the currency.

@@ -119,3 +119,31 @@ fn the_note_says_when_an_unknown_word_or_a_bound_decides() {
     let bounded = read_first(serde_json::json!({"type": "number", "maximum": 100}), "", &["12,500"]);
     assert!(bounded.notes.contains("the only way that the schema allows, such as `12,500` as 12.5"));
 }
+
+#[test]
+fn a_currency_without_coins_is_evidence_and_a_locale_is_a_choice() {
+    let column = read_first(number(), "", &["Rp 25.000|Rp 12.345|13.500|JPY 151.325"]);
+    assert_eq!(column.values, "25000|12345|13500|151325");
+    assert!(column.notes.contains("no decimals in 3 values, and read `Rp 25.000` as 25000"), "{}", column.notes);
+    assert_eq!(read_first(number(), "", &["¥7.125|¥1,200"]).values, "?|1200");
+    let dollars = "|12.50|3.99|0.750".repeat(3);
+    assert!(read_first(number(), "", &[&format!("Rp 25.000|JPY 151.325{dollars}")]).values.starts_with("25000|?|"));
+
+    let column = read_first(number(), "en-US", &["JPY 151.325|JPY 149.875|JPY 151.320|JPY 1,200"]);
+    assert_eq!(column.values, "151.325|149.875|151.32|1200");
+    assert!(column.notes.contains("`JPY 151.325` as 151.325, as in en-US"), "{}", column.notes);
+    let column = read_first(number(), "en-US", &["Rp 25.000|Rp 7.500"]);
+    assert!(column.values == "?|?" && column.notes.contains("contradict --locale"), "{}", column.notes);
+}
+
+#[test]
+fn a_locale_that_writes_in_several_ways_leaves_the_format_to_the_cells() {
+    let column = read_first(date(), "zu-ZA", &["10/11/12|2012-10-11"]);
+    assert_eq!(column.values, "?|2012-10-11");
+    assert!(column.notes.contains("your locale has both"), "{}", column.notes);
+    assert_eq!(read_first(date(), "mt-MT", &["11/10/2012"]).values, "?");
+    assert_eq!(read_first(date(), "en-CA", &["24/03/15"]).values, "?");
+    assert!(read_first(date(), "en-CA", &["03/04/2024|12/25/2024|12/26/2024"]).values.starts_with("2024-03-04|"));
+    assert_eq!(read_first(number(), "en-CA", &["1,234"]).values, "1234");
+    assert_eq!(read_first(number(), "km-KH", &["1,234"]).values, "?");
+}

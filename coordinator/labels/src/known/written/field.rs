@@ -15,6 +15,10 @@ pub(super) fn read_label(
 ) -> Result<Option<String>, UnclearLabel> {
     let after_marker = strip_new_marker(text);
     let text = after_marker.unwrap_or(text).trim();
+    if after_marker.is_some() && text == ABSENT && question.field.is_free_text() {
+        let why = "cannot be a text, as it is the label of an absent field; write `new: Null`, or `absent`";
+        return Err(UnclearLabel::refuse(text, why));
+    }
     if (after_marker.is_some() || question.is_enumeration())
         && let Some(label) = question.take_as_written(text)
     {

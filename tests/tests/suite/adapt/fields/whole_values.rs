@@ -152,6 +152,15 @@ fn lost_digits_and_seconds_are_no_corrections() {
 }
 
 #[test]
+fn a_last_digit_is_corrected_in_a_long_amount() {
+    let project = project_with(3, json!({"total": {"type": "number"}}));
+    write_table(&project, "a.csv", "total", &["12345678.91", "123456789.91", "987654321.25"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
+    edit(&project, "out.csv", &[(",12345678.91", ",12345678.90"), ("123456789.91", "123456789.9")]);
+    assert_eq!(export(&project, "total").0, json!([12345678.9, 123456789.9, 987654321.25]));
+}
+
+#[test]
 fn a_yes_is_no_list_of_tags_and_no_text_in_a_sheet() {
     let marks = json!({"type": "array", "items": {"enum": ["stamp", "tear"]}});
     let project = project_with(1, json!({"marks": marks}));
@@ -214,6 +223,40 @@ fn a_correction_stays_with_its_field_or_the_run_says_why_not() {
     project.output_of(&format!("{LABEL} --voter a.csv --known-labels next.jsonl --to back.jsonl"));
     let line = &project.lines("back.jsonl")[0];
     assert_eq!(json!([line["shop"], line["total"], line["city"]]), json!(["Route 66", 99.5, "Basel"]));
+}
+
+#[test]
+fn a_field_that_becomes_a_string_keeps_what_the_table_showed() {
+    let project = project_with(1, json!({"price": {"type": "number"}, "paid": {"type": "boolean"}}));
+    write_table(&project, "a.csv", "price;paid", &["5.5;true"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
+    edit(&project, "out.csv", &[("5.5", "1.625"), ("true", "false")]);
+    project.output_of(&format!("{LABEL} --voter a.csv --known-labels out.csv --to same.csv"));
+    let text = json!({"type": "string"});
+    fs::write(project.at("schema.json"), json!({"properties": {"price": text, "paid": text}}).to_string()).unwrap();
+    for earlier in ["out.csv", "same.csv"] {
+        project.output_of(&format!("{LABEL} --voter a.csv --known-labels {earlier} --to {earlier}.jsonl"));
+        let line = &project.lines(&format!("{earlier}.jsonl"))[0];
+        assert_eq!(json!([line["price"], line["paid"]]), json!(["1.625", "false"]));
+    }
+    write_table(&project, "own.csv", "price", &["new: null"]);
+    project.refuses(&format!("{LABEL} --voter a.csv --known-labels own.csv --to x.csv"), "write `new: Null`");
+}
+
+#[test]
+fn a_default_in_a_line_that_failed_does_not_vote() {
+    let project = project_with(4, json!({"tip": {"type": "number"}, "tax": {"type": "number"}}));
+    let lines = ["0;0;;timeout", "0;0;0;timeout", "2;0;0.9;no tax found", "3;1;0.9;"];
+    write_table(&project, "a.csv", "tip;tax;tip_confidence;error", &lines);
+    project.output_of(&format!("{LABEL} --voter a.csv --to out.jsonl"));
+    project.output_of(&format!("{LABEL} --voter out.jsonl --to again.jsonl"));
+    for file in ["out.jsonl", "again.jsonl"] {
+        assert_eq!(column(&project, file, "tip"), json!([null, null, 2.0, 3.0]));
+        assert_eq!(column(&project, file, "tax"), json!([null, null, null, 1.0]));
+    }
+    write_table(&project, "own.csv", "tip;error", &["7;timeout"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --known-labels own.csv --to known.jsonl"));
+    assert_eq!(column(&project, "known.jsonl", "tip")[0], json!(7.0));
 }
 
 #[test]
