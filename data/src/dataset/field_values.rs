@@ -24,6 +24,7 @@ const LINE_COLUMNS: [&str; 10] = [
 ];
 const CUT_OFF: [&str; 6] = ["length", "max_tokens", "content_filter", "safety", "recitation", "error"];
 const FAILED: [&str; 6] = ["error", "failed", "failure", "timeout", "timed out", "refused"];
+const NO_SUCCESS: [&str; 4] = ["false", "no", "0", "0.0"];
 const NO_ERROR: [&str; 14] =
     ["", "false", "0", "0.0", "ok", "success", "no", "none", "null", "nan", "n/a", "-", "[]", "{}"];
 
@@ -104,9 +105,10 @@ impl FieldValues {
 
     /// Whether it is the file of `label`, its tasks back from Label Studio, or the file of `answer`.
     fn is_own(&self) -> bool {
-        self.is_labels() && (self.has("error") || self.has("image_hash"))
+        let has_row = self.columns().iter().any(|name| name == "row");
+        self.is_labels() && (has_row || self.has("image_hash"))
             || self.has("image_hash") && self.has(ANNOTATION_ID)
-            || self.has("finish_reason") && self.has("response") && self.columns().iter().any(|name| name == "row")
+            || self.has("finish_reason") && self.has("response") && has_row
     }
 
     /// pandas writes whole numbers as `10045.0` once their column has a blank.
@@ -212,15 +214,16 @@ impl FieldValues {
     /// The failure of a cell's line, unless a confidence above 0 shows that this field was read.
     fn find_failure(&self, field: usize, line: usize) -> Option<FieldCell<'_>> {
         let find_error = |name: &str| self.read_line_column(line, name).filter(|error| !is_one_of(error, &NO_ERROR));
-        let is_failure = |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<u16>(), Ok(400..600));
-        let lacks_success = || self.read_line_column(line, "success").is_some_and(|said| is_one_of(&said, &["false"]));
+        let is_failure =
+            |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<f64>(), Ok(400.0..600.0));
+        let lacks_success = || self.read_line_column(line, "success").is_some_and(|said| is_one_of(&said, &NO_SUCCESS));
         let error = ["error", "error_message", "refusal"]
             .into_iter()
             .find_map(find_error)
             .or_else(|| self.read_line_column(line, "status").filter(is_failure))
             .or_else(|| lacks_success().then(|| "no success".to_owned()))?;
         let confidence = &self.table.rows[line][self.schema.fields.len() + field];
-        let is_read = !confidence.is_null() && to_text(confidence).parse() != Ok(0.0);
+        let is_read = to_text(confidence).contains(|c| matches!(c, '1'..='9'));
         (!is_read).then(|| FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))))
     }
 

@@ -81,6 +81,7 @@ pub fn take_misfits(inputs: &RunInputs, rows: &RowIndex, labels: &mut Vec<KnownL
     for label in labels.iter_mut().filter(|label| !label.skipped) {
         let Some((key, answer)) = rows.by_item(&label.item).zip(label.answer.as_ref()) else { continue };
         let question = schema.question_in(CellNumber(key.row));
+        label.field = Some(question.name());
         let as_text = label.as_text.as_ref().filter(|_| question.field.is_free_text());
         match convert(question, as_text.unwrap_or(answer)) {
             Ok(answer) => {

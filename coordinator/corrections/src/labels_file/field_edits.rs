@@ -142,12 +142,14 @@ impl ComparedColumn<'_> {
         let field = &self.neutral.field;
         let was_number = field.read_own_number(&cell.old_text).is_some();
         if was_number && find_rounding(&cell.old_text, cell.text) == Some(Rounding::Float) {
-            return CellChange::None;
+            return if self.has_intact_like(&cell.old_text) { CellChange::Rewritten } else { CellChange::None };
         }
         let is_open = matches!(cell.alone, Reading::Doubtful(_));
         let is_own_number = field.read_own_number(cell.text).is_some();
         let is_by_person = is_open && !self.is_restated && self.was_left_alone(cell);
-        let reading = if is_by_person && !is_own_number {
+        let reading = if is_open && is_own_number && (is_by_person || self.has_types) {
+            cell.alone.clone()
+        } else if is_by_person {
             self.question.interpret(cell.text, self.typed_format)
         } else {
             self.neutral.interpret(cell.text, self.format)
@@ -155,7 +157,10 @@ impl ComparedColumn<'_> {
         let typed = match reading {
             Reading::Value(value) if value == cell.old_label && !field.is_free_text() => {
                 let is_plain = !is_open || self.is_restated || is_by_person;
-                return if is_plain { CellChange::None } else { CellChange::Rewritten };
+                // A person may mean the century or the seconds that the new text implies.
+                let is_shortened = cell.compared.written != Some(&cell.old_label);
+                let may_be_meant = is_shortened && (self.has_types || self.has_intact_like(&cell.old_text));
+                return if is_plain && !may_be_meant { CellChange::None } else { CellChange::Rewritten };
             }
             Reading::Doubtful(_) if is_own_number => self.read_own_number(cell.text),
             Reading::Doubtful(_) if field.may_mean(cell.text, &cell.old_label) && !is_by_person => {

@@ -64,14 +64,18 @@ pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
         |digits: usize| (old.abs() - new.abs()) / 10f64.powi(old.abs().log10().floor() as i32 + 1 - digits as i32);
     let is_rounded_to = |digits: usize| measure_loss(digits).abs() < HALF;
     let has_exponent = cell.split_once(['E', 'e']).is_some_and(|(_, exponent)| exponent.starts_with(['+', '-']));
-    let is_wide = cell.len() >= COLUMN_WIDTH && cell.contains('.') && !cell.ends_with('0');
+    // Zeros at the end are left out, so the cell may be narrower than the column.
+    let width = cell.len().max(COLUMN_WIDTH);
+    let decimals = written.find('.').map(|point| width.saturating_sub(point + 1));
+    let fills_width = decimals.is_some_and(|decimals| (old - new).abs() * 10f64.powi(decimals as i32) < HALF);
+    let is_padded = cell.contains('.') && cell.ends_with('0');
     // Excel cuts the further digits off, and LibreOffice rounds them.
     if digits > EXACT_DIGITS && kept <= EXACT_DIGITS && (-HALF..1.0).contains(&measure_loss(EXACT_DIGITS)) {
         Some(Rounding::Float)
     } else if has_exponent {
         is_rounded_to(kept.clamp(3, EXACT_DIGITS)).then_some(Rounding::Exponent)
     } else {
-        (is_wide && is_rounded_to(kept.min(EXACT_DIGITS))).then_some(Rounding::Width)
+        (written.len() > width && fills_width && !is_padded).then_some(Rounding::Width)
     }
 }
 
@@ -201,6 +205,7 @@ mod tests {
             1234567890123456789>1234567890123460000|48.858370123456>48.85837012|=1+1>#VALUE!|\
             123456789.91>123456789.9|4111111111111119>4111111111111110|0.00001234567891>1.23457E-05|\
             1234567890123456789>1.2345678901234568e+18|0.30000000000000004>0,3|\
+            1234567890.12>1234567890|123456789.96>123456790|48.858370001234>48.85837|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|75>0.075|9 AM>10 AM|1234567.891>1234567.89|4006381333931>4006381333930|\
             12345678.91>12345678.90|123456789.91>123456789.90|123456789.96>123456789.9|4006381333931>4.00639E+12|\

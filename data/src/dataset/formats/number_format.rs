@@ -12,15 +12,23 @@ pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &str) -> Option<S
     }
 }
 
-/// A number as it is shown, if its format makes it a percentage or gives it leading zeros.
+/// A number as it is shown, if its format makes it a percentage, or a code such as `00123` or `02134-1234`.
 fn show_number(cell: &Cell, format: &str) -> Option<String> {
     let Cell::Number(digits) = cell else { return None };
     if strip_literal_text(format).contains('%') {
         let percent: f64 = format!("{digits}e2").parse().ok()?;
         return Some(format!("{}%", write_number_label(&percent.to_string())));
     }
-    let is_padded = format.len() > digits.len() && format.bytes().all(|byte| byte == b'0');
-    (is_padded && digits.parse::<u64>().is_ok()).then(|| format!("{digits:0>width$}", width = format.len()))
+    let mask = format.replace(['\\', '"'], "");
+    let places = mask.matches('0').count();
+    let has_groups = mask.contains("0-0") && mask.chars().all(|c| "0-() ".contains(c));
+    let is_code = if has_groups { places >= digits.len() } else { places == format.len() && places > digits.len() };
+    if !is_code || digits.parse::<u64>().is_err() {
+        return None;
+    }
+    let padded = format!("{digits:0>places$}");
+    let mut padded = padded.chars();
+    mask.chars().map(|c| if c == '0' { padded.next() } else { Some(c) }).collect()
 }
 
 /// Whether a format shows a number as a percentage, a date or a time.
@@ -62,6 +70,13 @@ mod tests {
         for code in ["General", "0.00E+00", r#"0" days""#, r"0\%", "[Red]0.00_m", "#,##0.00 [$USD]"] {
             assert!(!shows_percentage_or_date(code), "{code}");
         }
+    }
+
+    #[test]
+    fn a_code_keeps_its_zeros_and_dashes() {
+        assert_eq!(show_number(&Cell::number(21_341_234), r"00000\-0000").as_deref(), Some("02134-1234"));
+        assert_eq!(show_number(&Cell::number(123), "00000").as_deref(), Some("00123"));
+        assert_eq!(show_number(&Cell::number(123), "0"), None);
     }
 
     #[test]

@@ -143,7 +143,8 @@ fn read_named(parts: &Parts, context: &Context) -> Result<Meanings, &'static str
         Err(_) => find_outer_month(list_words(parts.gaps[0]), Side::Before, context)?,
     };
     let month = Digits { value: month, length: 2 };
-    let begins_with_years = context.field.find_stated_notation() == Some(Notation::YearFirst);
+    let field = context.field;
+    let begins_with_years = field.find_stated_notation() == Some(Notation::YearFirst) || field.has_unsettled_locale();
     let are_alike = first.length == 2 && second.length == 2 && second.value <= 31 && first.value != second.value;
     if begins_with_years && are_alike && !are_endings(&between) {
         return Err("its year may come first or last");
@@ -357,7 +358,9 @@ pub fn shorten_date_like(label: &str, text: &str) -> String {
         label.replace_range(..4, &expand_year(short_year).to_string());
     }
     let lacks_seconds = text.matches(':').count() == 1 && !text.contains('T');
-    if lacks_seconds && label.is_ascii() && label.len() == "YYYY-MM-DDThh:mm:ss".len() {
+    let seconds = label.get("YYYY-MM-DDThh:mm:".len()..);
+    let ends_in_seconds = seconds.is_some_and(|seconds| seconds.parse::<f64>().is_ok());
+    if lacks_seconds && ends_in_seconds {
         label.replace_range("YYYY-MM-DDThh:mm:".len().., "00");
     }
     label

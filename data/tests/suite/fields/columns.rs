@@ -142,7 +142,7 @@ fn a_locale_that_writes_in_several_ways_leaves_the_format_to_the_cells() {
     assert_eq!(column.values, "?|2012-10-11");
     assert!(column.notes.contains("your locale has both"), "{}", column.notes);
     assert_eq!(read_first(date(), "mt-MT", &["11/10/2012"]).values, "?");
-    assert_eq!(read_first(date(), "en-CA", &["24/03/15"]).values, "?");
+    assert_eq!(read_first(date(), "en-CA", &["24/03/15|24-Mar-15"]).values, "?|-");
     assert!(read_first(date(), "en-CA", &["03/04/2024|12/25/2024|12/26/2024"]).values.starts_with("2024-03-04|"));
     assert_eq!(read_first(number(), "en-CA", &["1,234"]).values, "1234");
     assert_eq!(read_first(number(), "km-KH", &["1,234"]).values, "?");

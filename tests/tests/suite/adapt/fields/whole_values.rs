@@ -145,7 +145,10 @@ fn lost_digits_and_seconds_are_no_corrections() {
     let lines = ["4006381333931;2024-03-13T10:30:15", "4006382333934;2024-03-14T10:30:15"];
     write_table(&project, "a.csv", "code;at", &lines);
     project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
-    edit(&project, "out.csv", &[("4006381333931", "4.00638E+12"), ("2024-03-13T10:30:15", "3/13/2024 10:30")]);
+    edit(&project, "out.csv", &[("2024-03-13T10:30:15", "3/13/2024 10:30")]);
+    // Beside an intact time, a person may have typed it.
+    assert!(export(&project, "at").1.contains("line 2 in `at`, that a spreadsheet"));
+    edit(&project, "out.csv", &[("4006381333931", "4.00638E+12"), ("2024-03-14T10:30:15", "3/14/2024 10:30")]);
     let (codes, said) = export(&project, "code");
     assert_eq!(codes, json!([4006381333931u64, 4006382333934u64]));
     assert!(said.contains("line 2 in `code`, that a spreadsheet") && !said.contains("correction"), "{said}");
@@ -158,6 +161,32 @@ fn a_last_digit_is_corrected_in_a_long_amount() {
     project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
     edit(&project, "out.csv", &[(",12345678.91", ",12345678.90"), ("123456789.91", "123456789.9")]);
     assert_eq!(export(&project, "total").0, json!([12345678.9, 123456789.9, 987654321.25]));
+}
+
+#[test]
+fn decimals_that_a_person_puts_back_show_no_decimal_comma() {
+    let project = project_with(4, json!({"price": {"type": "number"}}));
+    write_lines(&project, "a.jsonl", "price", &[json!(1625), json!(1859), json!(1.5), json!(1234)]);
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.csv"));
+    edit(&project, "out.csv", &[("1625.0", "1.625"), ("1859.0", "1.859"), (",1.5,", ",2.375,")]);
+    assert_eq!(export(&project, "price").0, json!([1.625, 1.859, 2.375, 1234.0]));
+}
+
+#[test]
+fn a_correction_follows_its_field_through_two_changes() {
+    let amount = |question: &str| json!({"type": "number", "description": question});
+    let project = project_with(1, json!({"total": amount("How much?")}));
+    write_table(&project, "a.csv", "total;net", &["10.5;10.5"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --to 0.csv"));
+    edit(&project, "0.csv", &[("10.5", "77")]);
+    let schemas = [json!({"net": amount("How much?")}), json!({"net": amount("Net?"), "total": amount("Gross?")})];
+    for (at, fields) in schemas.iter().enumerate() {
+        fs::write(project.at("schema.json"), json!({"properties": fields}).to_string()).unwrap();
+        project.output_of(&format!("{LABEL} --voter a.csv --known-labels {at}.csv --to {}.csv", at + 1));
+    }
+    project.output_of("export 2.csv --to out.jsonl");
+    let line = &project.lines("out.jsonl")[0];
+    assert_eq!(json!([line["net"], line["total"]]), json!([77.0, 10.5]));
 }
 
 #[test]
@@ -246,8 +275,8 @@ fn a_field_that_becomes_a_string_keeps_what_the_table_showed() {
 #[test]
 fn a_default_in_a_line_that_failed_does_not_vote() {
     let project = project_with(4, json!({"tip": {"type": "number"}, "tax": {"type": "number"}}));
-    let lines = ["0;0;;timeout", "0;0;0;timeout", "2;0;0.9;no tax found", "3;1;0.9;"];
-    write_table(&project, "a.csv", "tip;tax;tip_confidence;error", &lines);
+    let lines = ["0;0;NaN;timeout;ocr", "0;0;0;timeout;ocr", "2;0;0.9;no tax found;ocr", "3;1;0.9;;ocr"];
+    write_table(&project, "a.csv", "tip;tax;tip_confidence;error;source", &lines);
     project.output_of(&format!("{LABEL} --voter a.csv --to out.jsonl"));
     project.output_of(&format!("{LABEL} --voter out.jsonl --to again.jsonl"));
     for file in ["out.jsonl", "again.jsonl"] {
