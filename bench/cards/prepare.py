@@ -1,4 +1,4 @@
-"""Writes the catalogue cards of the Humanities Data Benchmark, their labels and 36 models' stored answers as flat tables.
+"""Writes the Humanities Data Benchmark's catalogue cards, their labels and 36 models' answers as flat tables.
 
     python3 bench/cards/prepare.py CHECKOUT FOLDER
 

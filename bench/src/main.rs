@@ -14,6 +14,7 @@ mod images;
 mod measure;
 mod memory;
 mod page;
+mod panels;
 mod peak;
 mod peers;
 mod pool;
@@ -55,6 +56,8 @@ enum Command {
     ReviewPool(review::ReviewPoolArgs),
     /// What fusion, the pool's steps and known labels gain or lose on pools drawn from a run's stored scores. CSV.
     SafeLabels(safe_labels::SafeLabelsArgs),
+    /// The vote beside a plain majority, and what known labels do to the other rows, on simulated panels of voters.
+    Panels(panels::PanelsArgs),
     /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that
     /// taught were right. One JSON line a run.
     Rewards(rewards::RewardsArgs),
@@ -116,6 +119,7 @@ fn main() -> anyhow::Result<()> {
         Command::Pool(args) => pool::run(&args),
         Command::Review(args) => review::run(&args),
         Command::SafeLabels(args) => safe_labels::run(&args),
+        Command::Panels(args) => panels::run(&args),
         Command::ReviewPool(args) => review::pool(&args),
         Command::Rewards(args) => rewards::run(&args),
         Command::Collapse(args) => collapse::run(&args),

@@ -70,6 +70,19 @@ pub fn progress(done: u64, all: u64, seconds: f64) -> String {
     format!("{done} of {all}, {left} left, {}", row_rate(done as f64, seconds))
 }
 
+/// The lines of a table, with its first column on the left and the others on the right.
+#[doc(hidden)]
+pub fn align_columns(rows: &[Vec<String>]) -> Vec<String> {
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let measure = |at: usize| rows.iter().filter_map(|row| Some(row.get(at)?.chars().count())).max().unwrap_or(0);
+    let widths = Vec::from_iter((0..columns).map(measure));
+    let pad = |(at, cell): (usize, &String)| match at {
+        0 => format!("{cell:<0$}", widths[at]),
+        _ => format!("  {cell:>0$}", widths[at]),
+    };
+    rows.iter().map(|row| row.iter().enumerate().map(pad).collect()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

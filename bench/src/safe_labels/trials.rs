@@ -89,6 +89,13 @@ pub fn label(stored: &mut Stored, draw: &Draw, measures: &mut Measures) -> anyho
         measures.add(name, points(left - stored.count_errors(&review), rows - corrections.len()));
     }
 
+    for (name, given) in [("others after one label", 1), ("others after three labels", 3)] {
+        let labelled_rows = &draw.shuffled[..given];
+        review.decide(&stored.label_rows(labelled_rows.iter())?);
+        let left = errors.iter().filter(|row| !labelled_rows.contains(row)).count() as f64;
+        measures.add(name, points(left - stored.count_errors(&review), rows - given));
+    }
+
     let classes = Vec::from_iter(draw.answered.iter().map(|(row, _)| &stored.truth[row]));
     for ((row, answer), class) in draw.answered.iter().zip(&classes) {
         if classes.iter().filter(|other| *other == class).count() as f64 <= (RARE * rows as f64).max(1.0) {

@@ -6,9 +6,14 @@ use std::path::Path;
 
 /// Opens a data set and leaves its images on disk.
 pub fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
+    open_within_memory(path, section, OpenOptions::default().cell_bytes)
+}
+
+/// The same for a command that needs this many bytes for each cell of a schema.
+pub fn open_within_memory(path: &str, section: &DataSection, cell_bytes: u64) -> Result<Dataset, DataError> {
     quorum_data::progress::report_to(quorum_cluster::logging::notify);
     // A stored run must open as it did.
     let is_limited = !section.schema.is_empty() && section.behaviours().whole_values;
     let memory = is_limited.then(quorum_cluster::os::memory_ceiling);
-    Dataset::open(Path::new(path), &OpenOptions { memory, ..OpenOptions::from(section).lazy() })
+    Dataset::open(Path::new(path), &OpenOptions { memory, cell_bytes, ..OpenOptions::from(section).lazy() })
 }

@@ -5,6 +5,11 @@ use quorum_core::pool::MIN_ROWS;
 use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 
+/// What `label` and the review say of a voter that cannot show a doubt.
+#[doc(hidden)]
+pub const LONE_VOTER: &str = "a lone voter without scores or samples has no doubt to show: even its wrong labels get a \
+                              confidence of 1; add a second --voter to find them";
+
 /// The voters and their weights. Stored in the ledger with the pseudo-labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Fusion {
@@ -29,7 +34,16 @@ pub struct Weighed {
     /// With a schema: the field that the question asks for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
+    /// The tag that `field` ends in, if it is one of a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
     pub rows: usize,
+    /// The rows that several voters answered.
+    #[serde(default)]
+    pub compared: usize,
+    /// Whether one voter decided every row, with neither scores nor samples that could show a doubt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lone_voter: bool,
     #[serde(flatten)]
     pub weighing: Weighing,
     /// The first rows on which the voters disagree, with each voter's answer.
@@ -42,6 +56,12 @@ pub struct Weighed {
 }
 
 impl Fusion {
+    /// Adds the questions of other rows that the same voters answered.
+    pub(crate) fn append(&mut self, other: Self) {
+        self.questions.extend(other.questions);
+        self.assumptions.extend(other.assumptions);
+    }
+
     /// The attribution for outputs that contain these labels.
     pub fn credit(&self) -> String {
         let mut credit = format!("model-labelled by {}", self.voters.join(", "));

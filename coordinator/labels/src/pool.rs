@@ -2,10 +2,10 @@
 
 use crate::fusion::Fusion;
 use crate::inputs::{NoSuchTask, RunInputs};
-use crate::known::Summary;
+use crate::known::{Review, Summary};
 use crate::stages::fuse::fuse_ballots;
-use crate::stages::known::apply_known_labels;
-use crate::stages::notes::describe_changes;
+use crate::stages::known::KnownStage;
+use crate::stages::notes::StepChanges;
 use crate::stages::pool::apply_pool_steps;
 use crate::stages::store::to_teacher_answers;
 use crate::table::Table;
@@ -62,19 +62,75 @@ pub fn pooled_and_fused(
     config: &RunConfig,
     answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Labelled, NoSuchTask> {
+    let mut lessons = Vec::new();
+    let load = |_| Ok(answered.iter().map(|(row, answer)| (*row, answer.borrow())).collect());
+    let store = |labelled| {
+        lessons = labelled;
+        Ok(())
+    };
+    let labelled = label_in_parts::<&TeacherAnswer, NoSuchTask>(inputs, config, 1, load, store)?;
+    Ok(Labelled { lessons, ..labelled })
+}
+
+/// As [`pooled_and_fused`], with only one part of the rows in memory at a time. `load` gives the answers of the part
+/// with this index, and `store` takes its labels, so the result has none. Rows that ask the same question must be in
+/// the same part.
+///
+/// # Errors
+/// As for [`pooled`], or `load` or `store` fails.
+#[doc(hidden)]
+pub fn label_in_parts<A: Borrow<TeacherAnswer>, E: From<NoSuchTask>>(
+    inputs: &RunInputs,
+    config: &RunConfig,
+    parts: usize,
+    load: impl Fn(usize) -> Result<Vec<(u64, A)>, E>,
+    mut store: impl FnMut(Vec<(u64, TeacherAnswer)>) -> Result<(), E>,
+) -> Result<Labelled, E> {
+    let has_known_labels = !inputs.known_labels.is_empty() || !inputs.earlier_rows.is_empty();
+    let mut known = None;
+    let mut all_weights: Option<Fusion> = None;
+    let mut changes = StepChanges::default();
+    for part in 0..parts {
+        let answered = load(part)?;
+        let (mut table, mut fusion) = run_label_free_stages(inputs, config, &answered)?;
+        changes.add(&table);
+        if has_known_labels && known.is_none() {
+            // The known labels of one field say something about the voters of every other, so this needs all parts.
+            let mut review = Review::default();
+            review.add_table(&table, fusion.as_ref());
+            for later in 1..parts {
+                let answered = load(later)?;
+                let (table, fusion) = run_label_free_stages(inputs, config, &answered)?;
+                review.add_table(&table, fusion.as_ref());
+            }
+            known = Some(KnownStage::new(review, inputs));
+        }
+        if let Some(known) = &mut known {
+            known.apply(&mut table, fusion.as_mut());
+        }
+        let lessons = to_teacher_answers(&table)?;
+        if let Some(known) = &mut known {
+            known.count_unused(&lessons);
+        }
+        store(lessons)?;
+        match (&mut all_weights, fusion) {
+            (Some(all), Some(fusion)) => all.append(fusion),
+            (_, fusion) => all_weights = fusion,
+        }
+    }
+    let known = known.map(|known| known.finish(all_weights.as_mut()));
+    let notes = changes.describe(all_weights.as_ref());
+    Ok(Labelled { lessons: Vec::new(), fusion: all_weights, known, notes })
+}
+
+fn run_label_free_stages<'a>(
+    inputs: &'a RunInputs,
+    config: &'a RunConfig,
+    answered: &'a [(u64, impl Borrow<TeacherAnswer>)],
+) -> Result<(Table<'a>, Option<Fusion>), NoSuchTask> {
     let threads = cores();
     let mut table = Table::new(inputs, config, answered)?;
-    let mut fusion = if config.teacher.has_voters() { Some(fuse_ballots(&mut table, threads)?) } else { None };
+    let fusion = if config.teacher.has_voters() { Some(fuse_ballots(&mut table, threads)?) } else { None };
     apply_pool_steps(&mut table, threads);
-    let notes = describe_changes(&table, fusion.as_ref());
-
-    let has_known_labels = !inputs.known_labels.is_empty() || !inputs.earlier_rows.is_empty();
-    let mut known = has_known_labels.then(|| apply_known_labels(&mut table, fusion.as_mut()));
-
-    let lessons = to_teacher_answers(&table)?;
-    if let Some(known) = &mut known {
-        let by_person = lessons.iter().map(|(_, label)| label).filter(|label| label.is_by_person());
-        known.unused += by_person.filter(|label| label.answer().is_some() && !label.is_trained_on()).count();
-    }
-    Ok(Labelled { lessons, fusion, known, notes })
+    Ok((table, fusion))
 }

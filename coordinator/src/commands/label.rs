@@ -2,8 +2,8 @@
 //! beside the output until that is complete, so the same command resumes. Their answers are then kept as a run without
 //! steps, for `quorum review`.
 
+use crate::labelling::by_field::{SpilledLabels, estimate_cell_bytes};
 use crate::labelling::destination::Destination;
-use crate::labelling::rows::LabelTable;
 use crate::labelling::rules::warn_of_older_rules;
 use crate::labelling::run_dir::MARKER_FILE;
 use crate::options::RunOptions;
@@ -19,16 +19,16 @@ use quorum_core::config::{ClusterSection, to_toml};
 use quorum_core::{RunConfig, shell};
 use quorum_data::{DataError, Dataset};
 use quorum_labels::inputs::{Model, RunInputs};
-use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
+use quorum_labels::pool::{Labelled, slow_note};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_preflight::prepare::stored_run::StoredRun;
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
-use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, labelled_run, schema, unlabelled_data};
+use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, open_unlabelled, schema};
 use quorum_store::ledger::Write;
 use quorum_store::record::voters;
 use quorum_store::rundir::LEDGER;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// A contrastive model never reads the question, so the data needs none if only such models vote.
@@ -46,6 +46,9 @@ pub struct LabelOptions {
     /// Put symbolic links into class folders instead of copies.
     #[arg(long)]
     pub links: bool,
+    /// With --schema, add a column for each field with the value that came second. Other outputs always have one.
+    #[arg(long)]
+    pub runner_up: bool,
     /// Print the result and all labels as JSON.
     #[arg(long)]
     pub json: bool,
@@ -67,7 +70,10 @@ struct LabelJob {
 
 /// What a finished labelling has to say.
 struct LabelReport {
-    table: LabelTable,
+    rows: u64,
+    unlabelled: u64,
+    /// The lines of the output, if they are to be printed.
+    labels: Option<Vec<Value>>,
     /// Sentences for a person.
     summary: Vec<String>,
 }
@@ -76,8 +82,8 @@ pub(super) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()
     let job = LabelJob::prepare(run, options)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
-    let to = options.to.clone();
-    let report = run_interruptibly(move || job.run(&to));
+    let own_options = options.clone();
+    let report = run_interruptibly(move || job.run(&own_options));
 
     // After a failure, whatever the voters have begun is kept, so that the same command resumes.
     let keeps_work = report.is_err() && has_subdirectory(&work);
@@ -91,7 +97,7 @@ fn has_subdirectory(dir: &Path) -> bool {
 }
 
 impl LabelReport {
-    fn show(&self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
+    fn show(self, options: &LabelOptions, style: Style) -> anyhow::Result<()> {
         let run_dir = run_beside(&options.to);
         if !options.json && style != Style::Json {
             for line in &self.summary {
@@ -108,11 +114,11 @@ impl LabelReport {
             "event": "labelled",
             "to": options.to.to_string_lossy(),
             "run_dir": run_dir.to_string_lossy(),
-            "rows": self.table.count(),
-            "unlabelled": self.table.count_unlabelled(),
+            "rows": self.rows,
+            "unlabelled": self.unlabelled,
         });
-        if options.json {
-            result["labels"] = self.table.to_objects().into();
+        if let Some(labels) = self.labels {
+            result["labels"] = labels.into();
         }
         quorum_output::print::show(&format!("{result}\n"))
     }
@@ -152,32 +158,30 @@ impl LabelJob {
     }
 
     /// Asks the voters, and stores the run and the output.
-    fn run(mut self, to: &Path) -> anyhow::Result<LabelReport> {
+    fn run(self, options: &LabelOptions) -> anyhow::Result<LabelReport> {
         let inputs = &self.inputs;
-        let records = Vec::from_iter(inputs.train().records());
-        let votes = self.voters.collect_votes(inputs, &records, &self.setup)?;
-        self.writes.push(votes.voter_keys);
-        let answered: Vec<_> = records.iter().map(|record| record.row).zip(votes.answers).collect();
-
-        if let Some(note) = slow_note(answered.len()) {
+        let votes = self.voters.collect_votes(inputs, &Vec::from_iter(inputs.train().records()), &self.setup)?;
+        if let Some(note) = slow_note(inputs.train().len()).filter(|_| !self.voters.are_files()) {
             notify(&note);
         }
-        let labelled = pooled_and_fused(inputs, &inputs.config, &answered)?;
-        warn_of_older_rules(&inputs.config, &labelled);
-        let table = LabelTable::new(inputs, &labelled)?;
+        let labels = SpilledLabels::compute(inputs, votes, &self.setup.work)?;
+        warn_of_older_rules(&inputs.config, &labels.labelled);
 
         let dir = Path::new(&inputs.config.run.dir);
         work_dir::lock(dir, MARKER_FILE).with_context(|| format!("cannot write to {}", dir.display()))?;
         let mut revisions = load_earlier_revisions(dir, inputs)?;
+        let draft = labels.draft_run(self.writes)?;
+        let table = labels.make_table(options.runner_up)?;
         table.record_in(&mut revisions);
         revisions.publish(dir, || {
-            labelled_run::save_with(inputs, &answered, &labelled, self.writes)?;
+            draft.commit()?;
             self.output.write(inputs, &table)
         })?;
 
-        let mut summary = summarize_labelling(labelled);
-        summary.push(self.output.describe(inputs, &table, to));
-        Ok(LabelReport { table, summary })
+        let mut summary = summarize_labelling(&labels.labelled);
+        summary.push(self.output.describe(inputs, &table, &options.to));
+        let labels = options.json.then(|| table.to_objects());
+        Ok(LabelReport { rows: table.count(), unlabelled: table.count_unlabelled(), labels, summary })
     }
 }
 
@@ -203,27 +207,26 @@ fn load_earlier_revisions(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Revi
     Ok(Revisions::load(&earlier_run)?)
 }
 
-fn summarize_labelling(labelled: Labelled) -> Vec<String> {
-    let mut summary = Vec::new();
-    if let Some(fusion) = &labelled.fusion {
-        summary.extend(voters::lines(fusion));
-    }
-    summary.extend(labelled.notes);
+fn summarize_labelling(labelled: &Labelled) -> Vec<String> {
+    let mut summary = Vec::from_iter(labelled.fusion.iter().flat_map(voters::list_warnings));
+    summary.extend(labelled.notes.iter().cloned());
     if let Some(known) = &labelled.known {
         summary.extend(known.lines());
     }
+    summary.extend(labelled.fusion.iter().flat_map(voters::format_table));
     summary
 }
 
 /// Reads the data, with a stand-in question if it has none and no voter would read one.
 fn read_data(config: &mut RunConfig, voters: &Voters) -> Result<Dataset, PrepareError> {
-    let data = unlabelled_data(config);
+    let cell_bytes = estimate_cell_bytes(config, voters.are_files());
+    let data = open_unlabelled(config, cell_bytes);
     if let Err(PrepareError::Data { source, .. }) = &data
         && lacks_questions(source)
         && voters.is_contrastive()
     {
         config.data.template = UNREAD_QUESTION.into();
-        return unlabelled_data(config);
+        return open_unlabelled(config, cell_bytes);
     }
     data
 }

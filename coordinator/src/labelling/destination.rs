@@ -73,7 +73,7 @@ impl Destination {
             Self::LabelStudio(_) => count(inputs.train().input_rows().records().len() as u64, "Label Studio task"),
             Self::Folders(_) => count(table.labels().count() as u64, "image"),
         };
-        format!("wrote {written} to {}, {}", path.display(), table.credit)
+        format!("wrote {written} to {}, {}", path.display(), table.credit())
     }
 }
 

@@ -1,6 +1,8 @@
 //! The output of `quorum label`, which `review` updates and `export` converts.
 
+pub(crate) mod by_field;
 pub(crate) mod destination;
+mod lines;
 pub(crate) mod rows;
 pub(crate) mod rules;
 pub(crate) mod run_dir;

@@ -58,8 +58,8 @@ fn write_missing_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> 
     let output = TableFile::new(path, &Inputs::from_config(&opened.inputs.config))?;
     let labels = read_current_labels(opened)?.labels;
     let labelled = relabel_and_warn(opened, &labels)?;
-    let lines = LabelTable::new(&opened.inputs, &labelled)?;
     let mut revisions = Revisions::load(&opened.run)?;
+    let lines = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
     lines.record_in(&mut revisions);
     revisions.publish(&opened.run.dir, || lines.write(&output))
 }

@@ -6,6 +6,7 @@ pub(crate) mod json;
 pub(crate) mod lifecycle;
 pub(crate) mod runtime;
 pub(crate) mod scratch;
+pub(crate) mod spill;
 pub(crate) mod stored;
 pub(crate) mod subrun;
 pub(crate) mod token;

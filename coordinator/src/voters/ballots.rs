@@ -9,8 +9,8 @@ use std::time::Instant;
 
 /// A voter's ballot on a record. On a field that is read from the image it has no image features: a voter that misreads
 /// one logo the same way each time would look consistent, and get all the weight.
-pub(super) fn take_ballot(ballots: &mut Ballots, record: &Record) -> Ballot {
-    let mut ballot = ballots.remove(&record.row).unwrap_or_else(make_unasked_ballot);
+pub(super) fn find_ballot(ballots: &Ballots, record: &Record) -> Ballot {
+    let mut ballot = ballots.get(&record.row).cloned().unwrap_or_else(make_unasked_ballot);
     if record.field.as_ref().is_some_and(|question| question.field.is_open()) {
         ballot.features = None;
     }

@@ -85,10 +85,9 @@ fn answer_tasks(
     let votes = voters.collect_votes(inputs, &records, setup)?;
 
     let mut writes = Vec::new();
-    for (index, answer) in votes.answers.into_iter().enumerate() {
-        let task = tasks[index];
+    for (index, task) in tasks.iter().enumerate() {
         let row = records[index].row;
-        let outcome = serde_json::to_string(&answer)?;
+        let outcome = serde_json::to_string(&votes.read_answer(index)?)?;
         writes.push(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row, outcome });
     }
     writes.push(votes.voter_keys);

@@ -1,18 +1,20 @@
 //! Opens the voters, and asks each in turn.
 
-use super::ballots::{summarize_ballots, take_ballot};
+use super::ballots::{find_ballot, summarize_ballots};
 use super::endpoint::Endpoint;
 use super::file;
 use super::local::{LocalVoter, VoterTurn};
 use super::recorded::{self, EarlierRun};
 use super::setup::VotingSetup;
 use crate::options::RunOptions;
+use crate::runs::spill::SpilledList;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::fusion::voter::{self, Voter};
+use quorum_core::vote::VoteRecord;
 use quorum_core::{RunConfig, shell, vote};
 use quorum_data::Record;
-use quorum_labels::ballot::Ballots;
+use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
@@ -20,6 +22,7 @@ use quorum_preflight::prepare::known::check_for_slips;
 use quorum_preflight::prepare::stored_run::{VoterKey, json_write};
 use quorum_store::ledger::{Ledger, VOTER_KEYS, Write};
 use quorum_store::rundir::LEDGER;
+use std::io;
 use std::path::Path;
 use std::time::Instant;
 
@@ -101,10 +104,22 @@ pub(crate) struct Voters {
 
 /// What the voters have answered.
 pub(crate) struct Votes {
-    /// One for each record, with every voter's ballot.
-    pub answers: Vec<TeacherAnswer>,
+    /// For each voter, its ballot on each record.
+    ballots: Vec<SpilledList<Ballot>>,
+    empty_vote: VoteRecord,
     /// The ledger entry from which a later run can tell whether it may reuse the ballots.
     pub voter_keys: Write,
+}
+
+impl Votes {
+    /// Every voter's ballot on the record with this index.
+    pub fn read_answer(&self, index: usize) -> io::Result<TeacherAnswer> {
+        let mut ballots = Vec::with_capacity(self.ballots.len());
+        for of_voter in &self.ballots {
+            ballots.push(of_voter.read(index)?);
+        }
+        Ok(TeacherAnswer { ballots, ..TeacherAnswer::from_vote(self.empty_vote.clone()) })
+    }
 }
 
 impl Voters {
@@ -124,6 +139,10 @@ impl Voters {
         self.voters.iter().all(|voter| matches!(&voter.kind, VoterKind::Local(model) if model.is_contrastive))
     }
 
+    pub fn are_files(&self) -> bool {
+        self.voters.iter().all(|voter| matches!(voter.kind, VoterKind::File))
+    }
+
     /// Asks each voter about the records that it has not answered before.
     pub fn collect_votes(&self, inputs: &RunInputs, records: &[&Record], setup: &VotingSetup) -> anyhow::Result<Votes> {
         ensure!(
@@ -138,6 +157,10 @@ impl Voters {
         order.sort_by_key(|&index| self.voters[index].kind.polling_rank());
 
         let mut ballots_by_voter = vec![Ballots::new(); self.voters.len()];
+        // A local model may choose among the others' answers, and without a schema these show slips in known labels.
+        let keeps_ballots = has_local_voter || inputs.schema().is_none();
+        let make_list = |_| SpilledList::new(&setup.parent_dir, records.len());
+        let mut spilled = self.voters.iter().map(make_list).collect::<io::Result<Vec<_>>>()?;
         let mut keys = vec![VoterKey::default(); self.voters.len()];
         for &index in &order {
             let voter = &self.voters[index];
@@ -158,18 +181,16 @@ impl Voters {
                 voter.vote_counts && !(matches!(voter.kind, VoterKind::File) && inputs.schema().is_some());
             let summary = summarize_ballots(&ballots, inputs, records, began, must_answer).with_context(context)?;
             notify(&format!("{} {summary}", voter.name));
-            ballots_by_voter[index] = ballots;
+            spilled[index].put(records.iter().map(|record| find_ballot(&ballots, record)).enumerate())?;
+            if keeps_ballots {
+                ballots_by_voter[index] = ballots;
+            }
             keys[index] = key;
         }
         check_for_slips(inputs, &ballots_by_voter)?;
 
-        let mut answers = Vec::with_capacity(records.len());
-        for record in records {
-            let ballots = ballots_by_voter.iter_mut().map(|ballots| take_ballot(ballots, record)).collect();
-            let empty_vote = vote::vote(&[], &inputs.config.vote);
-            answers.push(TeacherAnswer { ballots, ..TeacherAnswer::from_vote(empty_vote) });
-        }
-        Ok(Votes { answers, voter_keys: json_write(VOTER_KEYS, &keys)? })
+        let empty_vote = vote::vote(&[], &inputs.config.vote);
+        Ok(Votes { ballots: spilled, empty_vote, voter_keys: json_write(VOTER_KEYS, &keys)? })
     }
 }
 

@@ -29,8 +29,8 @@ function createGrid({ request, send, openPage, openItem }) {
     const answers = next.tiles.length ? await request({ action: 'answers', item: next.tiles[0].item }) : [];
     shown = next;
     anchor = 0;
-    $('group').replaceChildren(...shown.groups.map(({ group, answer, text, rows, question }) =>
-      new Option(`${text ?? answer ?? 'no answer'} (${rows})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
+    $('group').replaceChildren(...shown.groups.map(({ group, answer, text, rows, changed, question }) =>
+      new Option(`${text ?? answer ?? 'no answer'} (${rows}${changed ? `, ${changed} changed` : ''})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
     $('group').value = JSON.stringify(shown.group);
     const targets = answers.filter(([name]) => name !== currentAnswer());
     $('target').replaceChildren(
@@ -52,12 +52,12 @@ function createGrid({ request, send, openPage, openItem }) {
   function makeTile(tile, at) {
     const properties = {
       type: 'button',
-      className: tile.by_person ? 'yours' : '',
+      className: tile.by_person ? 'yours' : tile.changed ? 'changed' : '',
       onclick: (event) => select(at, event.shiftKey),
       ondblclick: () => openItem(tile.item),
       onfocus: () => { focused = at; },
     };
-    const confidence = element('small', {}, tile.by_person ? 'checked' : percent(tile.confidence));
+    const confidence = element('small', {}, tile.by_person ? 'checked' : percent(tile.confidence) + (tile.changed ? ', changed' : ''));
     return element('button', properties, element('div', {}), confidence, element('span', { dir: 'auto' }));
   }
 

@@ -109,6 +109,15 @@
     $('errors').textContent = `${estimate.drawn} spot checks suggest about ${errors} left (anywhere from ${estimate.interval.join(' to ')}).${caveat}`;
   }
 
+  // Lists the other labels that the last step changed. Choosing one opens it.
+  function showChanges() {
+    const { count, labels, by_undo } = state.changed;
+    const more = count > labels.length ? [Object.assign(new Option(`The grid marks ${count - labels.length} more`), { disabled: true })] : [];
+    $('changed').hidden = !count;
+    $('changed').replaceChildren(new Option(`${by_undo ? 'Undo changed back' : 'That also changed'} ${count} ${count === 1 ? 'label' : 'labels'}`, ''),
+      ...labels.map(({ item, text }) => new Option(text, item)), ...more);
+  }
+
   // Shows a view, after the server has given its state.
   async function show(next, wanted) {
     const isOver = Boolean(state.next_step), keepsFocus = document.activeElement === $('group');
@@ -132,6 +141,7 @@
     $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
     $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
     showAdvice();
+    showChanges();
     showKeys();
     focusBox();
     if (view === 'grid' && !keepsFocus) grid.focus();
@@ -291,7 +301,7 @@
   }
 
   addEventListener('keydown', (event) => {
-    if (!state || state.next_step) return;
+    if (!state || state.next_step || event.target === $('changed')) return;
     const mayBeOpenField = isLeaving ? (row ?? state.row)?.fields : isRowOpen();
     if (mayBeOpenField && isWriting(event)) return write(event);
     // Safari ends a composition before the Enter that confirms it arrives, and marks that only by this code.
@@ -309,6 +319,10 @@
     'to-queue': () => open('queue'), 'to-grid': () => open('grid') };
   for (const [id, act] of Object.entries(buttons)) $(id).addEventListener('click', clicked(act));
   $('other').addEventListener('input', edit);
+  $('changed').addEventListener('change', ({ target }) => {
+    target.blur();
+    if (target.value) pickItem(target.value, view);
+  });
   $('picture').addEventListener('click', (event) => { if (event.detail > 0) focusBox(); });
   // A restarted command prints the same address with a new token.
   addEventListener('hashchange', () => send());

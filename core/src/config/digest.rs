@@ -42,9 +42,7 @@ pub fn digest(config: &RunConfig) -> String {
         path.clear();
     }
     c.learner.threads = 0;
-    let corrects_prior = c.pool.prior != 0.0;
-    let has_other_steps = c.pool.neighbours > 0 || c.teacher.has_voters() || c.teacher.has_known_labels();
-    c.pool.rules = rules::pool::version_in_digest(c.pool.rules, corrects_prior, has_other_steps);
+    c.pool.rules = rules::pool::version_in_digest(&c);
     if c.rollout.max_lag == 0 {
         // If the log-probs agree there is nothing to correct, and otherwise the run is not bitwise reproducible anyway.
         c.objective.correction = Correction::None;

@@ -49,4 +49,16 @@ impl PoolSection {
     pub fn expects_corrections(&self) -> bool {
         self.behaviours().expects_corrections
     }
+
+    /// Whether the voters' labels depart from a plain majority's only on clear evidence.
+    #[doc(hidden)]
+    pub fn favours_majority(&self) -> bool {
+        self.behaviours().favours_majority
+    }
+
+    /// Whether known labels adjust the voters' weights in proportion, and spread only once some bear that out.
+    #[doc(hidden)]
+    pub fn weighs_by_labels(&self) -> bool {
+        self.behaviours().weighs_by_labels
+    }
 }

@@ -16,10 +16,10 @@ const NEARLY_IDENTICAL: f64 = 0.95;
 
 /// Agreement statistics of two voters, over the rows that both answered.
 #[derive(Debug, Clone, Copy)]
-struct Pair {
-    observed: f64,
-    chance: f64,
-    rows: f64,
+pub(super) struct Pair {
+    pub observed: f64,
+    pub chance: f64,
+    pub rows: f64,
 }
 
 impl Pair {
@@ -53,8 +53,23 @@ impl Pairs {
         self.0.iter().map(|pairs| pairs.iter().map(|pair| pair.map(|pair| pair.observed as f32)).collect()).collect()
     }
 
-    fn kappa(&self, a: usize, b: usize) -> f64 {
-        self.0[a][b].filter(|_| a != b).map_or(0.0, Pair::kappa)
+    /// A voter's statistics with each other voter that answered some of its rows.
+    pub fn list_partners(&self, voter: usize) -> impl Iterator<Item = Pair> {
+        (0..self.0.len()).filter_map(move |other| self.find(voter, other))
+    }
+
+    /// The statistics of two different voters, if they answered some of the same rows.
+    pub fn find(&self, a: usize, b: usize) -> Option<Pair> {
+        self.0[a][b].filter(|_| a != b)
+    }
+
+    /// Whether any other voter gives the same answer as this one on most of their rows.
+    pub fn is_mostly_seconded(&self, voter: usize) -> bool {
+        self.list_partners(voter).any(|pair| pair.observed > 0.5)
+    }
+
+    pub fn kappa(&self, a: usize, b: usize) -> f64 {
+        self.find(a, b).map_or(0.0, Pair::kappa)
     }
 
     /// Whether another voter agrees with this one beyond chance.
@@ -62,7 +77,7 @@ impl Pairs {
         (0..self.0.len()).any(|other| self.kappa(voter, other) > 0.0)
     }
 
-    /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed.
+    /// Unnormalised voter weights under older rules. Unconfirmed voters get 0, unless no voter is confirmed.
     /// Two that only confirm each other get equal weight.
     pub fn strengths(&self, rows: &[&Ballots]) -> Strengths {
         let voters = 0..self.0.len();

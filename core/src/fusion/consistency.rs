@@ -116,6 +116,13 @@ impl Consistency<'_> {
         rows.filter_map(move |(row, near)| row[voter].answer().zip(self.rows[near.first()?.0][voter].answer()))
     }
 
+    /// The odds of the highest consistency, as a multiple of those of the next.
+    pub fn measure_lead(&self) -> f64 {
+        let first = leader(&self.scores);
+        let others = self.scores.iter().enumerate().filter(|(voter, _)| *voter != first);
+        odds(self.scores[first]) / others.map(|(_, score)| odds(*score)).fold(f64::MIN_POSITIVE, f64::max)
+    }
+
     pub fn strengths(&self) -> Vec<f64> {
         self.scores.iter().map(|score| odds(*score).powi(POWER)).collect()
     }

@@ -1,6 +1,7 @@
 //! Fusion under a run's rules: weighs the voters, looks for suspect ones, and fuses rows with both in mind.
 
 use super::consistency::is_partial;
+use super::majority::SIGHTED;
 use super::suspects::{Coarse, Suspect, find_constant_answer};
 use super::{Ballot, Ballots, Doubt, Evidence, VoterStatistics, Weighing, fuse};
 use crate::config::PoolSection;
@@ -34,7 +35,7 @@ impl Fuser {
         rules: &PoolSection,
         threads: usize,
     ) -> Self {
-        let measured = VoterStatistics::new(rows, fixed.len(), one_question, rules.guards_fusion(), threads);
+        let measured = VoterStatistics::new(rows, fixed.len(), one_question, rules.behaviours(), threads);
         let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), guards: None };
         if !rules.guards_fusion() {
             return fuser;
@@ -42,6 +43,7 @@ impl Fuser {
         let mut varying = Vec::new();
         for voter in (0..fixed.len()).filter(|&voter| fixed[voter] != Some(0.0)) {
             match find_constant_answer(rows, voter) {
+                Some(_) if rules.favours_majority() && is_seconded_by_all(&measured, voter) => {}
                 Some(answer) => fuser.suspects.push(Suspect::Constant { voter, answer }),
                 None => varying.push(voter),
             }
@@ -51,7 +53,7 @@ impl Fuser {
         }
         fuser.note_copies(&measured, &varying, fixed);
         let overruled = if one_question { fuser.note_coarse(&measured, &varying, fixed) } else { Vec::new() };
-        fuser.guards = Some(Guards::new(&fuser.weighing, fixed, overruled));
+        fuser.guards = Some(Guards::new(&fuser.weighing, fixed, overruled, rules));
         fuser
     }
 
@@ -89,12 +91,22 @@ impl Fuser {
     }
 }
 
+/// Whether there are other voters, and each gives this one's answer on most rows. A constant voter is then right.
+fn is_seconded_by_all(measured: &VoterStatistics, voter: usize) -> bool {
+    let least = measured.pairs.list_partners(voter).map(|pair| pair.observed).reduce(f64::min);
+    least.is_some_and(|agreement| agreement > 0.5)
+}
+
 impl Guards {
-    fn new(weighing: &Weighing, fixed: &[Option<f32>], overruled: Vec<Coarse>) -> Self {
+    fn new(weighing: &Weighing, fixed: &[Option<f32>], overruled: Vec<Coarse>, rules: &PoolSection) -> Self {
         let consistency = weighing.consistency.as_ref().filter(|_| weighing.evidence == Evidence::Consistency);
         let merits = consistency.unwrap_or(&weighing.weights);
         let voting = (0..fixed.len()).filter(|&voter| weighing.weights[voter] > 0.0);
-        let best = voting.map(|voter| merits[voter]).fold(f32::MIN_POSITIVE, f32::max);
+        let mut best = voting.map(|voter| merits[voter]).fold(f32::MIN_POSITIVE, f32::max);
+        if rules.favours_majority() && consistency.is_none() {
+            // These weights only break ties, so all voters but blind ones are trusted alike.
+            best *= SIGHTED as f32;
+        }
         let has_rest = fixed.iter().flatten().sum::<f32>() < 1.0;
         let mut guards = Self { weights: weighing.weights.clone(), trust: vec![1.0; fixed.len()], overruled };
         for voter in (0..fixed.len()).filter(|&voter| has_rest && fixed[voter].is_none()) {

@@ -2,12 +2,12 @@
 //! question. A pure function, whose result does not depend on the machine or the number of threads.
 //!
 //! Agreement alone cannot show which of two voters is better, so the primary evidence is how often a voter gives
-//! similar images the same answer. If images give no signal, three or more voters are weighted by their mutual
-//! agreement.
+//! similar images the same answer. If images give no clear signal, the vote stays close to a plain majority.
 
 mod agreement;
 mod consistency;
 mod fuser;
+mod majority;
 mod suspects;
 
 /// The voters of a run, with their names and configured weights.
@@ -20,6 +20,7 @@ pub use fuser::Fuser;
 pub use suspects::Suspect;
 
 use crate::pool::{Features, MIN_KAPPA, MIN_ROWS, summed};
+use crate::rules::pool::PoolRules;
 use serde::{Deserialize, Serialize};
 
 /// If voters differ on at most this share of the rows, their weights hardly affect the labels.
@@ -103,10 +104,10 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
     answers.next().is_some_and(|first| answers.any(|other| other != first))
 }
 
-/// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any.
-/// Images are compared only if `one_question` is true.
+/// Computes the voters' weights on `rows`, as the first `pool.rules` do. `fixed` has each voter's configured share, if
+/// any. Images are compared only if `one_question` is true.
 pub fn weigh(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
-    VoterStatistics::new(rows, fixed.len(), one_question, false, threads).weigh(fixed)
+    VoterStatistics::new(rows, fixed.len(), one_question, PoolRules::new(1), threads).weigh(fixed)
 }
 
 /// The voters' weights before they are normalised, and what they rest on.
@@ -121,17 +122,17 @@ struct VoterStatistics<'a> {
     rows: &'a [&'a Ballots],
     pairs: agreement::Pairs,
     consistency: Option<consistency::Consistency<'a>>,
-    /// Whether to allow for small pools, and for voters that answer only some rows.
-    guarded: bool,
+    rules: PoolRules,
 }
 
 impl<'a> VoterStatistics<'a> {
-    fn new(rows: &'a [&'a Ballots], voters: usize, one_question: bool, guarded: bool, threads: usize) -> Self {
+    fn new(rows: &'a [&'a Ballots], voters: usize, one_question: bool, rules: PoolRules, threads: usize) -> Self {
+        let guarded = rules.guards_fusion;
         // Where nearly every answer is unique, the few that recur would decide the weights alone.
         let has_classes = !guarded || (0..voters).any(|voter| has_repeats(rows, voter));
         let compares_images = rows.len() >= MIN_ROWS && one_question && voters > 1 && has_classes;
         let consistency = compares_images.then(|| consistency::measure(rows, voters, guarded, threads)).flatten();
-        Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency, guarded }
+        Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency, rules }
     }
 
     fn estimate_strengths(&self, voters: usize) -> Strengths {
@@ -140,12 +141,28 @@ impl<'a> VoterStatistics<'a> {
         }
         if let Some(consistency) = &self.consistency
             && consistency.scores.iter().any(|&score| score >= MIN_KAPPA)
+            && (!self.rules.favours_majority || self.may_overrule_majority(consistency))
         {
             let is_confirmed = self.pairs.confirmed(leader(&consistency.scores));
             let doubt = if is_confirmed { consistency.doubt } else { Some(Doubt::Unconfirmed) };
             return Strengths { by_voter: consistency.strengths(), evidence: Evidence::Consistency, doubt };
         }
-        self.pairs.strengths(self.rows)
+        if self.rules.favours_majority {
+            majority::count_votes(&self.pairs, self.rows, voters)
+        } else {
+            self.pairs.strengths(self.rows)
+        }
+    }
+
+    /// Consistency gives one voter nearly all of the weight. That settles a dispute between two, but a majority of
+    /// several is better than any of them, unless one is far ahead.
+    fn may_overrule_majority(&self, consistency: &consistency::Consistency) -> bool {
+        let voters = consistency.scores.len();
+        let first = leader(&consistency.scores);
+        // It may only add inventions to the answers of voters that are rightly constant.
+        let may_invent = !self.pairs.confirmed(first) && self.pairs.is_mostly_seconded(first);
+        let sighted = majority::count_sighted(&self.pairs, self.rows, voters);
+        voters == 2 || !may_invent && (sighted <= 2 || consistency.measure_lead() >= sighted as f64)
     }
 
     fn weigh(&self, fixed: &[Option<f32>]) -> Weighing {
@@ -153,9 +170,10 @@ impl<'a> VoterStatistics<'a> {
         let voters = fixed.len();
         let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
         let Strengths { by_voter: mut strengths, evidence, doubt } = self.estimate_strengths(voters);
-        if self.guarded {
+        if self.rules.guards_fusion {
             match consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
                 Some(consistency) => consistency.favour_surer(&mut strengths),
+                None if self.rules.favours_majority => {}
                 None => pairs.lift_untested(&mut strengths),
             }
         }

@@ -1,6 +1,8 @@
 //! The versions of `pool.rules`: how fusion, the pool's steps and known labels choose a label.
 
-pub(crate) const NEWEST: u32 = 3;
+use crate::RunConfig;
+
+pub(crate) const NEWEST: u32 = 4;
 
 /// What a version of `pool.rules` does.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +17,10 @@ pub(crate) struct PoolRules {
     pub keeps_spellings: bool,
     /// Known labels may be corrections, rather than a fair sample of the rows.
     pub expects_corrections: bool,
+    /// The voters' labels depart from a plain majority's only on clear evidence, and ties favour no answer.
+    pub favours_majority: bool,
+    /// Known labels adjust the voters' weights in proportion to their number, and spread only once some bear that out.
+    pub weighs_by_labels: bool,
 }
 
 impl PoolRules {
@@ -25,6 +31,8 @@ impl PoolRules {
             guards_fusion: version >= 3,
             keeps_spellings: version >= 3,
             expects_corrections: version >= 3,
+            favours_majority: version >= 4,
+            weighs_by_labels: version >= 4,
         }
     }
 }
@@ -33,9 +41,13 @@ pub(crate) fn is_known(version: u32) -> bool {
     (1..=NEWEST).contains(&version)
 }
 
-/// The version that enters the digest: the first, if that gives a run the same labels as its own.
-pub(crate) fn version_in_digest(version: u32, corrects_prior: bool, has_other_steps: bool) -> u32 {
-    // The first two versions differ only in the prior correction.
-    let version_matters = corrects_prior || (has_other_steps && PoolRules::new(version).guards_steps);
+/// The version that enters the digest: an earlier one, if that gives a run the same labels as its own.
+pub(crate) fn version_in_digest(config: &RunConfig) -> u32 {
+    let has_other_labellers = config.teacher.has_voters() || config.teacher.has_known_labels();
+    // The fourth version differs from the third only for voters and known labels.
+    let version = if has_other_labellers { config.pool.rules } else { config.pool.rules.min(3) };
+    // The first two differ only in the prior correction.
+    let has_other_steps = config.pool.neighbours > 0 || has_other_labellers;
+    let version_matters = config.pool.prior != 0.0 || (has_other_steps && PoolRules::new(version).guards_steps);
     if version_matters { version } else { 1 }
 }

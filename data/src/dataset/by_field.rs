@@ -8,8 +8,6 @@ use std::path::Path;
 
 /// The question with which the images are read. The schema's own may hold anything, such as a list of options.
 const PLACEHOLDER: &str = "Read these fields from the image.";
-/// What labelling needs for a cell, in bytes, with a few voters.
-const CELL_BYTES: u64 = 7 << 10;
 
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
@@ -25,7 +23,7 @@ impl Dataset {
             plain.columns.id = Vec::from_iter(others.chain(["none"])).join("|");
         }
         let mut images = Self::open(path, &plain)?;
-        check_memory(&schema, images.len(), options.memory)?;
+        check_memory(&schema, images.len(), options)?;
         images.notes.extend(schema.notes.iter().cloned());
         images.skip_where(|record| record.images.is_empty().then(|| "it has no image to read fields from".to_owned()));
         if let Some(first) = images.skipped_rows.first().filter(|_| images.is_empty()) {
@@ -48,7 +46,8 @@ impl Dataset {
         let records = std::mem::take(&mut images.records);
         let prompt = schema.prompt();
         let mut cells = images.clone();
-        cells.records = records.iter().flat_map(|record| split_into_cells(record, &schema, &prompt)).collect();
+        cells.records.reserve_exact(records.len() * schema.questions.len());
+        cells.records.extend(records.iter().flat_map(|record| split_into_cells(record, &schema, &prompt)));
         for skipped in &mut cells.skipped {
             skipped.row = schema.first_cell_in(InputRow(skipped.row)).0;
         }
@@ -95,15 +94,16 @@ impl Dataset {
     }
 }
 
-fn check_memory(schema: &Schema, images: usize, memory: Option<u64>) -> Result<(), DataError> {
-    let cells: u64 = schema.questions.iter().map(|question| CELL_BYTES + 2 * question.text().len() as u64).sum();
+fn check_memory(schema: &Schema, images: usize, options: &OpenOptions) -> Result<(), DataError> {
+    let cells: u64 =
+        schema.questions.iter().map(|question| options.cell_bytes + 2 * question.text().len() as u64).sum();
     let per_image = cells + schema.prompt().len() as u64;
     let needed = per_image * images as u64;
-    let Some(memory) = memory.filter(|memory| needed > *memory) else { return Ok(()) };
+    let Some(memory) = options.memory.filter(|memory| needed > *memory) else { return Ok(()) };
     let gibibytes = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     let reason = format!(
         "its {} fields and tags for each of {images} images need about {:.1} GiB of memory, and there are {:.1}; use \
-         fewer tags, or at most {} images at a time",
+         fewer tags or fields, or at most {} images at a time",
         schema.questions.len(),
         gibibytes(needed),
         gibibytes(memory),

@@ -7,6 +7,9 @@ use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
 use quorum_core::rules::DataRules;
 use std::path::PathBuf;
 
+/// What a command needs for a cell of a schema, in bytes, if it holds all answers of a few voters in memory.
+const CELL_BYTES: u64 = 7 << 10;
+
 /// How thoroughly images are looked at on opening.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ImageCheck {
@@ -48,6 +51,9 @@ pub struct OpenOptions {
     /// The bytes that the cells of a schema may take, if there is a limit.
     #[doc(hidden)]
     pub memory: Option<u64>,
+    /// The bytes that the command needs for each of them, beside its question.
+    #[doc(hidden)]
+    pub cell_bytes: u64,
 }
 
 impl OpenOptions {
@@ -105,6 +111,7 @@ impl From<&DataSection> for OpenOptions {
             schema: section.schema.clone(),
             locale: section.locale.clone(),
             memory: None,
+            cell_bytes: CELL_BYTES,
         }
     }
 }

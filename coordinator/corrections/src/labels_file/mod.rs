@@ -7,7 +7,9 @@ mod revisions;
 mod rewritten;
 mod update;
 
-pub use super::labels_table::by_field::{field_columns, join_cells};
+pub use super::labels_table::by_field::{
+    field_columns, join_cells, name_runner_up_column, runner_up_columns, show_runner_up,
+};
 pub use super::labels_table::cells::Cells;
 pub use super::paths::{find_run, run_beside};
 pub use edits::Edits;

@@ -5,8 +5,9 @@ use crate::history::{CellHistory, CellReading};
 use crate::labels_table::cells::Cells;
 use crate::stored_run::{RowKey, StoredRun};
 use quorum_store::rundir::journal::{read_lines, write_lines};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// In the run directory. Without it, the ledger has the only revision.
@@ -14,8 +15,8 @@ pub const REVISIONS: &str = "revisions.json";
 /// The first revision is kept, and this many of the newest.
 const KEPT: usize = 32;
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(from = "StoredRevision", into = "StoredRevision")]
+#[derive(PartialEq, Deserialize)]
+#[serde(from = "StoredRevision")]
 pub(super) struct Revision {
     pub credit: String,
     /// By index in [`Revisions::rows`].
@@ -23,7 +24,7 @@ pub(super) struct Revision {
 }
 
 /// A revision as [`REVISIONS`] holds it. Few cells are ever edited, so their readings stand apart.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct StoredRevision {
     credit: String,
     cells: BTreeMap<usize, Cells>,
@@ -45,16 +46,16 @@ impl From<StoredRevision> for Revision {
     }
 }
 
-impl From<Revision> for StoredRevision {
-    fn from(revision: Revision) -> Self {
-        let mut stored = Self { credit: revision.credit, cells: BTreeMap::new(), taken: BTreeMap::new() };
-        for (row, history) in revision.cells {
-            if let Some(reading) = history.last_reading() {
-                stored.taken.insert(row, reading.cell.clone());
-            }
-            stored.cells.insert(row, history.written);
-        }
-        stored
+/// Writes a [`StoredRevision`] without copying the cells.
+impl Serialize for Revision {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let written = BTreeMap::from_iter(self.cells.iter().map(|(row, history)| (row, &history.written)));
+        let taken = self.cells.iter().filter_map(|(row, history)| Some((row, &history.last_reading()?.cell)));
+        let mut stored = serializer.serialize_struct("StoredRevision", 3)?;
+        stored.serialize_field("credit", &self.credit)?;
+        stored.serialize_field("cells", &written)?;
+        stored.serialize_field("taken", &BTreeMap::from_iter(taken))?;
+        stored.end()
     }
 }
 
@@ -65,7 +66,8 @@ pub struct Revisions {
     pub(super) all: Vec<Revision>,
     /// The newest that is known to have reached the file.
     pub(super) published: usize,
-    /// Whether the file was written with a column `runner_up`. Otherwise a column of that name is a person's own.
+    /// Whether the file was written with a column `runner_up`, or with one for each field. Otherwise a column of such a
+    /// name is a person's own.
     #[serde(default)]
     pub has_runner_up: bool,
 }
@@ -91,13 +93,23 @@ impl Revisions {
 
     /// Adds a revision, which [`Self::publish`] then writes.
     pub fn push(&mut self, credit: String, lines: Vec<(RowKey, Cells)>) {
-        let mut indices: HashMap<RowKey, usize> = self.rows.iter().cloned().zip(0..).collect();
+        self.push_each(credit, lines.into_iter());
+    }
+
+    /// As [`Self::push`], without holding the lines twice.
+    #[doc(hidden)]
+    pub fn push_each(&mut self, credit: String, lines: impl ExactSizeIterator<Item = (RowKey, Cells)>) {
+        // The index of each key, sorted by its row's number.
+        let mut indices = BTreeSet::from_iter(self.rows.iter().map(|key| key.row).zip(0..));
         let mut revision = Revision { credit, cells: BTreeMap::new() };
+        self.rows.reserve_exact(lines.len().saturating_sub(self.rows.len()));
         for (key, cells) in lines {
-            let index = *indices.entry(key).or_insert_with_key(|key| {
-                self.rows.push(key.clone());
-                self.rows.len() - 1
-            });
+            let mut same_number = indices.range((key.row, 0)..=(key.row, usize::MAX)).map(|&(_, index)| index);
+            let index = same_number.find(|&index| self.rows[index] == key).unwrap_or(self.rows.len());
+            if index == self.rows.len() {
+                indices.insert((key.row, index));
+                self.rows.push(key);
+            }
             revision.cells.insert(index, CellHistory::new(cells));
         }
         if self.all.last() != Some(&revision) {

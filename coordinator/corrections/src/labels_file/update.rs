@@ -1,6 +1,6 @@
 //! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
 
-use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine};
+use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, show_runner_up};
 use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey};
@@ -86,7 +86,9 @@ impl LabelsFile {
             self.table.set(line, "label_id", cells.label_id.clone());
         }
         if self.revisions.has_runner_up {
-            self.table.set(line, "runner_up", change.runner_up.clone());
+            let field = self.table.question(line).map(|question| &question.field);
+            let show = |label: &String| field.map_or_else(|| label.clone(), |field| show_runner_up(field, label));
+            self.table.set(line, "runner_up", change.runner_up.as_ref().map(show));
         }
         self.table.set(line, "confidence", cells.confidence);
         self.table.set(line, "source", cells.source(credit));

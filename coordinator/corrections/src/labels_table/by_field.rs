@@ -3,7 +3,7 @@
 
 use super::cells::{A_PERSON, Cells};
 use super::{Column, Line, row_number, text};
-use quorum_data::schema::{ColumnFormat, ColumnType, FieldQuestion, InputRow, Reading, Schema, SchemaField};
+use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, Reading, Schema, SchemaField};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io;
@@ -25,6 +25,26 @@ pub fn field_columns(schema: &Schema) -> Vec<Column> {
     }
     columns.extend(["source", "error", "image_hash"].map(plain));
     columns
+}
+
+/// The name of the column with a field's runner-up. A list of tags has none, and a field may have taken the name.
+#[doc(hidden)]
+pub fn name_runner_up_column(schema: &Schema, field: &SchemaField) -> Option<String> {
+    let name = format!("{}_runner_up", field.name);
+    (field.tags().is_empty() && !schema.has_field(&name)).then_some(name)
+}
+
+/// The columns of all runner-ups, which follow [`field_columns`] if a file has them.
+#[doc(hidden)]
+pub fn runner_up_columns(schema: &Schema) -> Vec<Column> {
+    let names = schema.fields.iter().filter_map(|field| name_runner_up_column(schema, field));
+    names.map(|name| Column { name, column_type: ColumnType::Text }).collect()
+}
+
+/// A runner-up as its column shows it. A blank there means that there is none.
+#[doc(hidden)]
+pub fn show_runner_up(field: &SchemaField, label: &str) -> String {
+    if label == ABSENT { "absent".to_owned() } else { field.show_label(label) }
 }
 
 /// The fields, confidences and source of an image's line, from its `cells` and the `credit` for the models' labels.
@@ -52,6 +72,9 @@ fn join(schema: &Schema, cells: &[Line]) -> Line {
         let confidence = confidences.reduce(f64::min).filter(|_| value.is_some());
         line.insert(field.name.clone(), value.into());
         line.insert(field.confidence_column(), confidence.into());
+        if let Some(runner_up) = cells.first().and_then(|cell| cell.get("runner_up")) {
+            line.extend(name_runner_up_column(schema, field).map(|name| (name, runner_up.clone())));
+        }
         if cells.iter().all(|cell| get(cell, "source") == Some(A_PERSON)) {
             by_person.push(field.name.as_str());
         }
@@ -151,6 +174,9 @@ fn split_cell(schema: &Schema, line: &Line, question: &FieldQuestion, label: Opt
     cell.insert(BLANK_LABEL.into(), is_absent.then(|| question.absent_label()).into());
     cell.insert("question".into(), question.text().into());
     cell.insert("label".into(), label.into());
+    if let Some(runner_up) = name_runner_up_column(schema, &question.field).and_then(|name| line.get(&name)) {
+        cell.insert("runner_up".into(), runner_up.clone());
+    }
     // The file has no confidence or source for a single tag.
     let confidence = filled(line, &question.field.confidence_column()).filter(|_| question.tag.is_none());
     let source = line.get("source").and_then(Value::as_str).filter(|_| confidence.is_some()).map(|source| {

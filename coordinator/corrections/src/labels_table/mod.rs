@@ -59,7 +59,8 @@ pub(crate) struct Table {
 
 impl Table {
     pub fn read(path: &Path, schema: Option<Schema>) -> io::Result<Self> {
-        let columns = schema.as_ref().map_or_else(plain_columns, by_field::field_columns);
+        let list_columns = |schema| [by_field::field_columns(schema), by_field::runner_up_columns(schema)].concat();
+        let columns = schema.as_ref().map_or_else(plain_columns, list_columns);
         let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
         let bytes = fs::read(path)?;
         let digest = blake3::hash(&bytes);

@@ -25,7 +25,12 @@ pub struct RowKey {
 impl RowKey {
     /// The keys of all usable rows.
     pub fn list(data: &Dataset) -> Vec<Self> {
-        let key = |record: &Record| Self {
+        data.records().iter().map(|record| Self::new(data, record)).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn new(data: &Dataset, record: &Record) -> Self {
+        Self {
             row: record.row,
             item: record.content(),
             image_hash: record.image_hash(),
@@ -33,8 +38,7 @@ impl RowKey {
             image: joined(names(record, data.path()).into_iter().flatten()),
             question: without_images(&record.question),
             choices: record.choices.clone(),
-        };
-        data.records().iter().map(key).collect()
+        }
     }
 
     /// What messages call the row.

@@ -44,11 +44,21 @@ impl Ballot {
         record: &Record,
         raw_answers: impl IntoIterator<Item = (String, f32)>,
     ) -> Self {
+        let bare = raw_answers.into_iter().map(|(text, probability)| (strip_full_stop(&text).to_owned(), probability));
+        Self::from_bare_answers(inputs, record, bare)
+    }
+
+    /// The same for answers that are no sentences, and so keep a full stop at their end.
+    fn from_bare_answers(
+        inputs: &RunInputs,
+        record: &Record,
+        raw_answers: impl IntoIterator<Item = (String, f32)>,
+    ) -> Self {
         let reader = AnswerReader::new(inputs, record);
         let mut tallies = Vec::<AnswerTally>::new();
         let mut first_misfit = None;
         for (text, probability) in raw_answers {
-            let text = strip_full_stop(&text);
+            let text = text.trim();
             let Reading { key, spelling } = match reader.read(text) {
                 Ok(reading) => reading,
                 Err(misfit) => {
@@ -67,6 +77,7 @@ impl Ballot {
             return Self::abstention(first_misfit.as_deref().unwrap_or("it gave no answer"));
         }
         answers.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        answers.shrink_to_fit();
         Self { answers, ..Self::default() }
     }
 
@@ -113,7 +124,10 @@ impl Ballot {
         // An empty string is a blank, as it is in a table.
         let is_blank = |text: &String| text.trim().is_empty() && field.reads_whole_values();
         let texts = texts.into_iter().map(|text| if is_blank(&text) { ABSENT.to_owned() } else { text });
-        let vote = |(cell, text)| Self { is_typed, ..Self::from_answers(inputs, cell, [(text, probability)]) };
+        // The stop in `Wertheim a. M.` belongs to the value.
+        let keeps_stop = field.is_free_text() && field.reads_whole_values();
+        let texts = texts.map(|text| if keeps_stop { text } else { strip_full_stop(&text).to_owned() });
+        let vote = |(cell, text)| Self { is_typed, ..Self::from_bare_answers(inputs, cell, [(text, probability)]) };
         cells.iter().zip(texts).map(vote).collect()
     }
 

@@ -24,10 +24,22 @@ pub(super) struct Label {
 }
 
 /// What a source says of one answer.
-struct Entry {
-    answer: usize,
-    source: usize,
-    probability: f32,
+pub(super) struct Entry {
+    pub answer: usize,
+    /// The index of its share. A voter may have a second share, after all others, for saying that a field is absent.
+    pub source: usize,
+    pub probability: f32,
+}
+
+/// How the voters' shares combine with that of the label-free pseudo-labels.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mixing {
+    /// The shares sum to 1.
+    Fitted,
+    /// The same, but the share of a voter without an answer goes back to the label-free pseudo-label.
+    Takeover,
+    /// A voter's share is added to its weight in the label-free vote, and may be negative.
+    Adjusted,
 }
 
 pub(super) struct Sources {
@@ -37,13 +49,22 @@ pub(super) struct Sources {
     pub leaders: Vec<Vec<Option<usize>>>,
     /// The answers that any source considers for any row.
     pub offered: BTreeSet<usize>,
-    /// Whether the share of a voter without an answer goes back to the label-free pseudo-label.
-    fills_gaps: bool,
+    pub mixing: Mixing,
+    /// The answer that says that a field is absent, if the voters have a second share for it.
+    absent: Option<usize>,
 }
 
 impl Sources {
-    pub fn new(voters: usize, fills_gaps: bool) -> Self {
-        Self { entries: Vec::new(), leaders: vec![Vec::new(); 1 + voters], offered: BTreeSet::new(), fills_gaps }
+    pub fn new(voters: usize, mixing: Mixing, absent: Option<usize>) -> Self {
+        Self { entries: Vec::new(), leaders: vec![Vec::new(); 1 + voters], offered: BTreeSet::new(), mixing, absent }
+    }
+
+    pub fn voters(&self) -> usize {
+        self.leaders.len() - 1
+    }
+
+    pub fn entries(&self, row: usize) -> &[Entry] {
+        &self.entries[row]
     }
 
     pub fn add_row<'a>(&mut self, label_free: &'a [(usize, f32)], ballots: impl Iterator<Item = &'a [(usize, f32)]>) {
@@ -51,11 +72,14 @@ impl Sources {
         for (source, answers) in std::iter::once(label_free).chain(ballots).enumerate() {
             self.leaders[source].push(answers.first().map(|&(answer, _)| answer));
             self.offered.extend(answers.iter().map(|&(answer, _)| answer));
-            let answers = if answers.is_empty() && self.fills_gaps { label_free } else { answers };
+            let answers = if answers.is_empty() && self.mixing == Mixing::Takeover { label_free } else { answers };
             for &(answer, probability) in answers.iter().take(LIKELIEST) {
+                let has_second_share = source != LABEL_FREE && Some(answer) == self.absent;
+                let source = if has_second_share { source + self.voters() } else { source };
                 entries.push(Entry { answer, source, probability });
             }
         }
+        entries.shrink_to_fit();
         self.entries.push(entries);
     }
 
@@ -65,6 +89,13 @@ impl Sources {
 
     pub fn label_free(&self, row: usize) -> Option<usize> {
         self.leaders[LABEL_FREE][row]
+    }
+
+    /// The lead of a row's label-free pseudo-label over the next answer.
+    pub fn margin(&self, row: usize) -> f32 {
+        let label_free = self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE);
+        let mut shares = label_free.map(|entry| entry.probability);
+        shares.next().unwrap_or_default() - shares.next().unwrap_or_default()
     }
 
     /// An answer's label-free confidence in a row, as a share of the likeliest answer's; 1 if the row has no answer.
@@ -80,7 +111,16 @@ impl Sources {
 
     /// The terms of a row's mixture. An answer may have several.
     pub fn mix(&self, row: usize, shares: &[f64]) -> impl Iterator<Item = (usize, f64)> {
-        self.entries[row].iter().map(|entry| (entry.answer, shares[entry.source] * f64::from(entry.probability)))
+        let entries = &self.entries[row];
+        let weigh = |entry: &Entry| shares[entry.source] * f64::from(entry.probability);
+        let mut scale = 1.0;
+        if self.mixing == Mixing::Adjusted {
+            // The row keeps its total, which is below 1 if some voters gave no answer.
+            let before: f64 = entries.iter().take_while(|entry| entry.source == LABEL_FREE).map(weigh).sum();
+            let after: f64 = entries.iter().map(weigh).sum();
+            scale = if after > 0.0 { before / after } else { 1.0 };
+        }
+        entries.iter().map(move |entry| (entry.answer, scale * weigh(entry)))
     }
 
     /// The likeliest mixture, by expectation maximisation. It takes the labelled rows for a fair sample, which

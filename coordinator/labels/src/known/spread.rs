@@ -3,8 +3,8 @@
 //!
 //! A row's sources are mixed, and the row then moves towards the labels of the most similar labelled images.
 
-use super::sources::{Label, Sources, merge};
-use super::takeover::choose_shares;
+use super::shares::Shares;
+use super::sources::{Label, Mixing, Sources, merge};
 use quorum_cluster::member::cores;
 use quorum_core::parallel::parallel;
 use quorum_core::pool::{BLOCK, Similarity};
@@ -64,7 +64,7 @@ impl Neighbour {
 }
 
 pub(super) struct Spread {
-    sources: Sources,
+    pub sources: Sources,
     expects_corrections: bool,
     kernel: Kernel,
     similarity: Similarity,
@@ -77,8 +77,8 @@ pub(super) struct Spread {
     /// For a spreading row: the answer that its label replaced. It reaches a row only as far as that row inclines to
     /// the same mistake.
     corrected: Vec<Option<usize>>,
-    /// Each source's share.
-    pub shares: Vec<f64>,
+    pub shares: Shares,
+    is_labelled: Vec<bool>,
     /// From 0 to 1: how far spreading is borne out among the labelled rows.
     strength: f64,
     /// The share of that strength that is given up because the labels are corrections.
@@ -125,8 +125,10 @@ fn map_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<
 
 impl Spread {
     /// It has no results until [`Self::update`] is called.
-    pub fn new(sources: Sources, similarity: Similarity, expects_corrections: bool) -> Self {
+    pub fn new(sources: Sources, similarity: Similarity) -> Self {
+        let expects_corrections = sources.mixing != Mixing::Fitted;
         Self {
+            is_labelled: vec![false; sources.rows()],
             nearest: vec![Vec::new(); sources.rows()],
             effects: vec![Vec::new(); sources.rows()],
             corrected: vec![None; sources.rows()],
@@ -135,7 +137,7 @@ impl Spread {
             expects_corrections,
             kernel: if expects_corrections { NARROW } else { WIDE },
             spreading: BTreeSet::new(),
-            shares: Vec::new(),
+            shares: Shares::default(),
             strength: 1.0,
             caution: 0.0,
             predictions: Vec::new(),
@@ -147,18 +149,20 @@ impl Spread {
     }
 
     /// Takes all known labels, in random order. The result does not depend on earlier calls, which only save time.
-    pub fn update(&mut self, mut labels: Vec<Label>) {
+    pub fn update(&mut self, mut labels: Vec<Label>, shares: Shares) {
         // A random part of a great many labels spreads as well as all, and keeps the time linear.
         let spreading = Vec::from_iter(labels.iter().copied().filter(|label| self.has_features(label.row)).take(BLOCK));
         self.find_nearest(spreading.iter().map(|label| label.row).collect());
 
         labels.sort_by_key(|label| label.row);
+        self.shares = shares;
+        self.is_labelled.fill(false);
+        for label in &labels {
+            self.is_labelled[label.row] = true;
+        }
         if self.expects_corrections {
-            self.shares = choose_shares(&self.sources, &labels);
             let caution: f64 = labels.iter().map(|label| self.caution_for(label)).sum();
             self.caution = caution / labels.len().max(1) as f64;
-        } else {
-            self.shares = self.sources.fit_mixture(&labels);
         }
 
         for label in spreading {
@@ -249,9 +253,10 @@ impl Spread {
         self.strength * (1.0 - self.caution * (1.0 - likeness))
     }
 
-    /// The strength with the least squared error on the labelled rows, shrunk towards 1.
+    /// The strength with the least squared error on the labelled rows, as the other labels reach them. It is shrunk
+    /// towards 0, so that nothing spreads without evidence. Older rules shrink it towards 1.
     fn fit_strength(&self, labels: &[Label]) -> f64 {
-        let mut shift_times_error = 1.0;
+        let mut shift_times_error: f64 = if self.sources.mixing == Mixing::Adjusted { 0.0 } else { 1.0 };
         let mut shift_squared = 1.0;
         let mut sums = Sums::default();
         for label in labels {
@@ -267,7 +272,8 @@ impl Spread {
     }
 
     fn mix_sources(&self, row: usize) -> impl Iterator<Item = (usize, f64)> {
-        self.sources.mix(row, &self.shares)
+        let shares = if self.is_labelled[row] { self.shares.hold_out(row) } else { &self.shares.by_source };
+        self.sources.mix(row, shares)
     }
 
     /// The confidence in each of a row's answers, in the form of [`Sums::finish`].

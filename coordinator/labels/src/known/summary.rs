@@ -24,6 +24,9 @@ pub struct Summary {
     pub estimate: Option<Estimate>,
     #[serde(default)]
     pub earlier: EarlierLabels,
+    /// Whether the rows are the cells of a schema.
+    #[serde(default)]
+    pub has_schema: bool,
 }
 
 /// The known labels of images that an earlier run had, and this one lacks.
@@ -57,12 +60,13 @@ impl Summary {
             0 => String::new(),
             labels => format!(" and {}", count(labels as u64, "earlier image")),
         };
+        let noun = if self.has_schema { "cell" } else { "row" };
         format!(
             "a person labelled {} of {} ({}{dropped}){earlier}, which changed the label of {}",
             self.by_person.len(),
-            count(self.rows as u64, "row"),
+            count(self.rows as u64, noun),
             count(self.corrected as u64, "correction"),
-            count(self.changed as u64, "other row")
+            count(self.changed as u64, &format!("other {noun}"))
         )
     }
 
@@ -70,15 +74,16 @@ impl Summary {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.line()];
         lines.extend(self.estimate.map(|estimate| estimate.line()));
-        if !self.spreads {
+        // Most fields are read from their own image, so nobody expects their labels to spread.
+        if !self.spreads && !self.has_schema {
             let needs = "image features, pool.neighbours above 0, and a question and answers that recur";
             lines.push(format!("known labels do not spread to similar images: that needs {needs}"));
-        } else if self.earlier.spreading < self.earlier.labels {
+        } else if self.spreads && self.earlier.spreading < self.earlier.labels {
             lines.push(format!(
                 "warning: the labels of {} do not spread, as this run's most trusted model did not see them",
                 count((self.earlier.labels - self.earlier.spreading) as u64, "earlier image")
             ));
-        } else if self.changed > 0 {
+        } else if self.spreads && self.changed > 0 {
             lines.push("to keep known labels from spreading to similar images: --set pool.neighbours=0".into());
         }
         if self.unused > 0 {

@@ -1,4 +1,5 @@
-//! Lets one voter overrule the label-free pseudo-labels, if the known labels clearly show that it is better.
+//! For runs under `pool.rules=3`: lets one voter overrule the label-free pseudo-labels, if the known labels clearly
+//! show that it is better.
 //!
 //! The review chooses its rows without knowing their answers, so those compare the two fairly. Rows that a person
 //! chose may all be corrections, on which any voter beats the pseudo-labels, so they must first pass some checks.
@@ -19,7 +20,7 @@ const SAFETY: f64 = 0.1;
 const VARIED: f64 = 0.5;
 
 /// Each source's share: all for the label-free pseudo-labels, unless a voter takes over.
-pub(super) fn choose_shares(sources: &Sources, labels: &[Label]) -> Vec<f64> {
+pub(super) fn choose_takeover(sources: &Sources, labels: &[Label]) -> Vec<f64> {
     let mut best = share_out(sources, LABEL_FREE, 0.0);
     let mut most_gained = 0.0;
     for voter in 1..sources.leaders.len() {

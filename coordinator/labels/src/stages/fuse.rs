@@ -1,16 +1,19 @@
 //! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
 
-use super::readings::{fuse_readings, put_medoid_first};
+use super::readings::{fuse_readings, move_to_front, put_medoid_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
-use quorum_core::fusion::Fuser;
 use quorum_core::fusion::voter::Voter;
+use quorum_core::fusion::{Ballot, Fuser};
+use quorum_core::seed::Stream;
 use quorum_data::without_images;
 
 /// Number of disagreeing rows that a summary lists per question.
 const EXAMPLES: usize = 3;
+/// Answers tie if their shares differ by less than this part of a vote.
+const TIE: f32 = 0.4;
 
 /// Fills in [`Row::own`].
 ///
@@ -39,9 +42,13 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
 /// `fixed` has each voter's weight, if that was set by hand.
 fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, threads: usize) -> Weighed {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
-    let fuser = Fuser::fit(&ballots, fixed, pool.one_question, rules, threads);
-    let name = |answer: usize| pool.answers.name(answer);
     let open_field = pool.open_field();
+    // Values that are read from each image are no classes, which one voter could lump together.
+    let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
+    let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
+    let name = |answer: usize| pool.answers.name(answer);
+    // Readings with the same number of votes differ by less than this.
+    let tie = if rules.favours_majority() { TIE / fixed.len() as f32 } else { f32::INFINITY };
     for row in &mut pool.rows {
         row.own = match open_field {
             Some(_) => fuse_readings(&row.ballots, &fuser.weighing.weights, fixed),
@@ -52,22 +59,57 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
             row.own
                 .sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
         }
-        if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
-            put_medoid_first(&mut row.own, |answer| question.key(name(answer)));
+        if rules.favours_majority() {
+            draw_lots(row);
         }
+        if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
+            put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));
+        }
+        put_majority_first(row, &fuser.weighing.weights, tie);
     }
     let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
     pool.follow_trusted_voters(&fuser.weighing.weights, rules.keeps_spellings());
 
+    let first_question = &pool.rows[0].record.question;
+    let asks_one_question = pool.rows.iter().all(|row| row.record.question == *first_question);
     let disputed = pool.rows.iter().filter(|row| row.is_disputed());
     Weighed {
-        question: pool.one_question.then(|| without_images(&pool.rows[0].record.question)),
+        question: asks_one_question.then(|| without_images(first_question)),
         field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
+        tag: pool.rows[0].record.field.as_ref().and_then(|question| question.tag.clone()),
         rows: pool.rows.len(),
+        compared: pool.rows.iter().filter(|row| row.ballots.iter().filter_map(Ballot::answer).count() > 1).count(),
+        has_lone_voter: pool.has_lone_voter(),
         weighing: fuser.weighing,
         examples: disputed.take(EXAMPLES).map(make_example).collect(),
         known_weights: None,
         suspects,
+    }
+}
+
+/// Lets the answer of several voters win if their weights lead by more than a `tie`, however unsure they say they are.
+/// Each tool has its own scale of confidence, so that only breaks ties.
+fn put_majority_first(row: &mut Row, weights: &[f32], tie: f32) {
+    let list_backers = |answer: usize| {
+        let voters = row.ballots.iter().zip(weights);
+        voters.filter(move |(ballot, _)| ballot.answer() == Some(answer)).map(|(_, weight)| *weight)
+    };
+    let support = Vec::from_iter(row.own.iter().map(|&(answer, _)| list_backers(answer).sum::<f32>()));
+    let leads = |&at: &usize| {
+        let is_ahead = |other: usize| other == at || support[at] - support[other] > tie;
+        list_backers(row.own[at].0).count() > 1 && (0..support.len()).all(is_ahead)
+    };
+    if let Some(majority) = (1..row.own.len()).find(leads) {
+        move_to_front(&mut row.own, majority);
+    }
+}
+
+/// Breaks a tie for the lead by the row's content, so that it favours no voter and no answer, and every run agrees.
+fn draw_lots(row: &mut Row) {
+    let tied = row.own.iter().take_while(|(_, share)| *share == row.own[0].1).count();
+    if tied > 1 {
+        let winner = Stream::named(&row.record.content(), &[tied as u64, 0]).below(tied as u64, 0);
+        row.own.swap(0, winner as usize);
     }
 }
 

@@ -1,47 +1,74 @@
 //! Makes the labels follow the known ones, exactly as a [`Review`] shows them.
 
 use crate::fusion::{Fusion, Weighed};
+use crate::inputs::RunInputs;
 use crate::known::{Review, Summary};
 use crate::table::{Pool, RevisedLabel, Table};
-use crate::teacher_answer::FinalLabel;
+use crate::teacher_answer::{FinalLabel, TeacherAnswer};
+use quorum_core::config::PoolSection;
 use quorum_core::pool::selected;
 use std::collections::BTreeMap;
 
 /// This many known labels on rows where the voters differ settle whom to trust.
 const SETTLING: usize = 10;
 
-/// Fills in each row's `known` column, and selects the rows to train on again.
-pub(crate) fn apply_known_labels(table: &mut Table, fusion: Option<&mut Fusion>) -> Summary {
-    let mut review = Review::from_table(table, fusion.as_deref());
-    let unused = review.decide(&table.inputs.known_labels);
-    let mut summary = Summary {
-        unused,
-        spreads: review.spreads(),
-        estimate: review.estimate(),
-        earlier: review.count_earlier_labels(),
-        ..Summary::default()
-    };
+/// The known labels of a run, applied to one table after another.
+pub(crate) struct KnownStage {
+    review: Review,
+    summary: Summary,
+    /// The number of pools so far.
+    pools: usize,
+}
 
-    for pool in &mut table.pools {
-        for row in &mut pool.rows {
-            let Some(guess) = review.guess(row.record.row) else { continue };
-            summary.add(&guess);
-            let answer = guess.answer.map(str::to_owned);
-            let label = FinalLabel { answer, confidence: guess.confidence, by_person: guess.by_person };
-            row.known = Some(RevisedLabel { label, answer: guess.answer_id, changed: guess.changed });
-        }
-        select_for_training(pool, table.config.pool.keep);
+impl KnownStage {
+    /// `review` has the rows of all tables, in the order in which they will come.
+    pub fn new(mut review: Review, inputs: &RunInputs) -> Self {
+        review.shuffle(0);
+        let unused = review.decide(&inputs.known_labels);
+        let summary = Summary {
+            unused,
+            has_schema: inputs.train().schema().is_some(),
+            spreads: review.spreads(),
+            estimate: review.estimate(),
+            earlier: review.count_earlier_labels(),
+            ..Summary::default()
+        };
+        Self { review, summary, pools: 0 }
     }
-    summary.by_person.sort_unstable();
 
-    if let Some(fusion) = fusion {
-        fusion.known_labels = summary.by_person.len() + summary.earlier.spreading;
-        for (at, weighed) in fusion.questions.iter_mut().enumerate() {
-            weighed.known_weights = review.weights(at, &weighed.weighing.weights);
-            settle_doubt(weighed, &table.pools[at]);
+    /// Fills in each row's `known` column, and selects the rows to train on again.
+    pub fn apply(&mut self, table: &mut Table, mut fusion: Option<&mut Fusion>) {
+        for (at, pool) in table.pools.iter_mut().enumerate() {
+            for row in &mut pool.rows {
+                let Some(guess) = self.review.guess(row.record.row) else { continue };
+                self.summary.add(&guess);
+                let answer = guess.answer.map(str::to_owned);
+                let label = FinalLabel { answer, confidence: guess.confidence, by_person: guess.by_person };
+                row.known = Some(RevisedLabel { label, answer: guess.answer_id, changed: guess.changed });
+            }
+            select_for_training(pool, table.config.pool.keep);
+            if let Some(fusion) = &mut fusion {
+                let weighed = &mut fusion.questions[at];
+                weighed.known_weights = self.review.weights(self.pools + at, &weighed.weighing.weights);
+                settle_doubt(weighed, pool, &table.config.pool);
+            }
         }
+        self.pools += table.pools.len();
     }
-    summary
+
+    /// Counts the labels of a person's that no response gives.
+    pub fn count_unused(&mut self, lessons: &[(u64, TeacherAnswer)]) {
+        let by_person = lessons.iter().map(|(_, label)| label).filter(|label| label.is_by_person());
+        self.summary.unused += by_person.filter(|label| label.answer().is_some() && !label.is_trained_on()).count();
+    }
+
+    pub fn finish(mut self, fusion: Option<&mut Fusion>) -> Summary {
+        self.summary.by_person.sort_unstable();
+        if let Some(fusion) = fusion {
+            fusion.known_labels = self.summary.by_person.len() + self.summary.earlier.spreading;
+        }
+        self.summary
+    }
 }
 
 /// Ranks each answer's rows by their new confidence. A person's rows are kept in any case, so they take no other
@@ -67,10 +94,11 @@ fn select_for_training(pool: &mut Pool, keep: f32) {
     }
 }
 
-/// Withdraws the doubt about whom to trust, once a person has decided enough of the voters' disputes.
-fn settle_doubt(weighed: &mut Weighed, pool: &Pool) {
+/// Withdraws the doubt about whom to trust, once a person has decided enough of the voters' disputes. Under the
+/// newest rules, those of other fields count too.
+fn settle_doubt(weighed: &mut Weighed, pool: &Pool, rules: &PoolSection) {
     let decided_disputes = pool.rows.iter().filter(|row| row.is_by_person() && row.is_disputed());
-    if weighed.known_weights.is_some() && decided_disputes.count() >= SETTLING {
+    if weighed.known_weights.is_some() && (rules.weighs_by_labels() || decided_disputes.count() >= SETTLING) {
         weighed.weighing.doubt = None;
     }
 }

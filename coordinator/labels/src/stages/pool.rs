@@ -33,7 +33,7 @@ fn find_pseudo_labels(pool: &mut Pool, config: &RunConfig, threads: usize) {
             features: row.features.take(),
         });
     }
-    let labels = pseudo_labels(&inputs, &config.pool, threads);
+    let labels = pseudo_labels(&inputs, &pool.choose_steps(config), threads);
     for (row, input) in pool.rows.iter_mut().zip(inputs) {
         row.features = input.features;
     }

@@ -22,20 +22,28 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
     fuse(ballots, &weights).into_iter().map(|(answer, share)| (answer, share.min(1.0))).collect()
 }
 
-/// Moves the weighted medoid to the front: the reading with the least edit distance to all of them. `fused` has the
-/// largest share first, and the shares stay in their places.
-pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], key: impl Fn(usize) -> String) {
+/// Moves the weighted medoid to the front: the reading with the least edit distance to all of them, among those
+/// whose share is within `tie` of the largest. `fused` has the largest share first.
+pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], tie: f32, key: impl Fn(usize) -> String) {
     let compared = &fused[..fused.len().min(MOST_READINGS)];
+    let contenders = compared.iter().take_while(|(_, share)| fused[0].1 - share < tie).count();
+    if contenders < 2 {
+        return;
+    }
     let mut readings = Vec::new();
     for &(answer, share) in compared {
         let key = String::from_iter(key(answer).chars().take(MOST_CHARS));
         readings.push(WeightedText { key, share });
     }
-    let Some(medoid) = find_medoid(&readings) else { return };
+    if let Some(medoid) = find_medoid(&readings, contenders) {
+        move_to_front(fused, medoid);
+    }
+}
 
-    // The medoid takes the first place, and each answer before it moves back by one.
-    let (mut displaced, _) = fused[medoid];
-    for (answer, _) in &mut fused[..=medoid] {
+/// One answer takes the first place, and each answer before it moves back by one. The shares stay in their places.
+pub(super) fn move_to_front(fused: &mut [(usize, f32)], at: usize) {
+    let (mut displaced, _) = fused[at];
+    for (answer, _) in &mut fused[..=at] {
         std::mem::swap(answer, &mut displaced);
     }
 }
@@ -45,10 +53,10 @@ struct WeightedText {
     share: f32,
 }
 
-/// The index of the reading that is most like all of them. The first wins a tie.
-fn find_medoid(readings: &[WeightedText]) -> Option<usize> {
-    let mut centralities = vec![0.0; readings.len()];
-    for (i, reading) in readings.iter().enumerate() {
+/// The index of the one of the first `contenders` that is most like all readings. The first wins a tie.
+fn find_medoid(readings: &[WeightedText], contenders: usize) -> Option<usize> {
+    let mut centralities = vec![0.0; contenders];
+    for (i, reading) in readings[..contenders].iter().enumerate() {
         for (j, other) in readings.iter().enumerate() {
             // An absent value resembles only itself.
             let likeness = if reading.key == ABSENT || other.key == ABSENT {
@@ -59,5 +67,5 @@ fn find_medoid(readings: &[WeightedText]) -> Option<usize> {
             centralities[i] += f64::from(other.share) * likeness;
         }
     }
-    (0..readings.len()).rev().max_by(|&a, &b| centralities[a].total_cmp(&centralities[b]))
+    (0..contenders).rev().max_by(|&a, &b| centralities[a].total_cmp(&centralities[b]))
 }

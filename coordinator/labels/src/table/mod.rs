@@ -13,6 +13,7 @@ use crate::teacher_answer::{FinalLabel, TeacherAnswer};
 use answers::Sameness;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
+use quorum_core::config::PoolSection;
 use quorum_core::fusion::{Ballot, differ};
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
@@ -40,6 +41,10 @@ pub(crate) struct Pool<'a> {
     pub values: ValueReader,
     /// The voter whose features the rows have. Only features of one kind can be compared.
     pub features_from: Option<usize>,
+    /// The voters' weights without any known label.
+    pub weights: Vec<f32>,
+    /// The share of those weights that voters with image features have.
+    pub seeing_share: f32,
 }
 
 pub(crate) struct Row<'a> {
@@ -130,7 +135,15 @@ impl<'a> Table<'a> {
         if !answers.is_exact() {
             answers.name_by_support(support);
         }
-        self.pools.push(Pool { rows, one_question, answers, values, features_from: None });
+        self.pools.push(Pool {
+            rows,
+            one_question,
+            answers,
+            values,
+            features_from: None,
+            weights: Vec::new(),
+            seeing_share: 0.0,
+        });
     }
 }
 
@@ -163,6 +176,8 @@ impl<'a> Pool<'a> {
 
     /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
     pub fn follow_trusted_voters(&mut self, weights: &[f32], keeps_spellings: bool) {
+        self.weights = weights.to_vec();
+        self.seeing_share = (0..weights.len()).filter(|&voter| self.has_features(voter)).map(|at| weights[at]).sum();
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
@@ -177,13 +192,29 @@ impl<'a> Pool<'a> {
         if self.open_field().is_some() {
             return None;
         }
-        let has_features = |&voter: &usize| {
-            let mut ballots = self.rows.iter().filter_map(|row| row.ballots.get(voter));
-            ballots.any(|ballot| ballot.features.is_some())
-        };
         let mut by_trust = Vec::from_iter(0..weights.len());
         by_trust.sort_by(|&a, &b| weights[b].total_cmp(&weights[a]));
-        by_trust.into_iter().find(has_features)
+        by_trust.into_iter().find(|&voter| self.has_features(voter))
+    }
+
+    fn has_features(&self, voter: usize) -> bool {
+        self.rows.iter().filter_map(|row| row.ballots.get(voter)).any(|ballot| ballot.features.is_some())
+    }
+
+    /// Whether only one voter answers, with neither scores nor samples that could show a doubt.
+    pub fn has_lone_voter(&self) -> bool {
+        let list_ballots = |voter: usize| self.rows.iter().filter_map(move |row| row.ballots.get(voter));
+        let votes = |&voter: &usize| list_ballots(voter).any(|one| one.answer().is_some());
+        let [voter] = Vec::from_iter((0..self.weights.len()).filter(votes))[..] else { return false };
+        // A local model has image features, and may be sure of every row.
+        self.seeing_share == 0.0 && list_ballots(voter).flat_map(|ballot| &ballot.answers).all(|&(_, p)| p == 1.0)
+    }
+
+    /// The settings of the pool's steps for these rows. The prior correction removes a bias from a model's scores, and
+    /// needs its image features to check the result. On other votes, it would turn false alarms into labels.
+    pub fn choose_steps(&self, config: &RunConfig) -> PoolSection {
+        let skips_prior = config.pool.favours_majority() && config.teacher.has_voters() && self.seeing_share <= 0.5;
+        PoolSection { prior: if skips_prior { 0.0 } else { config.pool.prior }, ..config.pool.clone() }
     }
 }
 

@@ -5,7 +5,7 @@ use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
 use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
-use quorum_corrections::data::open;
+use quorum_corrections::data::{open, open_within_memory};
 use quorum_data::Dataset;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_model::Checkpoint;
@@ -81,9 +81,18 @@ fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
 }
 
 pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    open_unlabelled(config, quorum_data::OpenOptions::default().cell_bytes)
+}
+
+/// As [`unlabelled_data`], for a command that needs this many bytes for each cell of a schema.
+///
+/// # Errors
+/// The data cannot be read, or its cells would not fit into memory.
+#[doc(hidden)]
+pub fn open_unlabelled(config: &RunConfig, cell_bytes: u64) -> Result<Dataset, PrepareError> {
     schema::check(config)?;
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
-    open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
+    open_within_memory(&config.data.train, &questions, cell_bytes).map_err(|e| PrepareError::data(QUESTIONS, e))
 }
 
 /// Loads the training data and, if evaluation is on, the test data. Reports errors in both together.

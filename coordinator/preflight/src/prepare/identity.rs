@@ -39,9 +39,18 @@ pub(super) fn make_first_writes(run_id: &str, inputs: &RunInputs, hashes: Hashes
         writes.push(json_write(EARLIER_ROWS, &inputs.earlier_rows)?);
     }
     if let Some(data) = find_data_voted_on(inputs) {
-        writes.push(json_write(ROW_KEYS, &RowKey::list(data))?);
+        writes.push(json_write(ROW_KEYS, &RowKeyList(data))?);
     }
     Ok(writes)
+}
+
+/// Writes the keys of all rows as a list, without holding them all in memory.
+struct RowKeyList<'a>(&'a Dataset);
+
+impl serde::Serialize for RowKeyList<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.records().iter().map(|record| RowKey::new(self.0, record)))
+    }
 }
 
 /// A voter's own run votes on its test data, and a teacher on the training data.

@@ -13,9 +13,10 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Review};
 use quorum_labels::pool::{Labelled, pooled_and_fused};
 use quorum_labels::teacher_answer::{FinalLabel, TeacherAnswer};
-use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write, pool_writes};
+use quorum_store::ledger::{History, LedgerDraft, POOLED, SAMPLE_ONLY, Write, pool_writes};
 use quorum_store::rundir::{CONFIG, LEDGER, replace, reviewed};
 use std::collections::{BTreeMap, HashSet};
+use std::io;
 use std::path::Path;
 
 /// Writes a run without steps to `run.dir`, in place of any earlier one. Its review stays.
@@ -31,21 +32,59 @@ pub fn save_with(
     inputs: &RunInputs,
     answered: &[(u64, TeacherAnswer)],
     labelled: &Labelled,
-    mut writes: Vec<Write>,
+    writes: Vec<Write>,
 ) -> Result<(), PrepareError> {
-    let dir = Path::new(&inputs.config.run.dir);
-    let ballots = |(slot, (row, answer)): (u32, &(u64, TeacherAnswer))| {
-        let outcome = serde_json::to_string(answer)?;
-        Ok(Write::Eval { version: 0, purpose: TaskKind::Teach.name(), slot, row: *row, outcome })
-    };
-    let ballots: serde_json::Result<Vec<Write>> = (0..).zip(answered).map(ballots).collect();
-    writes.extend(make_first_writes(&new_run_id(dir), inputs, Vec::new())?);
-    writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
-    for part in [ballots, pool_writes(0, labelled)] {
-        writes.extend(part.map_err(|e| PrepareError::Unfit(e.to_string()))?);
+    let to_json = |(row, answer): &(u64, TeacherAnswer)| Ok((*row, serde_json::to_string(answer)?));
+    RunDraft::write(inputs, answered.iter().map(to_json), std::iter::empty(), labelled, writes)?.commit()
+}
+
+/// A run without steps that has not yet replaced the one in `run.dir`.
+#[doc(hidden)]
+pub struct RunDraft<'a> {
+    inputs: &'a RunInputs,
+    ledger: LedgerDraft,
+}
+
+impl<'a> RunDraft<'a> {
+    /// `answered` gives each row's number and the JSON of its ballots, in row order. `lessons` does the same for the
+    /// labels, if `labelled` has none. Only one row is in memory at a time.
+    ///
+    /// # Errors
+    /// It cannot be written, or a row cannot be read.
+    pub fn write(
+        inputs: &'a RunInputs,
+        answered: impl Iterator<Item = io::Result<(u64, String)>>,
+        lessons: impl Iterator<Item = io::Result<(u64, String)>>,
+        labelled: &Labelled,
+        mut writes: Vec<Write>,
+    ) -> Result<Self, PrepareError> {
+        let dir = Path::new(&inputs.config.run.dir);
+        writes.extend(make_first_writes(&new_run_id(dir), inputs, Vec::new())?);
+        writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
+        writes.extend(pool_writes(0, labelled).map_err(|error| PrepareError::Unfit(error.to_string()))?);
+        let rows = to_writes(POOLED, lessons).chain(to_writes(TaskKind::Teach.name(), answered));
+        let ledger = LedgerDraft::fill(&dir.join(LEDGER), writes.into_iter().map(Ok).chain(rows))?;
+        Ok(Self { inputs, ledger })
     }
-    replace(dir, CONFIG, &inputs.config_toml)?;
-    Ok(Ledger::create(&dir.join(LEDGER), &writes)?)
+
+    /// Replaces the run. Its review stays.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn commit(self) -> Result<(), PrepareError> {
+        replace(Path::new(&self.inputs.config.run.dir), CONFIG, &self.inputs.config_toml)?;
+        Ok(self.ledger.commit()?)
+    }
+}
+
+fn to_writes(
+    purpose: &'static str,
+    rows: impl Iterator<Item = io::Result<(u64, String)>>,
+) -> impl Iterator<Item = Result<Write, PrepareError>> {
+    (0..).zip(rows).map(move |(slot, stored)| {
+        let (row, outcome) = stored.map_err(|error| PrepareError::Unfit(error.to_string()))?;
+        Ok(Write::Eval { version: 0, purpose, slot, row, outcome })
+    })
 }
 
 /// The questions of the run in `dir`, with the known labels that it began with, and its newest pseudo-labels before any

@@ -24,7 +24,7 @@ mod thought;
 pub(crate) mod tiles;
 pub mod unusual;
 
-pub use data::{rows_file, test_data, training_data, unlabelled_data, usable_training_data};
+pub use data::{open_unlabelled, rows_file, test_data, training_data, unlabelled_data, usable_training_data};
 pub use model::Hashes;
 pub use notes::{BIASED, is_biased};
 pub use quorum_corrections::{PrepareError, file_of, hash_model, looked_at};

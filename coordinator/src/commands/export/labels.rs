@@ -7,7 +7,7 @@ use crate::runs::stored;
 use crate::show::print;
 use quorum_cluster::logging::notify;
 use quorum_output::Inputs;
-use quorum_preflight::prepare::labels_file::{LabelsFile, run_beside};
+use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions, run_beside};
 use std::path::Path;
 
 /// `data` is the path of the images if they have moved.
@@ -35,7 +35,8 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
     }
 
     let labelled = relabel_and_warn(&mut stored_run, &labels)?;
-    let table = LabelTable::new(&stored_run.inputs, &labelled)?;
+    let has_runner_ups = Revisions::load(&stored_run.run)?.has_runner_up;
+    let table = LabelTable::new(&stored_run.inputs, &labelled, has_runner_ups)?;
     destination.write(&stored_run.inputs, &table)?;
     print(&destination.describe(&stored_run.inputs, &table, to));
     Ok(())

@@ -18,6 +18,8 @@ pub(super) type AnswerGroupKey = (usize, Option<usize>);
 pub(super) struct AnswerGroup<'a> {
     key: AnswerGroupKey,
     rows: usize,
+    /// Those that nobody has labelled, and that came here through decisions on others.
+    changed: usize,
     /// The guess for the first of the rows.
     pub example: Guess<'a>,
 }
@@ -32,8 +34,9 @@ impl ReviewState {
         let mut by_key = BTreeMap::new();
         for guess in self.review.guesses() {
             let key = group_key(&guess);
-            let group = by_key.entry(key).or_insert(AnswerGroup { key, rows: 0, example: guess });
+            let group = by_key.entry(key).or_insert(AnswerGroup { key, rows: 0, changed: 0, example: guess });
             group.rows += 1;
+            group.changed += usize::from(guess.changed && !guess.by_person);
         }
         let mut groups: Vec<_> = by_key.into_values().collect();
         groups.sort_by_key(|group| (group.example.pool, Reverse(group.rows)));
@@ -66,7 +69,7 @@ impl ReviewState {
     fn describe_groups(&self, groups: &[AnswerGroup]) -> Vec<Value> {
         let has_several_pools = groups.iter().any(|group| group.example.pool > 0);
         let mut described = Vec::new();
-        for AnswerGroup { key, rows, example } in groups.iter().take(MOST_ANSWERS) {
+        for AnswerGroup { key, rows, changed, example } in groups.iter().take(MOST_ANSWERS) {
             let record = self.inputs.training_record(example.row);
             let question = record.filter(|_| has_several_pools).map(|record| match &record.field {
                 Some(question) => question.name(),
@@ -79,6 +82,7 @@ impl ReviewState {
                 "answer": example.answer,
                 "text": text,
                 "rows": rows,
+                "changed": changed,
                 "question": question,
             }));
         }
@@ -87,6 +91,6 @@ impl ReviewState {
 
     fn describe_tile(&self, guess: &Guess) -> Value {
         let item = self.inputs.training_record(guess.row).map(Record::content);
-        json!({"item": item, "confidence": guess.confidence, "by_person": guess.by_person})
+        json!({"item": item, "confidence": guess.confidence, "by_person": guess.by_person, "changed": guess.changed})
     }
 }

@@ -1,11 +1,13 @@
 //! `quorum review`: a person labels the rows of a run that are most in doubt, and a few at random. The method is in
 //! [`quorum_labels::known`].
 
+mod changes;
 mod grid;
 mod page;
 mod row;
 mod sheet;
 mod source;
+mod spot_checks;
 mod state;
 mod status;
 mod typed;
@@ -19,6 +21,7 @@ use anyhow::Context;
 use clap::{Args, value_parser};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
+use quorum_labels::fusion::LONE_VOTER;
 use quorum_output::{Inputs, print};
 use quorum_store::rundir::reviewed::REVIEW;
 use source::RunOnDisk;
@@ -65,6 +68,9 @@ pub(super) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
     }
     on_disk.read_edits(&mut opened);
     let mut state = ReviewState::open(on_disk, opened, options.random)?;
+    if state.review.has_lone_voter() {
+        notify(LONE_VOTER);
+    }
 
     let summary = match &options.csv {
         Some(path) => {

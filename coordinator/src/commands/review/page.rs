@@ -109,6 +109,8 @@ impl ReviewState {
             "latest": self.describe_latest(),
             "checked": self.describe_checked(),
             "last": self.describe_last(),
+            "changed": self.describe_latest_changes(),
+            "spot_checks": self.describe_spot_checks(),
             "advice": self.advise(estimate),
             "random": self.random_share,
             "row": next_row.map(|(record, _)| self.describe_row(record)),

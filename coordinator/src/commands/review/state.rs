@@ -5,7 +5,7 @@ use anyhow::Context;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{Guess, KnownLabel, Origin, Review};
+use quorum_labels::known::{ChangedLabel, Guess, KnownLabel, Origin, Review};
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::stored_run::RowIndex;
 use quorum_store::rundir::reviewed;
@@ -24,6 +24,11 @@ pub(super) struct ReviewState {
     pub decisions: Vec<KnownLabel>,
     /// The times at which several rows were decided in one step, which one undo takes back.
     batches: HashSet<u64>,
+    /// The other labels that the person's last decision or undo changed.
+    pub latest_changes: Vec<ChangedLabel>,
+    pub has_just_undone: bool,
+    /// The names of the run's voters.
+    pub voters: Vec<String>,
     /// The share of rows that is drawn at random.
     pub random_share: f64,
     pub on_disk: RunOnDisk,
@@ -35,6 +40,9 @@ impl ReviewState {
         let mut state = Self {
             dir: on_disk.dir.clone(),
             review: opened.review()?,
+            voters: opened.run.history.fusion().map(|fusion| fusion.voters).unwrap_or_default(),
+            latest_changes: Vec::new(),
+            has_just_undone: false,
             inputs: opened.inputs,
             rows: opened.rows,
             labels: Vec::new(),
@@ -58,7 +66,8 @@ impl ReviewState {
         // What was changed in the labels' file until now is older than these decisions.
         self.on_disk.read_new_edits();
         reviewed::append(&self.dir, &self.inputs.known_labels, new).context("the decision is not saved")?;
-        self.reload()
+        self.has_just_undone = false;
+        self.reload_after_step()
     }
 
     /// Saves decisions that one undo takes back together.
@@ -84,7 +93,8 @@ impl ReviewState {
             reviewed::undo(&self.dir, |label| self.find_record(&label.item).is_some())
                 .context("the decision still stands")?;
         }
-        self.reload()
+        self.has_just_undone = true;
+        self.reload_after_step()
     }
 
     /// Writes the decisions into the labels' file. If that fails, the review stays open.
@@ -93,6 +103,12 @@ impl ReviewState {
         self.reload()?;
         self.is_finished = written.is_ok();
         written
+    }
+
+    fn reload_after_step(&mut self) -> anyhow::Result<()> {
+        self.reload()?;
+        self.latest_changes = self.review.list_latest_changes();
+        Ok(())
     }
 
     fn reload(&mut self) -> anyhow::Result<()> {
@@ -140,7 +156,15 @@ impl ReviewState {
 
 /// A row's id, or else its number.
 pub(super) fn name_row(record: &Record) -> String {
-    record.id.clone().unwrap_or_else(|| format!("row {}", record.row))
+    record.id.clone().unwrap_or_else(|| format!("row {}", record.input_row().0))
+}
+
+/// A row's name, after that of its field if it has one.
+pub(super) fn name_cell(record: &Record) -> String {
+    match &record.field {
+        Some(question) => format!("{} of {}", question.name(), name_row(record)),
+        None => name_row(record),
+    }
 }
 
 /// Sorts the least confident guesses first, and a person's own labels last.

@@ -1,6 +1,6 @@
 //! The sentences that tell a person how the review is going, and whether to go on.
 
-use super::state::{ReviewState, name_row};
+use super::state::{ReviewState, name_cell};
 use quorum_core::text::count;
 use quorum_labels::known::{Estimate, NONE_OF_THESE, Origin};
 use quorum_preflight::prepare::known::new_answers;
@@ -70,13 +70,7 @@ impl ReviewState {
         let step = self.last_step();
         let last = step.last()?;
         let record = self.find_record(&last.item)?;
-        let subject = if step.len() > 1 {
-            count(step.len() as u64, self.noun())
-        } else if let Some(field) = &record.field {
-            format!("{} of {}", field.name(), name_row(record))
-        } else {
-            name_row(record)
-        };
+        let subject = if step.len() > 1 { count(step.len() as u64, self.noun()) } else { name_cell(record) };
         if last.skipped {
             return Some(format!("Skipped {subject}"));
         }
@@ -107,6 +101,11 @@ impl ReviewState {
     }
 
     pub(super) fn advise(&self, estimate: Option<Estimate>) -> String {
+        if self.review.has_lone_voter() {
+            return "One voter without scores has no doubt to show, so these are spot checks. Add a second voter to find \
+                    its errors."
+                .to_owned();
+        }
         // With --random 1, no row is shown for being doubtful.
         let origin = if self.random_share < 1.0 { Origin::Doubtful } else { Origin::Random };
         let fewest_left = estimate.map_or(0, |estimate| estimate.interval[0]);
@@ -119,6 +118,8 @@ impl ReviewState {
             return Vec::new();
         }
         let mut lines = vec![self.describe_checked()];
+        lines.extend(self.list_changes());
+        lines.extend(self.format_spot_checks());
         if let Some(estimate) = self.review.estimate() {
             lines.push(estimate.line());
         }

@@ -16,7 +16,7 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
     let table = FieldTable::read(source, schema, inputs.train()).map_err(anyhow::Error::msg)?;
     let mut notes = vec![format!("its fields vote, {}", table.matches.describe_keys())];
     notes.extend(table.values.notes.iter().cloned());
-    let mut ballots = Ballots::new();
+    let mut ballots = Ballots::with_capacity(table.matches.rows.len() * schema.questions.len());
     for (index, (field, questions)) in schema.by_field(&schema.questions).enumerate() {
         let Some(column) = table.column(index) else {
             notes.push(format!("it has no column `{}`, so it does not vote on that field", field.name));

@@ -4,31 +4,68 @@ use super::schema::{APPLICATION_ID, SCHEMA, TABLES, beside, check, explain};
 use super::write::apply;
 use super::{LedgerError, Write};
 use crate::ledger::moments::reached;
-use rusqlite::{Connection, OpenFlags};
-use std::path::Path;
+use rusqlite::{Connection, OpenFlags, Transaction};
+use std::borrow::Borrow;
+use std::path::{Path, PathBuf};
 
-/// Creates a ledger with its first rows. It is renamed to `path` once durable, so a crash leaves a complete ledger or
-/// none.
-pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
-    let draft = beside(path, ".new");
-    // SQLite would apply a deleted ledger's stale log to the new one.
-    for old in [draft.clone(), beside(path, "-wal"), beside(path, "-shm"), beside(path, "-journal")] {
-        remove(&old)?;
-    }
-    let named = fill(&draft, first).map_err(|e| explain(path, &e)).and_then(|()| {
-        reached();
-        quorum_core::durable::commit(&draft, path).map_err(|e| failed(path, &e))
-    });
-    if named.is_err() {
-        let _ = std::fs::remove_file(&draft);
-    }
-    reached();
-    named
+/// A new ledger beside the place where it belongs. It is renamed once durable, so a crash leaves a complete ledger or
+/// none. It is removed if it is dropped before that.
+#[doc(hidden)]
+pub struct LedgerDraft {
+    path: PathBuf,
+    draft: PathBuf,
 }
 
-fn fill(draft: &Path, first: &[Write]) -> rusqlite::Result<()> {
-    let mut connection = Connection::open(draft)?;
-    reached();
+impl LedgerDraft {
+    /// Writes the first rows of a ledger for `path`. Any ledger there stays as it is.
+    ///
+    /// # Errors
+    /// It cannot be written, or one of `first` is an error.
+    pub fn fill<E: From<LedgerError>>(
+        path: &Path,
+        first: impl Iterator<Item = Result<impl Borrow<Write>, E>>,
+    ) -> Result<Self, E> {
+        let explain = |error| explain(path, &error);
+        let this = Self { path: path.into(), draft: beside(path, ".new") };
+        remove(&this.draft)?;
+        let mut connection = Connection::open(&this.draft).map_err(explain)?;
+        reached();
+        let tx = begin_draft(&mut connection).map_err(explain)?;
+        for write in first {
+            apply(&tx, write?.borrow()).map_err(explain)?;
+        }
+        tx.commit().map_err(explain)?;
+        Ok(this)
+    }
+
+    /// Puts it in the place of any earlier ledger.
+    ///
+    /// # Errors
+    /// It cannot be synced or renamed.
+    pub fn commit(self) -> Result<(), LedgerError> {
+        // SQLite would apply a deleted ledger's stale log to the new one.
+        for suffix in ["-wal", "-shm", "-journal"] {
+            remove(&beside(&self.path, suffix))?;
+        }
+        reached();
+        let named = quorum_core::durable::commit(&self.draft, &self.path).map_err(|e| failed(&self.path, &e));
+        reached();
+        named
+    }
+}
+
+impl Drop for LedgerDraft {
+    fn drop(&mut self) {
+        _ = std::fs::remove_file(&self.draft);
+    }
+}
+
+/// Creates a ledger with its first rows.
+pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
+    LedgerDraft::fill(path, first.iter().map(Ok::<_, LedgerError>))?.commit()
+}
+
+fn begin_draft(connection: &mut Connection) -> rusqlite::Result<Transaction<'_>> {
     // The draft has no readers and never needs a rollback.
     connection.pragma_update(None, "journal_mode", "OFF")?;
     connection.pragma_update(None, "synchronous", "OFF")?;
@@ -36,8 +73,7 @@ fn fill(draft: &Path, first: &[Write]) -> rusqlite::Result<()> {
     tx.execute_batch(TABLES)?;
     tx.pragma_update(None, "application_id", APPLICATION_ID)?;
     tx.pragma_update(None, "user_version", SCHEMA)?;
-    first.iter().try_for_each(|write| apply(&tx, write))?;
-    tx.commit()
+    Ok(tx)
 }
 
 /// Whether the ledger at `path` belongs to a run, rather than being left by an interrupted start.

@@ -19,6 +19,7 @@ mod thread;
 mod write;
 mod writer;
 
+pub use begin::LedgerDraft;
 pub use browse::{Browser, GroupRow};
 pub use mend::mended;
 pub use read::halted_after;

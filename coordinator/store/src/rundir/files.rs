@@ -22,11 +22,18 @@ pub(crate) const OWNER: &str = "owner.json";
 
 /// Replaces a file of a run directory atomically and durably.
 pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
+    replace_with(dir, name, |file| file.write_all(content.as_bytes()))
+}
+
+/// As [`replace`], for content that `fill` writes piece by piece.
+pub(super) fn replace_with(
+    dir: &Path,
+    name: &str,
+    fill: impl FnOnce(&mut fs::File) -> std::io::Result<()>,
+) -> Result<(), RunDirError> {
     let path = dir.join(name);
     let temporary = dir.join(format!(".{name}.tmp"));
-    let written = quorum_core::durable::write_via(&temporary, &path, |file| {
-        file.write_all(content.as_bytes()).map(|()| reached())
-    });
+    let written = quorum_core::durable::write_via(&temporary, &path, |file| fill(file).map(|()| reached()));
     reached();
     written.map_err(io_error(&path, "write"))
 }

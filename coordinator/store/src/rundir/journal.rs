@@ -2,10 +2,11 @@
 //! Each change replaces the whole file, so a kill leaves it as it was before or after.
 
 use super::error::{RunDirError, io_error};
-use super::files::replace;
+use super::files::replace_with;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;
+use std::io::{BufWriter, Write};
 use std::path::Path;
 
 /// Atomically and durably replaces a file with JSON lines.
@@ -13,8 +14,14 @@ pub fn write_lines(path: &Path, lines: impl IntoIterator<Item = impl Serialize>)
     let dir = path.parent().unwrap_or(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     fs::create_dir_all(dir).map_err(io_error(dir, "make the folder"))?;
-    let text: Result<String, _> = lines.into_iter().map(|line| Ok(serde_json::to_string(&line)? + "\n")).collect();
-    replace(dir, &name, &text.map_err(io_error(path, "write"))?)
+    replace_with(dir, &name, |file| {
+        let mut out = BufWriter::new(file);
+        for line in lines {
+            serde_json::to_writer(&mut out, &line)?;
+            out.write_all(b"\n")?;
+        }
+        out.flush()
+    })
 }
 
 /// Reads JSON lines. `what` describes the expected line in error messages.

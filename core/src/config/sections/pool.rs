@@ -14,9 +14,9 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
-    /// Version of the rules of fusion, these steps and known labels. 3 changes a label only on clear evidence. 2 is
-    /// bolder, and can harm small pools and rare answers. 1 also corrects the prior without any check. Stored runs keep
-    /// theirs.
+    /// Version of the rules of fusion, these steps and known labels. 4 departs from a plain majority only on clear
+    /// evidence. 3 can fall below it on rare answers, and spreads even a single known label. 2 can also harm small
+    /// pools, and 1 corrects the prior without any check. Stored runs keep theirs.
     pub rules: u32,
 }
 

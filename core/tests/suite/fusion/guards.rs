@@ -52,6 +52,25 @@ fn copies_and_constant_voters_are_named_and_independent_ones_are_not() {
 }
 
 #[test]
+fn constant_voters_lose_to_two_that_see_alike_but_not_to_one_another() {
+    let constant = voter("constant", 1.0, |_| 3);
+    let [a, b] = ["a", "b"].map(|name| voter(name, 0.95, truth));
+    assert!(fuse_all(&[&constant, &constant, &constant, &a, &b]).right > 0.9);
+    assert_eq!(fuse_all(&[&constant, &a]).right, alone(&a));
+    let rule = only(voter("rule", 1.0, |_| 5), 0..100);
+    assert_eq!(fuse_all(&[&constant, &rule]).fuser.weighing.weights, [0.5, 0.5]);
+}
+
+#[test]
+fn consistency_overrules_a_majority_only_from_far_ahead() {
+    let fuse_with = |share: f64, others: f64| {
+        let model = seeing(voter("model", share, truth), "a", truth);
+        fuse_all(&[&model, &voter("b", others, truth), &voter("c", others, truth)]).fuser.weighing.evidence
+    };
+    assert_eq!([fuse_with(0.85, 0.75), fuse_with(0.97, 0.6)], [Evidence::Agreement, Evidence::Consistency]);
+}
+
+#[test]
 fn a_partial_voter_costs_the_other_rows_neither_their_label_nor_their_confidence() {
     let whole = seeing(voter("whole", 0.9, truth), "a", truth);
     let outcome = fuse_all(&[&whole, &only(voter("part", 1.0, truth), 0..120)]);

@@ -3,20 +3,20 @@
 use super::{Item, Review, ReviewPool};
 use crate::fusion::Fusion;
 use crate::known::EarlierRow;
-use crate::known::sources::{Label, Sources};
+use crate::known::disputes::SureRows;
+use crate::known::sources::{Label, Mixing, Sources};
 use crate::known::spread::Spread;
 use crate::table::{NO_ANSWER, Pool, Row, Table, decode_features};
+use quorum_core::config::PoolSection;
+use quorum_core::fusion::Ballot;
 use quorum_core::pool::{Similarity, answers_recur};
 use std::collections::HashMap;
 
 impl Review {
-    /// It has no labels until [`Self::decide`] is called.
-    pub(crate) fn from_table(table: &Table, fusion: Option<&Fusion>) -> Self {
-        let mut review = Self {
-            voters: fusion.map(find_adjustable_voters).unwrap_or_default(),
-            keeps_spellings: table.config.pool.keeps_spellings(),
-            ..Self::default()
-        };
+    /// Adds a table's rows. They have no labels until [`Self::shuffle`] and [`Self::decide`] are called.
+    pub(crate) fn add_table(&mut self, table: &Table, fusion: Option<&Fusion>) {
+        self.voters = fusion.map(find_adjustable_voters).unwrap_or_default();
+        self.keeps_spellings = table.config.pool.keeps_spellings();
         let mut earlier = HashMap::<&String, Vec<&EarlierRow>>::new();
         for row in &table.inputs.earlier_rows {
             earlier.entry(&row.question).or_default().push(row);
@@ -26,24 +26,25 @@ impl Review {
             // The letters of a row's own options mean nothing to a row with other options.
             let takes_earlier_rows = pool.one_question && record.choices.is_empty();
             match earlier.get(&record.question) {
-                Some(rows) if takes_earlier_rows => review.add_pool(table, pool, rows),
-                _ => review.add_pool(table, pool, &[]),
+                Some(rows) if takes_earlier_rows => self.add_pool(table, pool, rows),
+                _ => self.add_pool(table, pool, &[]),
             }
         }
-        review.shuffle(0);
-        review
     }
 
     fn add_pool(&mut self, table: &Table, pool: &Pool, earlier: &[&EarlierRow]) {
         let rules = &table.config.pool;
         let rows = self.add_items(pool);
-        let mut sources = Sources::new(self.voters.len(), rules.expects_corrections());
+        let mut answers = pool.answers.clone();
+        let mixing = choose_mixing(rules);
+        let field = pool.rows[0].record.field.as_ref().filter(|_| mixing == Mixing::Adjusted);
+        let absent = field.map(|question| answers.number(question.absent_label()));
+        let mut sources = Sources::new(self.voters.len(), mixing, absent);
         for row in &rows {
             let ballot = |&voter: &usize| row.ballots.get(voter).map_or(&[][..], |ballot| &ballot.answers);
             sources.add_row(&row.label_free, self.voters.iter().map(ballot));
         }
 
-        let mut answers = pool.answers.clone();
         let mut labels = Vec::new();
         for row in earlier {
             if let Some(label) = &row.label {
@@ -63,8 +64,18 @@ impl Review {
         let has_classes = !earlier.is_empty() && (answers.is_exact() || answers_recur(leaders));
         let spreads = |row: &Row| rules.neighbours > 0 && (row.is_pooled || has_classes);
         let similarity = compare_images(pool, &rows, earlier, spreads);
-        let spread = Spread::new(sources, similarity, rules.expects_corrections());
-        self.pools.push(ReviewPool { answers, spread, earlier: labels });
+        let list_votes = |voter: usize| {
+            Vec::from_iter(rows.iter().map(|row| row.ballots.get(voter).and_then(Ballot::answer).unwrap_or(NO_ANSWER)))
+        };
+        self.pools.push(ReviewPool {
+            answers,
+            sure: SureRows::find(&sources),
+            spread: Spread::new(sources, similarity),
+            earlier: labels,
+            weights: self.voters.iter().filter_map(|&voter| pool.weights.get(voter).copied()).collect(),
+            votes: (0..pool.weights.len()).map(list_votes).collect(),
+            has_lone_voter: pool.has_lone_voter(),
+        });
     }
 
     /// Returns the pool's rows without their repeats.
@@ -86,10 +97,21 @@ impl Review {
                 label_free: row.label_free.first().map(|&(answer, _)| answer),
                 spellings: row.spellings.clone(),
                 place: 0,
+                previous: None,
             });
             distinct.push(row);
         }
         distinct
+    }
+}
+
+fn choose_mixing(rules: &PoolSection) -> Mixing {
+    if rules.weighs_by_labels() {
+        Mixing::Adjusted
+    } else if rules.expects_corrections() {
+        Mixing::Takeover
+    } else {
+        Mixing::Fitted
     }
 }
 

@@ -2,9 +2,14 @@
 //! the errors left.
 
 mod build;
+mod report;
 
+pub use report::{ChangedLabel, SpotChecks};
+
+use super::disputes::{LabelledPool, SureRows};
 use super::estimate::{Counts, Estimate, Finding};
-use super::sources::Label;
+use super::shares::choose_shares;
+use super::sources::{Label, Mixing};
 use super::spread::{Prediction, Spread};
 use super::summary::EarlierLabels;
 use super::{KnownLabel, Origin};
@@ -18,12 +23,22 @@ use quorum_data::schema::is_ambiguous;
 use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap};
 
+/// A person who skips more than this share of the review's rows may be answering only the wrong ones.
+#[doc(hidden)]
+pub const MOST_SKIPPED: f64 = 0.2;
+
 /// The rows of one pool: first its items, then the rows of earlier runs that serve it.
 struct ReviewPool {
     answers: Answers,
     spread: Spread,
     /// The labels of those earlier rows.
     earlier: Vec<Label>,
+    sure: SureRows,
+    /// The label-free weights of [`Review::voters`].
+    weights: Vec<f32>,
+    /// For each of the run's voters, its answer to each item, or [`NO_ANSWER`].
+    votes: Vec<Vec<usize>>,
+    has_lone_voter: bool,
 }
 
 /// A row, together with its exact repeats.
@@ -38,6 +53,8 @@ struct Item {
     spellings: Vec<(usize, String)>,
     /// Its place in the order of the random draw.
     place: usize,
+    /// Its predicted answer before the last call of [`Review::decide`].
+    previous: Option<usize>,
 }
 
 /// A person's decision on an item, with the number of its answer.
@@ -81,6 +98,8 @@ pub struct Review {
     /// Numbers of decisions on rows that were drawn at random, and on doubtful ones.
     shown_at_random: usize,
     shown_in_doubt: usize,
+    /// How many of those were skips.
+    skipped: usize,
     /// Number of places in the draw that have been reached.
     drawn: usize,
 }
@@ -99,7 +118,9 @@ impl Review {
     ) -> Result<Self, NoSuchTask> {
         let mut table = Table::new(inputs, config, answered)?;
         table.restore(pooled, fusion);
-        let mut review = Self::from_table(&table, fusion);
+        let mut review = Self::default();
+        review.add_table(&table, fusion);
+        review.shuffle(0);
         review.decide(&[]);
         Ok(review)
     }
@@ -119,7 +140,12 @@ impl Review {
         self.decided = self.items.iter().map(|_| None).collect();
         self.shown_at_random = 0;
         self.shown_in_doubt = 0;
+        self.skipped = 0;
         self.drawn = 0;
+        for item in &mut self.items {
+            let predicted = self.pools[item.pool].spread.predictions.get(item.index_in_pool);
+            item.previous = predicted.map_or(item.label_free, |predicted| predicted.answer);
+        }
 
         let mut unknown_items = BTreeSet::new();
         for label in labels {
@@ -144,10 +170,20 @@ impl Review {
             let label = Label { row: item.index_in_pool, answer: decision.answer, origin: decision.label.origin };
             labels_by_pool[item.pool].push(label);
         }
-        for (pool, mut labels) in self.pools.iter_mut().zip(labels_by_pool) {
+        let mut labelled = Vec::new();
+        for (pool, labels) in self.pools.iter().zip(&mut labels_by_pool) {
             labels.extend(&pool.earlier);
-            pool.spread.update(labels);
+            labelled.push(LabelledPool { sources: &pool.spread.sources, sure: pool.sure, labels });
         }
+        let weights = Vec::from_iter(self.pools.iter().map(|pool| &pool.weights[..]));
+        let shares = choose_shares(&labelled, &weights, self.skips_much());
+        for (pool, (labels, shares)) in self.pools.iter_mut().zip(labels_by_pool.into_iter().zip(shares)) {
+            pool.spread.update(labels, shares);
+        }
+    }
+
+    fn skips_much(&self) -> bool {
+        self.skipped as f64 > MOST_SKIPPED * (self.shown_at_random + self.shown_in_doubt) as f64
     }
 
     fn find_most_doubtful(&self) -> Option<usize> {
@@ -167,6 +203,9 @@ impl Review {
             }
             Origin::Doubtful => self.shown_in_doubt += 1,
             Origin::Given | Origin::Picked => {}
+        }
+        if label.skipped {
+            self.skipped += 1;
         }
         // A skip does not replace an earlier decision.
         if !label.skipped || self.decided[item].is_none() {
@@ -190,11 +229,12 @@ impl Review {
         if lacks_value { Prediction { margin: 0.0, confidence: 0.0, ..predicted } } else { predicted }
     }
 
-    /// The row to show next, of which the share `random` is drawn at random.
+    /// The row to show next, of which the share `random` is drawn at random. So are all, once none is in any doubt.
     pub fn next(&self, random: f64) -> Option<(u64, Origin)> {
         let shown = self.shown_at_random + self.shown_in_doubt;
         let is_random_due = (self.shown_at_random + 1) as f64 <= random * (shown + 1) as f64;
-        if is_random_due {
+        let lacks_doubt = self.has_lone_voter() && self.prediction(self.most_doubtful?).margin >= 1.0;
+        if is_random_due || lacks_doubt {
             let index = self.draw.iter().copied().find(|&index| self.decided[index].is_none())?;
             return Some((self.items[index].row, Origin::Random));
         }
@@ -300,12 +340,17 @@ impl Review {
 
     /// A pool's voter weights, given its label-free ones. `None` if known labels do not weigh its voters.
     pub(crate) fn weights(&self, pool: usize, label_free: &[f32]) -> Option<Vec<f32>> {
-        let (&label_free_share, voter_shares) = self.pools.get(pool)?.spread.shares.split_first()?;
+        let spread = &self.pools.get(pool)?.spread;
+        let (&label_free_share, voter_shares) = spread.shares.by_source.split_first()?;
         let mut weights = Vec::from_iter(label_free.iter().map(|weight| weight * label_free_share as f32));
         for (&voter, &share) in self.voters.iter().zip(voter_shares) {
             weights[voter] += share as f32;
         }
-        let is_reweighed = self.voters.len() > 1 && label_free_share < 1.0;
+        if spread.sources.mixing == Mixing::Adjusted {
+            let total: f32 = weights.iter().sum();
+            weights.iter_mut().for_each(|weight| *weight /= total);
+        }
+        let is_reweighed = self.voters.len() > 1 && voter_shares.iter().any(|share| *share != 0.0);
         is_reweighed.then_some(weights)
     }
 }

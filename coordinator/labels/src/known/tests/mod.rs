@@ -112,39 +112,42 @@ fn count_errors(review: &Review) -> usize {
 }
 
 #[test]
-fn a_correction_a_new_answer_and_none_of_these_spread_to_similar_images() {
+fn corrections_new_answers_and_none_of_these_spread_once_two_labels_bear_that_out() {
     // The voters take plums and kiwis for apples.
     let scores = |row: usize, _| if row % 4 == 1 { [1.0, 7.0, 1.0, 1.0] } else { [7.0, 1.0, 1.0, 1.0] };
     let mut pool = TestPool::new(80, 3.0, &[], scores);
     assert_eq!(count_wrong(&pool.relabel([])), 40);
     for (said, expected) in [("PLUM", Some("plum")), ("damson", Some("damson")), ("None of these", None)] {
-        let labelled = pool.relabel([(2, said)]);
+        let labelled = pool.relabel([(2, said), (6, said)]);
         for (row, label) in &labelled.lessons {
             let expected = [Some("apple"), Some("pear"), expected, Some("apple")][*row as usize % 4];
-            assert_eq!((label.answer(), label.is_by_person()), (expected, *row == 2), "row {row}");
+            assert_eq!((label.answer(), label.is_by_person()), (expected, [2, 6].contains(row)), "row {row}");
             assert_eq!(label.vote.winner().map(|winner| &*winner.example), expected, "the reward of row {row}");
         }
         let Summary { by_person, corrected, changed, dropped, .. } = labelled.known.unwrap();
-        assert_eq!((by_person, corrected, changed, dropped), (vec![2], 1, 19, usize::from(expected.is_none())));
+        assert_eq!((by_person, corrected, changed, dropped), (vec![2, 6], 2, 18, 2 * usize::from(expected.is_none())));
     }
-    assert_eq!(count_wrong(&TestPool::new(80, 3.0, &["pool.neighbours=0"], scores).relabel([(2, "plum")])), 39);
+    assert_eq!(count_wrong(&pool.relabel([(2, "plum")])), 39, "one label proves nothing");
+    let relabel = |set, labels: &[_]| count_wrong(&TestPool::new(80, 3.0, &[set], scores).relabel(labels.to_vec()));
+    assert_eq!(relabel("pool.rules=3", &[(2, "plum")]), 20, "stored runs keep their rules");
+    assert_eq!(relabel("pool.neighbours=0", &[(2, "plum"), (6, "plum")]), 38);
 }
 
 #[test]
 fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by_hand() {
     // The first voter always says apple or pear, and the images tell nothing.
     let scores = |row: usize, voter| {
-        std::array::from_fn(|c| if c == [1 - row % 2, row % 4][voter] { [90.0, 9.0][voter] } else { 1.0 })
+        std::array::from_fn(|c| if c == [row % 2, row % 4][voter] { [90.0, 9.0][voter] } else { 1.0 })
     };
-    let labels = || (0..12).map(|row| (row, NAMES[row % 4]));
+    let labels = || (0..24).map(|row| (row, NAMES[row % 4]));
     let mut pool = TestPool::new(80, 0.0, &[], scores);
-    assert!(count_wrong(&pool.relabel([])) > 60);
+    assert_eq!(count_wrong(&pool.relabel([])), 40);
     let labelled = pool.relabel(labels());
     let weighed = &labelled.fusion.as_ref().unwrap().questions[0];
     assert!(count_wrong(&labelled) == 0 && weighed.known_weights.as_ref().unwrap()[1] > 0.6, "{weighed:?}");
     assert_eq!(weighed.weighing.doubt, None);
     let by_hand = TestPool::new(80, 0.0, &["teacher.weights=['a=0.9']"], scores).relabel(labels());
-    assert!(count_wrong(&by_hand) > 40 && by_hand.fusion.unwrap().questions[0].known_weights.is_none());
+    assert!(count_wrong(&by_hand) > 20 && by_hand.fusion.unwrap().questions[0].known_weights.is_none());
 }
 
 #[test]

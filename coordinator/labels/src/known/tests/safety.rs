@@ -3,6 +3,7 @@
 use super::*;
 
 const ROWS: usize = 240;
+const RULES: [&str; 2] = ["pool.rules=3", "pool.rules=4"];
 
 /// Voters without features. Each is right on this share of the rows, and those of one name share their errors.
 fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
@@ -26,34 +27,77 @@ fn corrections(labelled: &Labelled) -> Vec<(usize, &'static str)> {
 #[test]
 fn corrections_do_not_hand_the_vote_to_a_worse_voter() {
     let files = [("good", 0.85), ("fair", 0.75), ("poor", 0.55)];
-    let mut pool = with_files(files, "pool.rules=3");
-    let all = corrections(&pool.relabel([]));
-    for count in [5, all.len() / 2, all.len()] {
-        assert_eq!(count_wrong(&pool.relabel(all[..count].to_vec())), all.len() - count);
+    for rules in RULES {
+        let mut pool = with_files(files, rules);
+        let all = corrections(&pool.relabel([]));
+        for count in [5, all.len() / 2, all.len()] {
+            assert_eq!(count_wrong(&pool.relabel(all[..count].to_vec())), all.len() - count, "{rules}");
+        }
     }
+    let all = corrections(&with_files(files, RULES[0]).relabel([]));
     assert!(count_wrong(&with_files(files, "pool.rules=2").relabel(all)) > 0, "stored runs keep their rules");
 }
 
 #[test]
 fn corrections_of_one_class_do_not_hand_the_vote_to_a_voter_that_favours_it() {
-    let mut pool = with_files([("good", 0.6), ("fair", 0.6), ("plums", 0.0)], "pool.rules=3");
-    for (_, answer) in &mut pool.answered {
-        answer.ballots[2].answers[0].0 = "plum".into();
+    for rules in RULES {
+        let mut pool = with_files([("good", 0.6), ("fair", 0.6), ("plums", 0.0)], rules);
+        for (_, answer) in &mut pool.answered {
+            answer.ballots[2].answers[0].0 = "plum".into();
+        }
+        let plums = Vec::from_iter(corrections(&pool.relabel([])).into_iter().filter(|(_, name)| *name == "plum"));
+        assert!(plums.len() > 10);
+        assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
     }
-    let plums = Vec::from_iter(corrections(&pool.relabel([])).into_iter().filter(|(_, name)| *name == "plum"));
-    assert!(plums.len() > 10);
-    assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
 }
 
 #[test]
 fn fifty_labels_overrule_two_voters_that_share_their_errors() {
-    let mut pool = with_files([("good", 0.95), ("weak", 0.6), ("weak", 0.6)], "pool.rules=3");
+    for rules in RULES {
+        let mut pool = with_files([("good", 0.95), ("weak", 0.6), ("weak", 0.6)], rules);
+        let before = pool.relabel([]);
+        assert!(count_wrong(&before) > 80);
+        let mut review = pool.review(&before);
+        pool.review_rows(&mut review, &mut Vec::new(), 50, 0.25);
+        assert!(count_errors(&review) < 20, "{}", count_errors(&review));
+        assert!(count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
+    }
+}
+
+#[test]
+fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
+    let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], RULES[1]);
     let before = pool.relabel([]);
-    assert!(count_wrong(&before) > 80);
+    let is_easy = |row: &usize| before.lessons[*row].1.confidence() > 0.99;
+    let easy = (0..ROWS).filter(is_easy).take(50).map(|row| (row, NAMES[row % 4]));
+    assert_eq!(count_wrong(&pool.relabel(corrections(&before).into_iter().chain(easy))), 0);
+}
+
+#[test]
+fn labels_of_one_answer_do_not_reward_a_voter_for_always_giving_it() {
+    let mut pool = with_files([("good", 0.7), ("fair", 0.7), ("plums", 0.7)], RULES[1]);
+    for (_, answer) in pool.answered.iter_mut().step_by(2) {
+        answer.ballots[2].answers[0].0 = "plum".into();
+    }
+    let plums = (2..ROWS).step_by(4).map(|row| (row, "plum"));
+    assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
+}
+
+#[test]
+fn a_review_in_which_the_right_rows_are_skipped_is_no_sample() {
+    let mut pool = with_files([("good", 0.85), ("fair", 0.8), ("poor", 0.7)], RULES[1]);
+    let before = pool.relabel([]);
     let mut review = pool.review(&before);
-    pool.review_rows(&mut review, &mut Vec::new(), 50, 0.25);
-    assert!(count_errors(&review) < 20, "{}", count_errors(&review));
-    assert!(count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
+    let mut labels = Vec::new();
+    for at in 0..100 {
+        let (row, origin) = review.next(0.25).unwrap();
+        let label = pool.label(row as usize, NAMES[row as usize % 4], origin);
+        let is_right = review.guess(row).unwrap().answer == label.answer.as_deref();
+        labels.push(KnownLabel { skipped: is_right && at > 3, ..label });
+        review.decide(&labels);
+    }
+    assert_eq!(review.list_all_changes(), []);
+    assert_eq!(review.grade_spot_checks(), []);
 }
 
 #[test]
@@ -78,7 +122,7 @@ fn free_text_keeps_the_spelling_of_its_own_row() {
 }
 
 #[test]
-fn an_earlier_runs_correction_reaches_a_handful_of_new_images() {
+fn an_earlier_runs_corrections_reach_a_handful_of_new_images() {
     // The voters take plums for apples.
     let scores = |row: usize, _| std::array::from_fn(|class| if class == [0, 1, 0, 3][row % 4] { 7.0 } else { 1.0 });
     let mut pool = TestPool::new(44, 3.0, &[], scores);
@@ -89,7 +133,7 @@ fn an_earlier_runs_correction_reaches_a_handful_of_new_images() {
             question: pool.inputs.train().records()[0].question.clone(),
             label_free: answer.ballots[0].answers.clone(),
             ballots: answer.ballots,
-            label: (row == 6).then(|| pool.label(6, "plum", Origin::Picked)),
+            label: [6, 10].contains(&row).then(|| pool.label(row as usize, "plum", Origin::Picked)),
             ..EarlierRow::default()
         };
         pool.inputs.earlier_rows.push(earlier);
@@ -97,7 +141,7 @@ fn an_earlier_runs_correction_reaches_a_handful_of_new_images() {
     let labelled = pool.relabel([]);
     assert_eq!(count_wrong(&labelled), 0);
     assert_eq!(count_errors(&pool.review(&labelled)), 0);
-    assert!(labelled.known.unwrap().line().ends_with("and 1 earlier image, which changed the label of 1 other row"));
+    assert!(labelled.known.unwrap().line().ends_with("and 2 earlier images, which changed the label of 1 other row"));
 }
 
 #[test]

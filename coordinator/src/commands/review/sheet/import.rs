@@ -9,12 +9,16 @@ use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_corrections::history::{CellReading, SavedFile, SheetHistory};
 use quorum_data::Record;
-use quorum_labels::known::{AnswersInUse, KnownLabel, Respellings, strip_new_marker};
+use quorum_labels::known::{AnswersInUse, KnownLabel, MOST_SKIPPED, Origin, Respellings, strip_new_marker};
 use quorum_preflight::prepare::labels_file::may_become;
 use quorum_preflight::prepare::matching::{RowKeys, match_lines};
 use quorum_store::rundir::reviewed::JOURNAL;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
+
+/// A sheet with at least this many answers is no sample if less than this share of them confirms a label.
+const FEWEST_TO_JUDGE: usize = 5;
+const FEWEST_CONFIRMED: f64 = 0.2;
 
 /// What the user should know about a line.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -75,6 +79,13 @@ pub(super) fn import(state: &mut ReviewState, bytes: &[u8], path: &Path) -> anyh
         import.read_row(row).with_context(|| format!("nothing was saved; line {}", row.line.number))?;
     }
     import.check_ok_is_meant(&rows)?;
+    let is_selection =
+        !import.new_labels.is_empty() && (has_many_gaps(&rows) || lacks_confirmations(&import.new_labels));
+    if is_selection {
+        for label in &mut import.new_labels {
+            label.origin = Origin::Picked;
+        }
+    }
 
     let number = count(import.new_labels.len() as u64, "new label");
     // The decisions come first: after a kill between the two, reading the sheet again finds nothing to change.
@@ -90,7 +101,23 @@ pub(super) fn import(state: &mut ReviewState, bytes: &[u8], path: &Path) -> anyh
     for (remark, lines) in &import.remarks {
         notify(&remark.describe(lines));
     }
+    if is_selection {
+        notify("the answered rows are no fair sample; to measure the labels, confirm the right ones too");
+    }
     Ok(())
+}
+
+/// Whether the person has chosen which lines to answer, rather than only stopped early. They may be the wrong ones.
+fn has_many_gaps(rows: &[MatchedLine]) -> bool {
+    let reached = rows.iter().rposition(|row| !row.cell().is_empty()).map_or(0, |last| last + 1);
+    let gaps = rows[..reached].iter().filter(|row| row.cell().is_empty()).count();
+    gaps as f64 > MOST_SKIPPED * reached as f64
+}
+
+/// Whether nearly all labels are corrections, as they are if the person has removed or sorted away the right rows.
+fn lacks_confirmations(labels: &[KnownLabel]) -> bool {
+    let confirmed = labels.iter().filter(|label| label.answer == label.shown).count();
+    labels.len() >= FEWEST_TO_JUDGE && (confirmed as f64) < FEWEST_CONFIRMED * labels.len() as f64
 }
 
 fn read_lines(bytes: &[u8], history: &SheetHistory) -> anyhow::Result<Vec<SheetLine>> {

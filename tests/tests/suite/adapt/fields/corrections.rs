@@ -95,7 +95,7 @@ fn reviewed_cells_tell_field_by_field_which_voter_to_trust() {
         write_table(&project, name, "net;tax", &Vec::from_iter(lines.iter().map(String::as_str)));
     }
     let output = project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --to out.jsonl"));
-    assert_eq!(output.matches("cannot tell which voter to trust").count(), 2, "{output}");
+    assert_eq!(output.matches("cannot tell which voter to trust").count(), 1, "{output}");
     let page = Page::start(&mut project.command("review out.jsonl"));
     let mut state = page.state();
     for _ in 0..24 {

@@ -1,6 +1,7 @@
 //! `--schema`: several fields an image, from every kind of voter.
 
 mod corrections;
+mod majority;
 mod student;
 mod whole_values;
 
@@ -176,8 +177,8 @@ fn voters_on_a_field_that_is_read_are_not_weighed_by_similar_images() {
     write_table(&project, "a.csv", "shop;colour", &lines.each_ref().map(String::as_str).repeat(8));
     let output =
         project.output_of(&format!("{LABEL} --model model --voter a.csv --set data.tiles=false --to out.jsonl"));
-    assert!(output.contains("field `colour`, weighed by their consistency"), "{output}");
-    assert!(output.contains("field `shop`:"), "{output}");
+    assert!(output.lines().any(|line| line.starts_with("colour ") && line.contains(" consistency ")), "{output}");
+    assert!(output.lines().any(|line| line.starts_with("shop ") && !line.contains(" consistency ")), "{output}");
 }
 
 #[test]

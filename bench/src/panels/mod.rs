@@ -1,0 +1,118 @@
+//! Whether the vote stays above a plain majority, and right known labels do no harm, on many simulated panels.
+
+mod draw;
+mod trial;
+
+use draw::{AnswerKind, Dice, Panel, VoterKind};
+use trial::{Blanks, MEASURES};
+
+/// The points of accuracy that a family may lose on average: against a plain majority, and through known labels.
+const BELOW_MAJORITY: f64 = 0.5;
+const COST_OF_LABELS: f64 = 0.3;
+
+/// Arguments of `panels`.
+#[derive(clap::Args)]
+pub struct PanelsArgs {
+    /// Panels for each kind of answer with each kind of voter.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(2..))]
+    panels: u64,
+    /// Selects the panels. Report with the default, and choose rules with any other.
+    #[arg(long, default_value_t = 100)]
+    seed: u64,
+    /// The version of pool.rules.
+    #[arg(long, default_value_t = quorum_core::config::PoolSection::default().rules)]
+    rules: u32,
+    /// Leave out the two kinds of voter that play no part in choosing rules: partial ones, and those with features.
+    #[arg(long)]
+    tuning: bool,
+}
+
+/// The results of some panels.
+struct Family {
+    name: String,
+    panels: Vec<[f64; MEASURES.len()]>,
+}
+
+impl Family {
+    fn average(&self, measure: usize) -> f64 {
+        self.panels.iter().map(|panel| panel[measure]).sum::<f64>() / self.panels.len() as f64
+    }
+
+    fn print(&self) {
+        let panels = self.panels.len() as f64;
+        for (at, measure) in MEASURES.iter().enumerate() {
+            let mean = self.average(at);
+            let variance = self.panels.iter().map(|panel| (panel[at] - mean).powi(2)).sum::<f64>() / (panels - 1.0);
+            let margin = 1.96 * (variance / panels).sqrt();
+            println!("{},{measure},{panels},{mean:.2},{:.2},{:.2}", self.name, mean - margin, mean + margin);
+        }
+    }
+
+    fn list_failures(&self) -> Vec<String> {
+        let limit = |at: usize| if at == 0 { BELOW_MAJORITY } else { COST_OF_LABELS };
+        let failed = (0..MEASURES.len()).filter(|&at| self.average(at) < -limit(at));
+        failed.map(|at| format!("{}: {} {:.2}", self.name, MEASURES[at], self.average(at))).collect()
+    }
+}
+
+fn measure_family(
+    blanks: &Blanks,
+    answers: AnswerKind,
+    voters: VoterKind,
+    args: &PanelsArgs,
+) -> anyhow::Result<Family> {
+    let mut family = Family { name: format!("{answers:?},{voters:?}"), panels: Vec::new() };
+    for number in 0..args.panels {
+        let mut dice = Dice::new(&family.name, &[args.seed, number]);
+        let panel = Panel::draw(answers, voters, &mut dice);
+        family.panels.push(blanks.measure(&panel, answers, &mut dice)?);
+    }
+    Ok(family)
+}
+
+/// Prints one line for each family and measure, in points of accuracy. Fails if any is below its limit.
+pub fn run(args: &PanelsArgs) -> anyhow::Result<()> {
+    let blanks = Blanks::new(args.rules)?;
+    let is_held_out = |voters: &VoterKind| matches!(voters, VoterKind::Partial | VoterKind::Seeing);
+    let mut failures = Vec::new();
+    println!("answers,voters,measure,n,mean,low,high");
+    for voters in VoterKind::ALL.into_iter().filter(|voters| !(args.tuning && is_held_out(voters))) {
+        for answers in AnswerKind::ALL {
+            let family = measure_family(&blanks, answers, voters, args)?;
+            family.print();
+            failures.extend(family.list_failures());
+        }
+    }
+    anyhow::ensure!(failures.is_empty(), "some families lose too much: {}", failures.join("; "));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A few panels are too noisy for the limits, so this takes all kinds of answer together.
+    fn list_failures(rules: u32, kinds: &[VoterKind]) -> Vec<String> {
+        let blanks = Blanks::new(rules).unwrap();
+        let args = PanelsArgs { panels: 10, seed: 0, rules, tuning: false };
+        let mut failures = Vec::new();
+        for &voters in kinds {
+            let measure = |answers| measure_family(&blanks, answers, voters, &args).unwrap().panels;
+            let family = Family { name: format!("{voters:?}"), panels: AnswerKind::ALL.map(measure).concat() };
+            failures.extend(family.list_failures());
+        }
+        failures
+    }
+
+    #[test]
+    fn no_kind_of_voter_takes_the_vote_below_a_plain_majority() {
+        let rules = quorum_core::config::PoolSection::default().rules;
+        assert_eq!(list_failures(rules, &VoterKind::ALL), [""; 0]);
+    }
+
+    #[test]
+    fn the_panels_show_the_faults_of_older_rules() {
+        let failures = list_failures(3, &[VoterKind::RightlyConstant]);
+        assert!(failures.iter().any(|failure| failure.starts_with("RightlyConstant: vote")), "{failures:?}");
+    }
+}

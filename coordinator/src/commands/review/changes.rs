@@ -1,0 +1,50 @@
+//! Shows which labels followed a person's decisions on other rows.
+
+use super::state::{ReviewState, name_cell};
+use quorum_cluster::foreign::printable;
+use quorum_labels::known::ChangedLabel;
+use serde_json::{Value, json};
+
+/// The most changes that the page lists, and that the terminal does.
+const ON_PAGE: usize = 100;
+const IN_TERMINAL: usize = 5;
+/// The most characters of a label that they show.
+const LONGEST_LABEL: usize = 40;
+
+impl ReviewState {
+    /// The labels that the last step changed, for the page.
+    pub(super) fn describe_latest_changes(&self) -> Value {
+        let describe = |change: &ChangedLabel| {
+            let item = self.inputs.training_record(change.row)?.content();
+            Some(json!({"item": item, "from": change.from, "to": change.to, "text": self.describe_change(change)?}))
+        };
+        let listed = Vec::from_iter(self.latest_changes.iter().take(ON_PAGE).filter_map(describe));
+        let by_undo = self.has_just_undone && !listed.is_empty();
+        json!({"count": self.latest_changes.len(), "by_undo": by_undo, "labels": listed})
+    }
+
+    /// The first of the labels that all decisions together changed, as indented lines.
+    pub(super) fn list_changes(&self) -> Vec<String> {
+        let changes = self.review.list_all_changes();
+        let described = changes.iter().take(IN_TERMINAL).filter_map(|change| self.describe_change(change));
+        let mut lines = Vec::from_iter(described.map(|line| format!("  {line}")));
+        if changes.len() > IN_TERMINAL {
+            lines.push(format!("  and {} more, which the grid of the review marks", changes.len() - IN_TERMINAL));
+        }
+        lines
+    }
+
+    fn describe_change(&self, change: &ChangedLabel) -> Option<String> {
+        let record = self.inputs.training_record(change.row)?;
+        let show = |answer: &Option<String>| match answer {
+            Some(answer) => format!("“{}”", printable(&self.display_answer(record, answer), LONGEST_LABEL)),
+            None => "no label".to_owned(),
+        };
+        Some(format!(
+            "{}: {} → {}",
+            printable(&name_cell(record), 2 * LONGEST_LABEL),
+            show(&change.from),
+            show(&change.to)
+        ))
+    }
+}

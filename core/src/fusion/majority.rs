@@ -1,0 +1,94 @@
+//! Weighs voters so that their vote is a plain majority, but for two things: a voter that is shown to be blind has
+//! almost no say, and a tie goes to the voter that the others agree with more.
+//!
+//! Agreement cannot justify more than that. Models share their errors, so two that agree closely may both be wrong.
+
+use super::agreement::{Pair, Pairs};
+use super::suspects::find_constant_answer;
+use super::{Ballots, Doubt, Evidence, Strengths, mean};
+
+/// A voter has a whole vote if its kappa with any other may be as high as this.
+const FAIR_KAPPA: f64 = 0.2;
+/// Two voters with this kappa see the same things, and refute a constant one unless they usually give its answer.
+const GOOD_KAPPA: f64 = 0.5;
+const USUAL: f64 = 0.7;
+/// A voter with less of a vote counts as blind.
+pub(super) const SIGHTED: f64 = 0.5;
+/// The share of a vote that a blind voter keeps.
+const BLIND: f64 = 0.01;
+/// The share of a vote with which a voter loses every tie.
+const LOSES_TIES: f64 = 0.9;
+/// The agreement of two voters is shrunk towards that of all, with the weight of this many rows.
+const TYPICAL_ROWS: f64 = 2.0;
+
+pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Strengths {
+    let sights = measure_sights(pairs, rows, voters);
+    let merits = measure_merits(pairs, &sights);
+    // Merits differ by less than 1, so they cannot add up to a whole vote.
+    let by_voter = sights.iter().zip(merits).map(|(sight, merit)| sight * (1.0 + merit / voters as f64)).collect();
+    if count_sighted(pairs, rows, voters) > 2 {
+        Strengths { by_voter, evidence: Evidence::Agreement, doubt: None }
+    } else {
+        Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }
+    }
+}
+
+/// The number of voters that share rows with another, and are not shown to be blind.
+pub(super) fn count_sighted(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> usize {
+    let sights = measure_sights(pairs, rows, voters);
+    (0..voters).filter(|&voter| pairs.list_partners(voter).count() > 0 && sights[voter] >= SIGHTED).count()
+}
+
+/// Each voter's share of a whole vote: 1, unless it agrees with every other little more than by chance.
+fn measure_sights(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Vec<f64> {
+    let is_constant = Vec::from_iter((0..voters).map(|voter| find_constant_answer(rows, voter).is_some()));
+    let measure = |voter: usize| {
+        // Two constant voters that differ say nothing about each other.
+        let tells = |other: usize, pair: &Pair| !(is_constant[voter] && is_constant[other] && pair.observed == 0.0);
+        let partners = (0..voters).filter_map(|other| pairs.find(voter, other).filter(|pair| tells(other, pair)));
+        let highest = partners.map(find_highest_kappa).reduce(f64::max);
+        let sight = highest.map_or(1.0, |kappa| (kappa / FAIR_KAPPA).clamp(BLIND, 1.0));
+        if is_constant[voter] { sight * judge_constant_voter(pairs, voter, &is_constant) } else { sight }
+    };
+    (0..voters).map(measure).collect()
+}
+
+/// A constant voter may be blind, or the answer may always be the same. Only the voters whose answers vary can tell.
+fn judge_constant_voter(pairs: &Pairs, voter: usize, is_constant: &[bool]) -> f64 {
+    let varying = Vec::from_iter((0..is_constant.len()).filter(|&other| !is_constant[other]));
+    let agreements = varying.iter().filter_map(|&other| Some(pairs.find(voter, other)?.observed));
+    let closest = agreements.reduce(f64::max).unwrap_or(1.0);
+    let see_alike = varying.iter().any(|&a| varying.iter().any(|&b| pairs.kappa(a, b) >= GOOD_KAPPA));
+    if see_alike && closest < USUAL {
+        BLIND
+    } else if closest <= 0.5 {
+        LOSES_TIES
+    } else {
+        1.0
+    }
+}
+
+/// The highest kappa that a pair's rows allow. Few rows, or one answer in nearly all of them, rule nothing out.
+fn find_highest_kappa(pair: Pair) -> f64 {
+    let noise = 2.0 * (pair.chance * (1.0 - pair.chance) / pair.rows).sqrt() + 2.0 / pair.rows;
+    (pair.observed - pair.chance + noise) / (1.0 - pair.chance).max(f64::MIN_POSITIVE)
+}
+
+/// How much more each voter agrees with the others than they do on average. Blind ones say nothing about it, and the
+/// closer half of the rest may be its copies, so neither count.
+fn measure_merits(pairs: &Pairs, sights: &[f64]) -> Vec<f64> {
+    let voters = sights.len();
+    let all = (0..voters).flat_map(|voter| pairs.list_partners(voter));
+    let typical = mean(all.map(|pair| pair.observed)).unwrap_or_default();
+    let shrink = |pair: Pair| (pair.observed * pair.rows + typical * TYPICAL_ROWS) / (pair.rows + TYPICAL_ROWS);
+    let mut agreements = Vec::new();
+    for voter in 0..voters {
+        let others = (0..voters).filter(|&other| sights[other] >= SIGHTED);
+        let mut with_each = Vec::from_iter(others.filter_map(|other| pairs.find(voter, other)).map(shrink));
+        with_each.sort_by(f64::total_cmp);
+        with_each.truncate(with_each.len() / 2);
+        agreements.push(mean(with_each.into_iter()));
+    }
+    let centre = mean(agreements.iter().flatten().copied()).unwrap_or_default();
+    agreements.iter().map(|agreement| agreement.map_or(0.0, |agreement| agreement - centre)).collect()
+}
