@@ -27,7 +27,8 @@ def test_a_folder_is_labelled_without_leaving_files(capsys):
     assert "votes.csv" in capsys.readouterr().err
     assert {path.name for path in Path().iterdir()} <= {"photos", "votes.csv", "smolvlm", "siglip", "cache"}
     quorum.label("photos", voters="votes.csv", progress=False, **TASK)
-    assert capsys.readouterr().err == ""
+    warnings = capsys.readouterr().err.splitlines()
+    assert len(warnings) == 1 and "a lone voter" in warnings[0]
 
 
 def test_paths_frames_and_bytes_give_the_same_labels_in_their_own_order():
