@@ -5,7 +5,7 @@ use super::fields::{Values, read_typed_values, read_values};
 use super::label_studio::ANNOTATION_ID;
 use super::name::{folded, quoted};
 use crate::error::DataError;
-use crate::schema::{ColumnFormat, Reading, Schema, SchemaField, WrittenCell, restore_identifier};
+use crate::schema::{ColumnFormat, Reading, Schema, SchemaField, WrittenCell, plain_text, restore_identifier};
 use serde_json::Value;
 use std::path::Path;
 
@@ -223,14 +223,14 @@ impl FieldValues {
             .or_else(|| self.read_line_column(line, "status").filter(is_failure))
             .or_else(|| lacks_success().then(|| "no success".to_owned()))?;
         let confidence = &self.table.rows[line][self.schema.fields.len() + field];
-        let is_read = to_text(confidence).contains(|c| matches!(c, '1'..='9'));
+        let is_read = plain_text(confidence).contains(|c| matches!(c, '1'..='9'));
         (!is_read).then(|| FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))))
     }
 
     /// What a line has in one of [`LINE_COLUMNS`]. Older rules read none of them.
     fn read_line_column(&self, line: usize, name: &str) -> Option<String> {
         let at = self.place_of(name).filter(|_| self.is_whole)?;
-        Some(to_text(&self.table.rows[line][at]))
+        Some(plain_text(&self.table.rows[line][at]))
     }
 
     fn is_blank(&self, field: usize, value: &Value) -> bool {
@@ -238,10 +238,6 @@ impl FieldValues {
         let is_word_for_blank = |text: &str| field.read_placeholder(text) == Some(Reading::Blank);
         value.is_null() || self.is_whole && value.as_str().is_some_and(is_word_for_blank)
     }
-}
-
-fn to_text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 fn is_one_of(text: &str, words: &[&str]) -> bool {

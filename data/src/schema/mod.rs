@@ -15,8 +15,8 @@ mod reply;
 mod tests;
 
 pub use cell::{CellNumber, InputRow};
-pub(crate) use kinds::restore_identifier;
 pub use kinds::{NO_TAGS, text_key};
+pub(crate) use kinds::{plain_text, restore_identifier};
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};
 pub(crate) use read::number::write_label as write_number_label;
@@ -231,7 +231,7 @@ impl SchemaField {
             return self.tags().to_vec();
         }
         let values = self.behaviour.choices().iter().filter_map(|label| self.behaviour.to_json(&[label]));
-        values.map(|value| kinds::plain_text(&value)).collect()
+        values.map(|value| plain_text(&value)).collect()
     }
 
     fn count_questions(&self) -> usize {
@@ -305,7 +305,7 @@ impl SchemaField {
     pub fn show_label(&self, label: &str) -> String {
         match self.to_json(&[Some(label)]).filter(|_| self.tags().is_empty()) {
             Some(Value::Number(number)) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
-            Some(value) => kinds::plain_text(&value),
+            Some(value) => plain_text(&value),
             None => label.to_owned(),
         }
     }

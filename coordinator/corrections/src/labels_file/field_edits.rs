@@ -32,7 +32,7 @@ pub(super) enum CellChange {
     Rewritten,
     /// A person wrote this, which is a label if the column shows how to read it.
     Typed(String),
-    /// A person wrote a number that the file's own notation and the stated locale read differently.
+    /// A person wrote a value that the file's own notation and the stated locale read differently.
     Unclear(String),
 }
 
@@ -46,11 +46,12 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     let intact: HashSet<_> = unchanged.map(|(cell, _)| cell.text.as_str()).filter(|text| !text.is_empty()).collect();
     let texts = changed().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
     let labels = changed().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
+    let restated = changed().filter(|cell| cell.is_old_value(&cell.alone));
     let column = ComparedColumn {
         question,
         format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
         typed_format: ColumnFormat::infer(&question.field, changed().map(|cell| cell.text)),
-        is_restated: changed().any(|cell| matches!(&cell.alone, Reading::Value(label) if *label == cell.old_label)),
+        restated_format: ColumnFormat::from_examples(&neutral.field, restated.map(|cell| cell.text)),
         neutral,
         intact_shapes: intact.iter().map(|text| to_shape(text)).collect(),
         intact,
@@ -116,6 +117,10 @@ impl<'a> ChangedCell<'a> {
         let alone = neutral.interpret(&cell.text, ColumnFormat::default());
         Some(Self { compared: cell, text: &cell.text, old_text, old_label: label_as_read(cell), alone })
     }
+
+    fn is_old_value(&self, reading: &Reading) -> bool {
+        matches!(reading, Reading::Value(label) if *label == self.old_label)
+    }
 }
 
 struct ComparedColumn<'a> {
@@ -126,8 +131,8 @@ struct ComparedColumn<'a> {
     format: ColumnFormat,
     /// What they show if a person typed them all, in the stated locale.
     typed_format: ColumnFormat,
-    /// Whether any changed cell plainly has its old value in another form, which shows a program's work.
-    is_restated: bool,
+    /// What those show that plainly have their old value in another form, which is a program's work.
+    restated_format: ColumnFormat,
     /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
     intact: HashSet<&'a str>,
     intact_shapes: HashSet<String>,
@@ -146,17 +151,23 @@ impl ComparedColumn<'_> {
         }
         let is_open = matches!(cell.alone, Reading::Doubtful(_));
         let is_own_number = field.read_own_number(cell.text).is_some();
-        let is_by_person = is_open && !self.is_restated && self.was_left_alone(cell);
+        let as_restated = self.neutral.interpret(cell.text, self.restated_format);
+        let is_restated = matches!(as_restated, Reading::Value(_));
+        let is_by_person = is_open && !is_restated && self.was_left_alone(cell);
         let reading = if is_open && is_own_number && (is_by_person || self.has_types) {
             cell.alone.clone()
         } else if is_by_person {
             self.question.interpret(cell.text, self.typed_format)
-        } else {
+        } else if !is_open || is_own_number {
             self.neutral.interpret(cell.text, self.format)
+        } else if let Some(reading) = self.read_saved_cell(cell, as_restated) {
+            reading
+        } else {
+            return CellChange::Unclear(cell.text.to_owned());
         };
         let typed = match reading {
             Reading::Value(value) if value == cell.old_label && !field.is_free_text() => {
-                let is_plain = !is_open || self.is_restated || is_by_person;
+                let is_plain = !is_open || is_restated || is_by_person;
                 // A person may mean the century or the seconds that the new text implies.
                 let is_shortened = cell.compared.written != Some(&cell.old_label);
                 let may_be_meant = is_shortened && (self.has_types || self.has_intact_like(&cell.old_text));
@@ -175,6 +186,24 @@ impl ComparedColumn<'_> {
         }
     }
 
+    /// Reads a cell with two meanings that a program may have saved. `None` if the evidence is for both.
+    ///
+    /// The old labels alone do not show the program's notation, because a person may have swapped days and months.
+    fn read_saved_cell(&self, cell: &ChangedCell, as_restated: Reading) -> Option<Reading> {
+        let beside_labels = self.neutral.interpret(cell.text, self.format);
+        let as_typed = self.question.interpret(cell.text, self.typed_format);
+        let rival = match as_restated {
+            Reading::Value(_) if as_restated == as_typed => return Some(as_typed),
+            Reading::Value(_) => as_restated,
+            _ if cell.is_old_value(&beside_labels) => return Some(beside_labels),
+            _ => as_typed,
+        };
+        match (&beside_labels, &rival) {
+            (Reading::Value(one), Reading::Value(other)) if one != other => None,
+            _ => Some(beside_labels),
+        }
+    }
+
     /// The label of a reading, or else the cell's text, which is refused later.
     fn to_label(&self, reading: Reading, cell: &ChangedCell) -> String {
         let absent = self.question.absent_label();
@@ -187,11 +216,12 @@ impl ComparedColumn<'_> {
         }
     }
 
-    /// Whether an intact cell shows that no program changed this one, as it would have changed that cell too.
+    /// Whether no program changed this cell. It would have changed a similar, intact one too, and it would have given
+    /// the value a type if the file has any.
     fn was_left_alone(&self, cell: &ChangedCell) -> bool {
         let count_digits = |number: &str| number.matches(char::is_numeric).count();
         let is_padded = count_digits(cell.text) > count_digits(&cell.old_text);
-        self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
+        self.has_types || self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
     }
 
     /// A number such as `1.625` is in the notation in which Quorum wrote the file.
@@ -227,3 +257,6 @@ impl ComparedColumn<'_> {
         self.intact_shapes.contains(&to_shape(written))
     }
 }
+
+#[cfg(test)]
+mod tests;

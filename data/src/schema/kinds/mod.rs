@@ -115,7 +115,7 @@ fn split_scalar(kind: &(impl ValueKind + ?Sized), value: &Value) -> Result<Vec<S
 }
 
 /// A string without its quotation marks, or any other value as JSON.
-pub(super) fn plain_text(value: &Value) -> String {
+pub(crate) fn plain_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 

@@ -83,6 +83,24 @@ impl ColumnFormat {
         Self::infer_each(field, &[column.collect()])[0]
     }
 
+    /// The format of a writer that makes no slips, such as a program. One of its texts is enough to rule a notation
+    /// out, but only for texts of the same style.
+    #[doc(hidden)]
+    pub fn from_examples<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut format = Self { exceptions: [Some(CellFormat::default()); STYLES], ..Self::default() };
+        for text in texts {
+            let Ok(Meanings::ByNotation { meanings, .. }) = field.find_meanings(text) else { continue };
+            let of_style = find_style(field, text).and_then(|style| format.exceptions[style].as_mut());
+            let alike = of_style.unwrap_or(&mut format.general);
+            for &notation in field.behaviour.notations() {
+                if meanings.iter().all(|meaning| meaning.notation != notation) {
+                    alike.ruled_out |= 1 << notation as u8;
+                }
+            }
+        }
+        format
+    }
+
     /// This format, with `other` for what its values show nothing about.
     #[must_use]
     pub fn or(self, other: Self) -> Self {

@@ -1,0 +1,48 @@
+//! A person who retypes a whole column of dates is told from a program that saves it.
+
+use super::*;
+use quorum_core::config::DataSection;
+use quorum_data::schema::Schema;
+
+/// Two dates whose day and month are swapped if the month comes first, and another correction.
+const SWAPPED: &str = "2024-03-04>04/03/2024|2024-05-06>06/05/2024|2024-01-20>07/08/2024";
+
+/// `pairs` has `written>cell` for each line. Returns the new label, `=` for no change, `~` for a warning, or `?` for a
+/// refusal.
+fn compare_dates(pairs: &str, locale: &str, has_types: bool) -> String {
+    let schema = r#"{"properties": {"day": {"type": "string", "format": "date"}}}"#;
+    let data = DataSection { schema: schema.into(), locale: locale.into(), ..DataSection::default() };
+    let question = Schema::load(&(&data).into()).unwrap().questions.remove(0);
+    let pairs = pairs.split('|').map(|pair| pair.split_once('>').unwrap());
+    let cells = pairs.map(|(old, new)| ComparedCell { written: Some(old), text: new.into(), blank_label: None });
+    let changes = find_changes(&question, &Vec::from_iter(cells), has_types);
+    let shown = changes.iter().map(|change| match change {
+        CellChange::Typed(label) => label.as_str(),
+        CellChange::None => "=",
+        CellChange::Rewritten => "~",
+        CellChange::Unclear(_) => "?",
+    });
+    Vec::from_iter(shown).join(" ")
+}
+
+#[test]
+fn a_date_that_keeps_its_value_shows_only_its_own_notation() {
+    for kept in ["2024-05-05>05/05/2024", "2024-03-15>March 15, 2024", "2024-03-15>15.03.2024"] {
+        let pairs = format!("{SWAPPED}|{kept}");
+        assert_eq!(compare_dates(&pairs, "en-US", true), "2024-04-03 2024-06-05 2024-07-08 =", "{kept}");
+        assert_eq!(compare_dates(&pairs, "en-US", false), "~ ~ ? =", "{kept}");
+    }
+}
+
+#[test]
+fn many_swapped_days_do_not_outvote_a_plain_date() {
+    let pairs = format!("2024-01-02>02/01/2024|2024-09-10>10/09/2024|{SWAPPED}|2024-03-15>03/15/2024");
+    assert_eq!(compare_dates(&pairs, "en-US", false), "2024-02-01 2024-10-09 2024-04-03 2024-06-05 2024-07-08 =");
+    assert_eq!(compare_dates(&pairs, "", false), "? ? ? ? ? =");
+}
+
+#[test]
+fn a_program_need_not_have_the_locale_of_the_images() {
+    let pairs = format!("{SWAPPED}|2024-03-15>15/03/2024");
+    assert_eq!(compare_dates(&pairs, "en-US", false), "= = 2024-08-07 =");
+}
