@@ -26,7 +26,7 @@ pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> St
     let merits = measure_merits(pairs, &sights);
     // Merits differ by less than 1, so they cannot add up to a whole vote.
     let by_voter = sights.iter().zip(merits).map(|(sight, merit)| sight * (1.0 + merit / voters as f64)).collect();
-    if count_sighted(pairs, rows, voters) > 2 {
+    if count_sighted(pairs, &sights) > 2 {
         Strengths { by_voter, evidence: Evidence::Agreement, doubt: None }
     } else {
         Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }
@@ -34,13 +34,12 @@ pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> St
 }
 
 /// The number of voters that share rows with another, and are not shown to be blind.
-pub(super) fn count_sighted(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> usize {
-    let sights = measure_sights(pairs, rows, voters);
-    (0..voters).filter(|&voter| pairs.list_partners(voter).count() > 0 && sights[voter] >= SIGHTED).count()
+pub(super) fn count_sighted(pairs: &Pairs, sights: &[f64]) -> usize {
+    (0..sights.len()).filter(|&voter| pairs.list_partners(voter).count() > 0 && sights[voter] >= SIGHTED).count()
 }
 
 /// Each voter's share of a whole vote: 1, unless it agrees with every other little more than by chance.
-fn measure_sights(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Vec<f64> {
+pub(super) fn measure_sights(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Vec<f64> {
     let is_constant = Vec::from_iter((0..voters).map(|voter| find_constant_answer(rows, voter).is_some()));
     let measure = |voter: usize| {
         // Two constant voters that differ say nothing about each other.

@@ -161,7 +161,8 @@ impl<'a> VoterStatistics<'a> {
         let first = leader(&consistency.scores);
         // It may only add inventions to the answers of voters that are rightly constant.
         let may_invent = !self.pairs.confirmed(first) && self.pairs.is_mostly_seconded(first);
-        let sighted = majority::count_sighted(&self.pairs, self.rows, voters);
+        let sights = majority::measure_sights(&self.pairs, self.rows, voters);
+        let sighted = majority::count_sighted(&self.pairs, &sights);
         voters == 2 || !may_invent && (sighted <= 2 || consistency.measure_lead() >= sighted as f64)
     }
 

@@ -15,7 +15,6 @@ const WRONG_FOR_EACH_RIGHT: f64 = 2.0;
 const MISSED_ROWS: f64 = 5.0;
 
 /// A labelled row on which the voters differ, and one of them is right.
-#[derive(Clone)]
 pub(super) struct Dispute {
     pub pool: usize,
     pub row: usize,
@@ -28,7 +27,6 @@ pub(super) struct Dispute {
     pub votes: Vec<CastVote>,
 }
 
-#[derive(Clone)]
 pub(super) struct CastVote {
     /// The index of the voter's share.
     pub source: usize,
@@ -40,17 +38,17 @@ pub(super) struct CastVote {
 /// The surer half of a pool's rows, or more if many are equally sure. A person who looks for errors seldom labels one.
 #[derive(Clone, Copy)]
 pub(super) struct SureRows {
-    least_margin: f32,
+    threshold: f32,
     share: f64,
 }
 
 impl SureRows {
     pub fn find(sources: &Sources) -> Self {
-        let mut margins = Vec::from_iter((0..sources.rows()).map(|row| sources.margin(row)));
-        margins.sort_by(f32::total_cmp);
-        let least_margin = margins.get(margins.len() / 2).copied().unwrap_or_default();
-        let sure = margins.iter().filter(|margin| **margin >= least_margin).count();
-        Self { least_margin, share: sure as f64 / margins.len().max(1) as f64 }
+        let mut levels = Vec::from_iter((0..sources.rows()).map(|row| sources.measure_sureness(row)));
+        levels.sort_by(f32::total_cmp);
+        let threshold = levels.get(levels.len() / 2).copied().unwrap_or_default();
+        let sure = levels.iter().filter(|level| **level >= threshold).count();
+        Self { threshold, share: sure as f64 / levels.len().max(1) as f64 }
     }
 }
 
@@ -83,7 +81,7 @@ impl LabelledPool<'_> {
     }
 
     fn is_sure(&self, row: usize) -> bool {
-        self.sources.margin(row) >= self.sure.least_margin
+        self.sources.measure_sureness(row) >= self.sure.threshold
     }
 
     /// The disputes among these labels. A correction has at most this weight.

@@ -21,15 +21,17 @@ const LEAST_GAIN: f64 = 1.2;
 const ROUNDS: usize = 20;
 
 /// For each pool, what to add to each voter's share of the weight: first for giving a value, and then for saying that
-/// the field is absent. `None` if the disputes, which are in the order of their pools, are no evidence.
-pub(super) fn fit_adjustments(disputes: &[&Dispute], pools: usize, voters: usize) -> Option<Vec<Vec<f64>>> {
+/// the field is absent. `None` if the disputes, which are in the order of their pools, are no evidence. `weights` has
+/// the voters' label-free weights in each pool.
+pub(super) fn fit_adjustments(disputes: &[&Dispute], weights: &[&[f32]], voters: usize) -> Option<Vec<Vec<f64>>> {
+    let pools = weights.len();
     if disputes.iter().map(|dispute| dispute.weight).sum::<f64>() < FEWEST_DISPUTES {
         return None;
     }
     let scale = VOTE * voters as f64;
     let mut cases = Vec::from_iter(disputes.iter().map(|dispute| Case::new(dispute, scale)));
     let before = sum_log_likelihoods(&cases);
-    let mut terms = list_terms(disputes, voters);
+    let mut terms = list_terms(disputes, weights, voters);
     for _ in 0..ROUNDS {
         for term in &mut terms {
             term.improve(&mut cases);
@@ -85,7 +87,7 @@ struct Term {
     value: f64,
 }
 
-fn list_terms(disputes: &[&Dispute], voters: usize) -> Vec<Term> {
+fn list_terms(disputes: &[&Dispute], weights: &[&[f32]], voters: usize) -> Vec<Term> {
     let mut terms = Vec::new();
     let mut add = |pool, cases: &Range<usize>, sources: &[usize], deviation| {
         terms.push(Term { pool, cases: cases.clone(), sources: sources.to_vec(), deviation, value: 0.0 });
@@ -99,7 +101,11 @@ fn list_terms(disputes: &[&Dispute], voters: usize) -> Vec<Term> {
         cases = cases.end..cases.end + of_pool.len();
         for for_value in 1..=voters {
             let for_absent = for_value + voters;
-            add(pool, &cases, &[for_value, for_absent], BY_FIELD);
+            // Without labels, a consistently wrong voter can get nearly all of the weight. So a weight is as uncertain
+            // as it is far from one vote.
+            let weight = weights[of_pool[0].pool].get(for_value - 1);
+            let extra_votes = weight.map_or(0.0, |&weight| f64::from(weight) * voters as f64 - 1.0);
+            add(pool, &cases, &[for_value, for_absent], BY_FIELD.hypot(VOTE * extra_votes));
             add(pool, &cases, &[for_value], BY_KIND);
             add(pool, &cases, &[for_absent], BY_KIND);
         }

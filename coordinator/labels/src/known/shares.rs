@@ -51,7 +51,7 @@ fn adjust_weights(pools: &[LabelledPool], weights: &[&[f32]], skips_much: bool) 
     let disputes = if voters > 1 { list_disputes(pools, skips_much, most) } else { Vec::new() };
     let fit_without = |fold: Option<usize>| {
         let is_kept = |dispute: &&Dispute| Some(dispute.row % FOLDS) != fold;
-        fit_adjustments(&Vec::from_iter(disputes.iter().filter(is_kept)), pools.len(), voters)
+        fit_adjustments(&Vec::from_iter(disputes.iter().filter(is_kept)), weights, voters)
     };
     let fitted = fit_without(None);
     let folds = if fitted.is_some() { FOLDS } else { 0 };

@@ -91,16 +91,24 @@ impl Sources {
         self.leaders[LABEL_FREE][row]
     }
 
-    /// The lead of a row's label-free pseudo-label over the next answer.
-    pub fn margin(&self, row: usize) -> f32 {
-        let label_free = self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE);
-        let mut shares = label_free.map(|entry| entry.probability);
-        shares.next().unwrap_or_default() - shares.next().unwrap_or_default()
+    /// A row's label-free answers, the likeliest first.
+    fn list_label_free(&self, row: usize) -> impl Iterator<Item = &Entry> {
+        self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE)
+    }
+
+    /// The lead of a row's label-free pseudo-label over the next answer, plus its share of an unweighted vote.
+    /// Without that share, all rows would look alike if one voter has all of the weight.
+    pub fn measure_sureness(&self, row: usize) -> f32 {
+        let mut shares = self.list_label_free(row).map(|entry| entry.probability);
+        let margin = shares.next().unwrap_or_default() - shares.next().unwrap_or_default();
+        let backs = |entry: &&Entry| entry.source != LABEL_FREE && Some(entry.answer) == self.label_free(row);
+        let votes: f32 = self.entries[row].iter().filter(backs).map(|entry| entry.probability).sum();
+        margin + votes / self.voters().max(1) as f32
     }
 
     /// An answer's label-free confidence in a row, as a share of the likeliest answer's; 1 if the row has no answer.
     pub fn closeness(&self, row: usize, answer: usize) -> f64 {
-        let mut entries = self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE).peekable();
+        let mut entries = self.list_label_free(row).peekable();
         let Some(likeliest) = entries.peek() else { return 1.0 };
         let highest = likeliest.probability.max(f32::MIN_POSITIVE);
         match entries.find(|entry| entry.answer == answer) {
@@ -116,7 +124,7 @@ impl Sources {
         let mut scale = 1.0;
         if self.mixing == Mixing::Adjusted {
             // The row keeps its total, which is below 1 if some voters gave no answer.
-            let before: f64 = entries.iter().take_while(|entry| entry.source == LABEL_FREE).map(weigh).sum();
+            let before: f64 = self.list_label_free(row).map(weigh).sum();
             let after: f64 = entries.iter().map(weigh).sum();
             scale = if after > 0.0 { before / after } else { 1.0 };
         }

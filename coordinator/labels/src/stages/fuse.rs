@@ -48,7 +48,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
-    let tie = if rules.favours_majority() { TIE / fixed.len() as f32 } else { f32::INFINITY };
+    let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
     for row in &mut pool.rows {
         row.own = match open_field {
             Some(_) => fuse_readings(&row.ballots, &fuser.weighing.weights, fixed),
@@ -65,16 +65,14 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
             put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));
         }
-        put_majority_first(row, &fuser.weighing.weights, tie);
+        if let Some(tie) = tie {
+            put_majority_first(row, &fuser.weighing.weights, tie);
+        }
     }
     let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
-    pool.follow_trusted_voters(&fuser.weighing.weights, rules.keeps_spellings());
-
-    let first_question = &pool.rows[0].record.question;
-    let asks_one_question = pool.rows.iter().all(|row| row.record.question == *first_question);
     let disputed = pool.rows.iter().filter(|row| row.is_disputed());
-    Weighed {
-        question: asks_one_question.then(|| without_images(first_question)),
+    let weighed = Weighed {
+        question: pool.asks_one_question().then(|| without_images(&pool.rows[0].record.question)),
         field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
         tag: pool.rows[0].record.field.as_ref().and_then(|question| question.tag.clone()),
         rows: pool.rows.len(),
@@ -84,7 +82,9 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         examples: disputed.take(EXAMPLES).map(make_example).collect(),
         known_weights: None,
         suspects,
-    }
+    };
+    pool.follow_trusted_voters(&weighed, rules.keeps_spellings());
+    weighed
 }
 
 /// Lets the answer of several voters win if their weights lead by more than a `tie`, however unsure they say they are.

@@ -7,6 +7,7 @@ mod values;
 
 pub(crate) use answers::{Answers, NO_ANSWER};
 
+use crate::fusion::Weighed;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::question_key::QuestionKey;
 use crate::teacher_answer::{FinalLabel, TeacherAnswer};
@@ -14,7 +15,7 @@ use answers::Sameness;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
 use quorum_core::config::PoolSection;
-use quorum_core::fusion::{Ballot, differ};
+use quorum_core::fusion::{Ballot, Suspect, differ};
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
 use quorum_data::schema::SchemaField;
@@ -43,7 +44,7 @@ pub(crate) struct Pool<'a> {
     pub features_from: Option<usize>,
     /// The voters' weights without any known label.
     pub weights: Vec<f32>,
-    /// The share of those weights that voters with image features have.
+    /// The share of those weights that voters with image features have, or decide over.
     pub seeing_share: f32,
 }
 
@@ -175,9 +176,10 @@ impl<'a> Pool<'a> {
     }
 
     /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
-    pub fn follow_trusted_voters(&mut self, weights: &[f32], keeps_spellings: bool) {
-        self.weights = weights.to_vec();
-        self.seeing_share = (0..weights.len()).filter(|&voter| self.has_features(voter)).map(|at| weights[at]).sum();
+    pub fn follow_trusted_voters(&mut self, weighed: &Weighed, keeps_spellings: bool) {
+        let weights = &weighed.weighing.weights;
+        self.weights.clone_from(weights);
+        self.seeing_share = self.sum_seeing_weights(weighed);
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
@@ -185,6 +187,24 @@ impl<'a> Pool<'a> {
                 row.choose_spellings(weights, &self.answers);
             }
         }
+    }
+
+    /// An overruled coarse voter's vote is divided by the scores of the finer one, so it has their bias.
+    fn sum_seeing_weights(&self, weighed: &Weighed) -> f32 {
+        let weights = &weighed.weighing.weights;
+        let mut sees = Vec::from_iter((0..weights.len()).map(|voter| self.has_features(voter)));
+        for suspect in &weighed.suspects {
+            if let Suspect::Coarse { voter, finer, overruled: true, .. } = *suspect {
+                sees[voter] |= self.has_features(finer);
+            }
+        }
+        weights.iter().zip(sees).filter(|(_, sees)| *sees).map(|(weight, _)| weight).sum()
+    }
+
+    /// Whether all rows ask the same, even if they are too few for the question to count as recurring.
+    pub fn asks_one_question(&self) -> bool {
+        let first = QuestionKey::new(self.rows[0].record);
+        self.one_question || self.rows.iter().all(|row| QuestionKey::new(row.record) == first)
     }
 
     /// The most trusted voter that has image features. An open field uses none.

@@ -3,7 +3,7 @@
 use super::state::ReviewState;
 use quorum_cluster::foreign::printable;
 use quorum_core::text::align_columns;
-use quorum_data::without_images;
+use quorum_data::{Record, without_images};
 use quorum_labels::interval::{SCORE, interval};
 use quorum_labels::known::SpotChecks;
 use quorum_store::record::voters::name_voter_columns;
@@ -29,9 +29,11 @@ impl ReviewState {
     fn grade_fields(&self) -> Vec<GradedField> {
         let mut fields = Vec::<GradedField>::new();
         for checks in self.review.grade_spot_checks() {
-            let Some(record) = self.inputs.training_record(checks.row) else { continue };
-            let name =
-                record.field.as_ref().map_or_else(|| without_images(&record.question), |one| one.field.name.clone());
+            let name = match checks.row.and_then(|row| self.inputs.training_record(row)) {
+                Some(Record { field: Some(question), .. }) => question.field.name.clone(),
+                Some(record) => without_images(&record.question),
+                None => "other questions".to_owned(),
+            };
             match fields.last_mut().filter(|last| last.name == name) {
                 Some(last) => add_checks(&mut last.checks, &checks),
                 None => fields.push(GradedField { name, checks }),

@@ -74,7 +74,9 @@ impl Review {
             earlier: labels,
             weights: self.voters.iter().filter_map(|&voter| pool.weights.get(voter).copied()).collect(),
             votes: (0..pool.weights.len()).map(list_votes).collect(),
+            has_answers: rows.iter().flat_map(|row| &row.ballots).any(|ballot| ballot.answer().is_some()),
             has_lone_voter: pool.has_lone_voter(),
+            asks_one_question: pool.asks_one_question(),
         });
     }
 

@@ -38,7 +38,9 @@ struct ReviewPool {
     weights: Vec<f32>,
     /// For each of the run's voters, its answer to each item, or [`NO_ANSWER`].
     votes: Vec<Vec<usize>>,
+    has_answers: bool,
     has_lone_voter: bool,
+    asks_one_question: bool,
 }
 
 /// A row, together with its exact repeats.

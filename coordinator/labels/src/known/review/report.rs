@@ -16,8 +16,8 @@ pub struct ChangedLabel {
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SpotChecks {
-    /// One of the pool's rows.
-    pub row: u64,
+    /// One of the pool's rows, if they all ask the same.
+    pub row: Option<u64>,
     pub checked: usize,
     /// By the label that the vote gave without any known label.
     pub right: usize,
@@ -65,7 +65,7 @@ impl Review {
             let item = &self.items[index];
             let votes = &self.pools[item.pool].votes;
             let checks = &mut by_pool[item.pool];
-            checks.row = item.row;
+            checks.row = self.pools[item.pool].asks_one_question.then_some(item.row);
             checks.checked += 1;
             checks.right += usize::from(item.label_free.unwrap_or(NO_ANSWER) == decision.answer);
             checks.right_by_voter.resize(votes.len(), 0);
@@ -80,8 +80,7 @@ impl Review {
     /// Whether one voter gave every label, with neither scores nor samples that could show a doubt.
     #[doc(hidden)]
     pub fn has_lone_voter(&self) -> bool {
-        let has_answers = |votes: &[Vec<usize>]| votes.iter().flatten().any(|answer| *answer != NO_ANSWER);
         self.pools.iter().any(|pool| pool.has_lone_voter)
-            && self.pools.iter().all(|pool| pool.has_lone_voter || !has_answers(&pool.votes))
+            && self.pools.iter().all(|pool| pool.has_lone_voter || !pool.has_answers)
     }
 }

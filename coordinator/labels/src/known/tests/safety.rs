@@ -64,6 +64,32 @@ fn fifty_labels_overrule_two_voters_that_share_their_errors() {
     }
 }
 
+/// A model with scores and features, beside a file that gives each class one of these `answers`.
+fn with_consistent_file(answers: [&str; 4], setting: &str) -> TestPool {
+    let mut pool = TestPool::new(ROWS, 3.0, &[setting], noisy(2.0));
+    for (row, answer) in &mut pool.answered {
+        answer.ballots[1] = Ballot { answers: vec![(answers[*row as usize % 4].into(), 1.0)], ..Ballot::default() };
+    }
+    pool
+}
+
+#[test]
+fn twenty_labels_take_the_weight_from_a_consistently_wrong_voter() {
+    let mut pool = with_consistent_file(["pear", "apple", "plum", "kiwi"], "pool.neighbours=0");
+    assert_eq!(count_wrong(&pool.relabel([])), ROWS / 2);
+    let wrong = count_wrong(&pool.relabel((0..20).map(|row| (row, NAMES[row % 4]))));
+    assert!(wrong < ROWS / 5, "{wrong}");
+}
+
+#[test]
+fn the_prior_is_corrected_where_a_models_scores_divide_a_files_vote() {
+    for (answers, is_corrected) in [(["apple", "pear", "plum", "plum"], true), (NAMES, false)] {
+        let labelled = with_consistent_file(answers, "pool.prior=1").relabel([]);
+        assert!(labelled.fusion.unwrap().questions[0].weighing.weights[1] > 0.5);
+        assert_eq!(labelled.notes.iter().any(|note| note.contains("pool.prior=0")), is_corrected);
+    }
+}
+
 #[test]
 fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
     let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], RULES[1]);
