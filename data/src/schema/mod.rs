@@ -19,6 +19,8 @@ pub use kinds::{NO_TAGS, text_key};
 pub(crate) use kinds::{plain_text, restore_identifier};
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};
+pub use read::marks::strip_mark;
+pub(crate) use read::marks::{MERGED, PARTLY_HIDDEN};
 pub(crate) use read::number::write_label as write_number_label;
 pub use read::{ColumnFormat, ColumnNote, Reading, WrittenCell, is_ambiguous};
 pub use reply::ReplyFields;

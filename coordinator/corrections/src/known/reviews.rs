@@ -184,13 +184,16 @@ impl Reviewed {
         let labels = source.labels();
         if last_decisions(&labels).is_empty() && !source.is_own && !self.is_also_table {
             let review = format!("`quorum review {}`", shell::path(&self.run.dir));
-            return Err(PrepareError::Unfit(match names_file {
+            let refusal = match names_file {
                 true => format!(
-                    "its column `label` was written by a model, and nobody has labelled a row since; change some of \
-                     its cells, use {review}, or name a column of your own as FILE#COLUMN"
+                    "it was written by a model, and nobody has labelled a row since; change some of its labels, use \
+                     {review}, or name a column of your own as FILE#COLUMN"
                 ),
                 false => format!("nobody has labelled a row of this run; do so with {review}"),
-            }));
+            };
+            // The notes say why a changed cell did not count.
+            notes.insert(0, refusal);
+            return Err(PrepareError::Unfit(notes.join("\n")));
         }
         notes.extend(match inputs.train().schema() {
             Some(_) => warn_of_lost_fields(&labels, rows),

@@ -12,7 +12,7 @@ use quorum_cluster::foreign::printable;
 use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
-use quorum_data::schema::FieldQuestion;
+use quorum_data::schema::{FieldQuestion, strip_mark};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{
     AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, refuse_as_ambiguous, strip_new_marker,
@@ -185,7 +185,7 @@ impl LabelsFile {
             return Err("a row has one label; write it as text".into());
         }
         let written = line.history.written.label.as_deref().unwrap_or_default();
-        let cell = self.table.get(line.index, "label").unwrap_or_default().trim().to_owned();
+        let cell = strip_mark(&self.table.get(line.index, "label").unwrap_or_default()).trim().to_owned();
         let is_other_answer =
             cell != written && vocabulary.answers.contains(cell.as_str()) && vocabulary.intact.contains(written);
         if is_other_answer || !may_become(written, &cell) {

@@ -5,7 +5,7 @@ use super::rewritten::{Rounding, find_rounding, may_become};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
-use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like};
+use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like, strip_mark};
 use quorum_labels::known::strip_new_marker;
 use std::collections::HashSet;
 
@@ -47,11 +47,13 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     let texts = changed().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
     let labels = changed().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
     let restated = changed().filter(|cell| cell.is_old_value(&cell.alone));
+    let saved = changed().filter(|cell| neutral.field.may_mean(cell.text, &cell.old_label));
     let column = ComparedColumn {
         question,
         format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
         typed_format: ColumnFormat::infer(&question.field, changed().map(|cell| cell.text)),
         restated_format: ColumnFormat::from_examples(&neutral.field, restated.map(|cell| cell.text)),
+        saved_separators: saved.map(|cell| find_separator(cell.text)).filter(Option::is_some).collect(),
         neutral,
         intact_shapes: intact.iter().map(|text| to_shape(text)).collect(),
         intact,
@@ -83,7 +85,7 @@ fn write_cell(question: &FieldQuestion, cell: &ComparedCell) -> String {
 
 fn is_intact(cell: &ComparedCell, old_text: &str) -> bool {
     cell.text == old_text.trim()
-        || cell.written == Some(&cell.text)
+        || cell.written == Some(strip_mark(&cell.text))
         || cell.text.is_empty() && cell.blank_label.as_deref() == cell.written
 }
 
@@ -95,6 +97,15 @@ fn label_as_read(cell: &ComparedCell) -> String {
 /// A text with 0 for each digit.
 fn to_shape(text: &str) -> String {
     text.replace(|c: char| c.is_ascii_digit(), "0")
+}
+
+/// The character after a text's first digits.
+fn find_separator(text: &str) -> Option<char> {
+    text.chars().skip_while(|c| !c.is_numeric()).find(|c| !c.is_numeric())
+}
+
+fn are_other_values(one: &Reading, other: &Reading) -> bool {
+    matches!((one, other), (Reading::Value(one), Reading::Value(other)) if one != other)
 }
 
 /// A cell whose text is no longer the one that was written.
@@ -133,6 +144,8 @@ struct ComparedColumn<'a> {
     typed_format: ColumnFormat,
     /// What those show that plainly have their old value in another form, which is a program's work.
     restated_format: ColumnFormat,
+    /// The separators of the changed cells that may have their old value. Only a person writes another one.
+    saved_separators: HashSet<Option<char>>,
     /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
     intact: HashSet<&'a str>,
     intact_shapes: HashSet<String>,
@@ -190,18 +203,19 @@ impl ComparedColumn<'_> {
     ///
     /// The old labels alone do not show the program's notation, because a person may have swapped days and months.
     fn read_saved_cell(&self, cell: &ChangedCell, as_restated: Reading) -> Option<Reading> {
+        if !self.saved_separators.is_empty() && !self.saved_separators.contains(&find_separator(cell.text)) {
+            return Some(self.question.interpret(cell.text, ColumnFormat::default()));
+        }
         let beside_labels = self.neutral.interpret(cell.text, self.format);
         let as_typed = self.question.interpret(cell.text, self.typed_format);
         let rival = match as_restated {
             Reading::Value(_) if as_restated == as_typed => return Some(as_typed),
+            Reading::Value(_) if self.was_left_alone(cell) && are_other_values(&as_restated, &as_typed) => return None,
             Reading::Value(_) => as_restated,
             _ if cell.is_old_value(&beside_labels) => return Some(beside_labels),
             _ => as_typed,
         };
-        match (&beside_labels, &rival) {
-            (Reading::Value(one), Reading::Value(other)) if one != other => None,
-            _ => Some(beside_labels),
-        }
+        (!are_other_values(&beside_labels, &rival)).then_some(beside_labels)
     }
 
     /// The label of a reading, or else the cell's text, which is refused later.
@@ -216,12 +230,11 @@ impl ComparedColumn<'_> {
         }
     }
 
-    /// Whether no program changed this cell. It would have changed a similar, intact one too, and it would have given
-    /// the value a type if the file has any.
+    /// Whether an intact cell shows that no program changed this one, as it would have changed that cell too.
     fn was_left_alone(&self, cell: &ChangedCell) -> bool {
         let count_digits = |number: &str| number.matches(char::is_numeric).count();
         let is_padded = count_digits(cell.text) > count_digits(&cell.old_text);
-        self.has_types || self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
+        self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
     }
 
     /// A number such as `1.625` is in the notation in which Quorum wrote the file.

@@ -1,7 +1,7 @@
 //! What spreadsheets and data frames make of a cell that nobody touches. Pure.
 
 use encoding_rs::{MACINTOSH, WINDOWS_1252};
-use quorum_data::schema::read_month;
+use quorum_data::schema::{read_month, strip_mark};
 
 /// What pandas reads as a missing value.
 const MISSING: [&str; 9] = ["na", "n/a", "#na", "#n/a", "nan", "-nan", "null", "none", "<na>"];
@@ -18,7 +18,7 @@ const HALF: f64 = 0.55;
 /// Whether opening and saving a file can turn the text `written` into `cell`.
 pub fn may_become(written: &str, cell: &str) -> bool {
     let written = written.trim();
-    let cell = cell.trim();
+    let cell = strip_mark(cell).trim();
     if written == cell || written.lines().eq(cell.lines()) || written.strip_prefix('\'') == Some(cell) {
         return true;
     }

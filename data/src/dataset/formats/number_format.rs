@@ -1,42 +1,48 @@
 //! What the number format of a workbook's cell, such as `0.0%`, adds to its value. Pure.
 
 use crate::dataset::cells::Cell;
-use crate::schema::write_number_label;
-use calamine::DataRef;
+use crate::schema::{PARTLY_HIDDEN, write_number_label};
+use calamine::{DataRef, NumberFormat};
 use std::cmp::Ordering;
 
-const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+/// Stands for the code `0`, to tell it from a zero in literal text.
+const PLACE: char = '\0';
 
 /// A cell as it is shown, if its format is a part of its value.
-pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &str) -> Option<String> {
+pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &NumberFormat) -> Option<String> {
     match stored {
-        DataRef::DateTime(_) | DataRef::DateTimeIso(_) => show_day(cell.as_str()?, format),
-        _ => show_number(cell, format),
+        DataRef::DateTime(_) | DataRef::DateTimeIso(_) => show_date(cell.as_str()?, find_date_code(format)),
+        _ => show_number(cell, &format.format_code),
     }
 }
 
-/// A day in ISO form as it is shown, if its format adds midnight to it, or hides a part that nobody may have typed.
+/// A built-in East Asian format has no code, and depends on the spreadsheet's language. Of those that Excel gives a
+/// typed date, this is the one that shows least.
+fn find_date_code(format: &NumberFormat) -> &str {
+    match (format.format_code.as_str(), format.format_id) {
+        ("General", Some(55 | 57)) => "yyyy-mm",
+        ("General", Some(56 | 58)) => "mm-dd",
+        ("General", _) => "yyyy-mm-dd",
+        (code, _) => code,
+    }
+}
+
+/// A date in ISO form as it is shown, if its format adds midnight to it, or hides a part that nobody may have typed.
 /// A spreadsheet completes `March 2024` with the first day, and `4 March` with the current year.
-fn show_day(date: &str, format: &str) -> Option<String> {
-    let parts: Vec<usize> = date.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let [year, month, day] = parts[..] else { return None };
-    let month = MONTHS.get(month.checked_sub(1)?)?;
+fn show_date(date: &str, format: &str) -> Option<String> {
+    let (_, day_and_time) = date.rsplit_once('-')?;
     let sections = split_sections(format);
     let codes = &sections.first()?.codes;
-    // `e` and `b` are the years of an era and of the Buddhist calendar.
+    // `e` and `b` are the years of an era and of the Buddhist calendar, and `ddd` is the day of the week.
     let has_year = codes.contains(['y', 'e', 'b']);
-    if codes.contains('h') {
-        Some(format!("{date} 00:00"))
-    } else if codes == "general" {
-        None
-    } else if has_year {
-        (day == 1 && !codes.contains('d')).then(|| format!("{month} {year}"))
-    } else {
-        codes.contains('m').then(|| format!("{day} {month}"))
+    let has_day = codes.split(|letter| letter != 'd').any(|run| matches!(run, "d" | "dd"));
+    if !has_year || !has_day && day_and_time == "01" {
+        return Some(format!("{date}{PARTLY_HIDDEN}"));
     }
+    (codes.contains('h') && !date.contains(':')).then(|| format!("{date} 00:00"))
 }
 
-/// A number as it is shown, if its format makes it a percentage, or a code such as `00123` or `02134-1234`.
+/// A number as it is shown, if its format makes it a percentage or a code.
 fn show_number(cell: &Cell, format: &str) -> Option<String> {
     let Cell::Number(digits) = cell else { return None };
     let sections = split_sections(format);
@@ -45,16 +51,25 @@ fn show_number(cell: &Cell, format: &str) -> Option<String> {
         let percent: f64 = format!("{digits}e2").parse().ok()?;
         return Some(format!("{}%", write_number_label(&percent.to_string())));
     }
+    show_code(digits, section)
+}
+
+/// A whole number as a code such as `00123`, `02134-1234` or `INV-0012`.
+fn show_code(digits: &str, section: &Section) -> Option<String> {
     let mask = &section.mask;
-    let places = mask.matches('0').count();
-    let has_groups = mask.contains("0-0") && mask.chars().all(|c| "0-() ".contains(c));
-    let is_code = if has_groups { places >= digits.len() } else { places == mask.len() && places > digits.len() };
-    if !is_code || digits.parse::<u64>().is_err() {
+    let places = mask.matches(PLACE).count();
+    let has_groups = mask.contains(&format!("{PLACE}-{PLACE}"));
+    let has_prefix = mask.starts_with(char::is_alphabetic) && mask.ends_with(PLACE) && places > 1;
+    let is_padded = places == mask.len() && places > digits.len();
+    let has_other_codes = section.codes.contains(|code| !"0-() ".contains(code));
+    if !(has_groups || has_prefix || is_padded) || has_other_codes || digits.parse::<u64>().is_err() {
         return None;
     }
+    // The first place takes the digits for which there is no other.
+    let first_place = PLACE.to_string().repeat(1 + digits.len().saturating_sub(places));
     let padded = format!("{digits:0>places$}");
     let mut padded = padded.chars();
-    mask.chars().map(|c| if c == '0' { padded.next() } else { Some(c) }).collect()
+    mask.replacen(PLACE, &first_place, 1).chars().map(|c| if c == PLACE { padded.next() } else { Some(c) }).collect()
 }
 
 /// Whether a format shows a number as a percentage, a date or a time.
@@ -68,7 +83,7 @@ pub fn shows_percentage_or_date(format: &str) -> bool {
 struct Section {
     /// The characters that say how the number is shown, in lower case.
     codes: String,
-    /// The same with the literal text among them.
+    /// The same with the literal text among them, and with a [`PLACE`] for each digit.
     mask: String,
     /// The numbers that it serves, such as `<=99`, if it names them.
     condition: Option<String>,
@@ -77,7 +92,7 @@ struct Section {
 fn split_sections(format: &str) -> Vec<Section> {
     let mut sections = Vec::new();
     let mut section = Section::default();
-    let mut letters = format.chars().map(|letter| letter.to_ascii_lowercase());
+    let mut letters = format.chars();
     while let Some(letter) = letters.next() {
         match letter {
             ';' => sections.push(std::mem::take(&mut section)),
@@ -86,7 +101,7 @@ fn split_sections(format: &str) -> Vec<Section> {
             '"' => section.mask.extend(letters.by_ref().take_while(|letter| *letter != '"')),
             '[' => {
                 // Brackets hold a colour, a condition or a currency, or the unit of a duration.
-                let inside = String::from_iter(letters.by_ref().take_while(|letter| *letter != ']'));
+                let inside = String::from_iter(letters.by_ref().take_while(|letter| *letter != ']')).to_lowercase();
                 if inside.starts_with(['<', '>', '=']) {
                     section.condition = Some(inside);
                 } else if inside.chars().all(|letter| matches!(letter, 'h' | 'm' | 's')) {
@@ -94,8 +109,8 @@ fn split_sections(format: &str) -> Vec<Section> {
                 }
             }
             _ => {
-                section.codes.push(letter);
-                section.mask.push(letter);
+                section.codes.push(letter.to_ascii_lowercase());
+                section.mask.push(if letter == '0' { PLACE } else { letter });
             }
         }
     }
@@ -116,7 +131,9 @@ fn select_section(sections: &[Section], number: f64) -> Option<&Section> {
     // A section that hides its numbers, as in `0%;;`, leaves them what they are.
     let shows_digits =
         |section: &&Section| section.codes.contains(['0', '#', '?']) || section.codes.contains("general");
-    Some(section).filter(shows_digits).or_else(|| numeric.into_iter().find(shows_digits))
+    Some(section)
+        .filter(shows_digits)
+        .or_else(|| numeric.into_iter().find(|other| other.condition.is_none() && shows_digits(other)))
 }
 
 fn meets_condition(number: f64, condition: &str) -> bool {
@@ -147,6 +164,10 @@ mod tests {
     fn a_number_is_shown_by_its_own_section() {
         let cases = [
             (19.0, "[<1]0%;0", None),
+            (19.0, "[<1]0%;;", None),
+            (12.0, r#""INV-2020-"0000"#, Some("INV-2020-0012")),
+            (123.0, r#""No. "00"#, Some("No. 123")),
+            (5.0, r#"0"000""#, None),
             (0.19, "[<1]0%;0", Some("19%")),
             (0.19, "[>=1]General;0%", Some("19%")),
             (1.0, "[>=1]General;0%", None),
@@ -163,19 +184,19 @@ mod tests {
     }
 
     #[test]
-    fn a_date_lacks_what_a_spreadsheet_may_have_filled_in() {
+    fn a_date_is_marked_if_a_spreadsheet_may_have_completed_it() {
         let cases = [
-            ("2024-03-01", "mmm-yy", Some("Mar 2024")),
-            ("2024-03-01", r#"[$-C0A]mmmm" de "yyyy;@"#, Some("Mar 2024")),
+            ("2024-03-01", "mmm-yy", Some(PARTLY_HIDDEN)),
+            ("2024-03-01", r#"[$-C0A]ddd mmmm" de "yyyy;@"#, Some(PARTLY_HIDDEN)),
+            ("2024-03-04", "d-mmm", Some(PARTLY_HIDDEN)),
+            ("2024-03-04 09:30", "d-mmm h:mm", Some(PARTLY_HIDDEN)),
             ("2024-03-15", "mmm-yy", None),
-            ("2024-03-04", "d-mmm", Some("4 Mar")),
             ("2024-03-01", "DD.MM.YY", None),
-            ("2024-03-01", "General", None),
-            ("2024-03-01", "m/d/yy h:mm", Some("2024-03-01 00:00")),
-            ("2024-03-01 09:30", "mmm-yy", None),
+            ("09:30", "h:mm", None),
+            ("2024-03-01", "m/d/yy h:mm", Some(" 00:00")),
         ];
-        for (date, code, shown) in cases {
-            assert_eq!(show_day(date, code).as_deref(), shown, "{date} as {code}");
+        for (date, code, ending) in cases {
+            assert_eq!(show_date(date, code), ending.map(|ending| format!("{date}{ending}")), "{code}");
         }
     }
 

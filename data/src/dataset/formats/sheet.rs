@@ -8,7 +8,8 @@ use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::quoted;
 use crate::error::DataError;
-use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
+use crate::schema::{MERGED, strip_mark};
+use calamine::{DataRef, Dimensions, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
 use std::collections::{BTreeMap, HashSet};
 use std::error::Error;
 use std::fs::File;
@@ -26,12 +27,17 @@ const NO_VALUE: &str = "#VALUE!";
 
 /// Rows by their numbers, counted from 0.
 type Rows = BTreeMap<u32, Vec<Cell>>;
+/// The rows and columns of some cells.
+type Positions = HashSet<(u32, u32)>;
+type Workbook = Xlsx<BufReader<File>>;
 
 /// The sheet of a workbook that has its table.
 #[derive(Default)]
 struct FoundSheet {
     name: String,
     rows: Rows,
+    /// The length of the longest row.
+    width: usize,
     /// What the cells show whose format is a part of their value, by row and column.
     shown: BTreeMap<(u32, usize), String>,
 }
@@ -76,27 +82,31 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 /// # Errors
 /// The file is no workbook, or too large.
 pub fn workbook_as_csv(path: &Path) -> Result<String, DataError> {
-    read_worksheet(path).map(|sheet| sheet.csv)
+    convert_sheet(path, strip_mark).map(|sheet| sheet.csv)
 }
 
 /// The sheet of a workbook that has its table.
 pub struct Worksheet {
     pub name: String,
-    /// As [`workbook_as_csv`] gives it.
+    /// As [`workbook_as_csv`] gives it, but with a mark on each cell that gives a field no value.
     pub csv: String,
 }
 
 /// # Errors
 /// As for [`workbook_as_csv`].
 pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
+    convert_sheet(path, |text| text)
+}
+
+fn convert_sheet(path: &Path, convert_cell: fn(&str) -> &str) -> Result<Worksheet, DataError> {
     guarded(path, "an Excel workbook", || {
         check_archive(path, &mut Vec::new())?;
-        let FoundSheet { name, rows, shown } = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
+        let FoundSheet { name, rows, shown, .. } = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
         let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
         let last = rows.keys().next_back().copied().unwrap_or(0);
         for number in 0..=last.min(MAX_ROWS) {
             let cells = show_row(number, rows.get(&number).map_or(&[], Vec::as_slice), &shown);
-            writer.write_record(cells.iter().map(|cell| cell.as_str().unwrap_or_default()))?;
+            writer.write_record(cells.iter().map(|cell| convert_cell(cell.as_str().unwrap_or_default())))?;
         }
         Ok(Worksheet { name, csv: String::from_utf8(writer.into_inner()?)? })
     })
@@ -137,62 +147,109 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
 
 /// If no sheet has an expected column, the first that is not empty.
 fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<FoundSheet, Box<dyn Error>> {
-    let mut book: Xlsx<_> = calamine::open_workbook(path)?;
+    let mut book: Workbook = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
     let mut best = FoundSheet::default();
     let mut left = MAX_BYTES;
     for sheet in &sheets {
-        let mut cells = book.worksheet_cells_reader(&sheet.name)?;
-        let mut rows = Rows::new();
-        let mut shown = BTreeMap::new();
-        let mut blanks = HashSet::new();
-        while let Some((found, style)) = cells.next_cell_with_style_id()? {
-            let (row, column) = found.get_position();
-            let value = cell(found.get_value());
-            let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
-            if let Some(text) = format.and_then(|format| show_cell(found.get_value(), &value, &format.format_code)) {
-                spend(&mut left, (size_of::<Cell>() + text.len()) as u64)?;
-                shown.insert((row, column as usize), text);
-            }
-            if *found.get_value() == DataRef::Empty && blanks.len() < MAX_ROWS as usize {
-                blanks.insert((row, column));
-            }
-            if value != Cell::Null {
-                let row = rows.entry(row).or_default();
-                let column = column as usize;
-                let more = (column + 1).saturating_sub(row.len());
-                spend(&mut left, (more * size_of::<Cell>() + value.size()) as u64)?;
-                row.resize(row.len() + more, Cell::Null);
-                row[column] = value;
-            }
+        let mut found = FoundSheet { name: sheet.name.clone(), ..FoundSheet::default() };
+        let blanks = found.read_cells(&mut book, &mut left)?;
+        found.mark_uncomputed(&mut book, blanks, &mut left)?;
+        let (titles, known_columns) = grid::header(found.rows.values(), options).unwrap_or_default();
+        let header = found.rows.keys().nth(titles).copied().unwrap_or_default();
+        for range in book.merge_cells_by_sheet_name(&sheet.name)?.iter().filter(|range| range.start.0 > header) {
+            found.mark_covered(range, &mut left)?;
         }
-        drop(cells);
-        // A library such as openpyxl stores a formula without its value, which must not pass for a blank.
-        let width = rows.values().map(Vec::len).max().unwrap_or_default();
-        let mut formulas = book.worksheet_cells_reader(&sheet.name)?;
-        while !blanks.is_empty()
-            && let Some(formula) = formulas.next_formula()?
-        {
-            let (row, column) = formula.get_position();
-            let is_uncomputed = blanks.remove(&(row, column)) && !formula.get_value().is_empty();
-            let column = column as usize;
-            if let Some(cells) = rows.get_mut(&row).filter(|_| is_uncomputed && column < width) {
-                spend(&mut left, (width * size_of::<Cell>()) as u64)?;
-                cells.resize(cells.len().max(column + 1), Cell::Null);
-                shown.insert((row, column), NO_VALUE.to_owned());
-            }
+        if known_columns > 0 || best.rows.is_empty() {
+            best = found;
         }
-        let has_columns = grid::header(rows.values(), options).is_some_and(|(_, known)| known > 0);
-        if has_columns || best.rows.is_empty() {
-            best = FoundSheet { name: sheet.name.clone(), rows, shown };
-        }
-        if has_columns {
+        if known_columns > 0 {
             break;
         }
     }
     notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&best.name))));
     Ok(best)
+}
+
+impl FoundSheet {
+    /// Returns the cells that are stored without a value. `left` is the number of bytes that may still be taken.
+    fn read_cells(&mut self, book: &mut Workbook, left: &mut u64) -> Result<Positions, Box<dyn Error>> {
+        let mut cells = book.worksheet_cells_reader(&self.name)?;
+        let mut blanks = Positions::new();
+        while let Some((found, style)) = cells.next_cell_with_style_id()? {
+            let (row, column) = found.get_position();
+            let value = cell(found.get_value());
+            let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
+            if let Some(text) = format.and_then(|format| show_cell(found.get_value(), &value, format)) {
+                spend(left, (size_of::<Cell>() + text.len()) as u64)?;
+                self.shown.insert((row, column as usize), text);
+            }
+            if *found.get_value() == DataRef::Empty && blanks.len() < MAX_ROWS as usize {
+                blanks.insert((row, column));
+            }
+            if value != Cell::Null {
+                let column = column as usize;
+                spend(left, value.size() as u64)?;
+                *reach_cell(self.rows.entry(row).or_default(), column, left)? = value;
+                self.width = self.width.max(column + 1);
+            }
+        }
+        Ok(blanks)
+    }
+
+    /// A library such as openpyxl stores a formula without its value, which must not pass for a blank.
+    fn mark_uncomputed(
+        &mut self,
+        book: &mut Workbook,
+        mut blanks: Positions,
+        left: &mut u64,
+    ) -> Result<(), Box<dyn Error>> {
+        let mut formulas = book.worksheet_cells_reader(&self.name)?;
+        while !blanks.is_empty()
+            && let Some(formula) = formulas.next_formula()?
+        {
+            let (row, column) = formula.get_position();
+            if blanks.remove(&(row, column)) && !formula.get_value().is_empty() {
+                self.mark_blank(row, column as usize, NO_VALUE, left)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Merged cells store their value in the first. It may be meant for each of them, or for all together.
+    fn mark_covered(&mut self, range: &Dimensions, left: &mut u64) -> Result<(), String> {
+        let (top, first_column) = range.start;
+        let (bottom, last_column) = range.end;
+        let first = self.rows.get(&top).and_then(|cells| cells.get(first_column as usize));
+        if first.is_none_or(|cell| *cell == Cell::Null) || bottom < top {
+            return Ok(());
+        }
+        for row in Vec::from_iter(self.rows.range(top..=bottom).map(|(row, _)| *row)) {
+            for column in first_column as usize..self.width.min(last_column as usize + 1) {
+                self.mark_blank(row, column, MERGED, left)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Cells outside the table need no mark.
+    fn mark_blank(&mut self, row: u32, column: usize, mark: &str, left: &mut u64) -> Result<(), String> {
+        let Some(cells) = self.rows.get_mut(&row).filter(|_| column < self.width) else { return Ok(()) };
+        spend(left, (size_of::<Cell>() + mark.len()) as u64)?;
+        if *reach_cell(cells, column, left)? == Cell::Null {
+            self.shown.insert((row, column), mark.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Lengthens a row until it has this column.
+fn reach_cell<'a>(cells: &'a mut Vec<Cell>, column: usize, left: &mut u64) -> Result<&'a mut Cell, String> {
+    let more = (column + 1).saturating_sub(cells.len());
+    spend(left, (more * size_of::<Cell>()) as u64)?;
+    cells.resize(cells.len() + more, Cell::Null);
+    Ok(&mut cells[column])
 }
 
 fn cell(value: &DataRef) -> Cell {

@@ -8,6 +8,7 @@ pub(super) mod chars;
 mod column;
 pub(super) mod date;
 pub(super) mod locale;
+pub(super) mod marks;
 mod notes;
 pub(super) mod number;
 mod style;

@@ -19,6 +19,9 @@ pub(in crate::schema) fn read_placeholder(text: &str, field: Option<&SchemaField
     if let Some(reading) = remarked.and_then(|(words, _)| read_placeholder(words, field)) {
         return Some(if reading == Reading::Blank { Reading::Absent } else { reading });
     }
+    if let Some(why) = super::marks::explain_mark(text) {
+        return Some(Reading::Failed(why.into()));
+    }
     let name = field.map_or("tags", |field| &field.name);
     let text_field = field.filter(|field| field.is_free_text());
     let is_free_text = text_field.is_some();

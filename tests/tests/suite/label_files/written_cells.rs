@@ -137,3 +137,27 @@ fn an_update_leaves_stored_values_only_with_the_formulas_that_quorum_reads() {
     assert_eq!(find_between(&read_part(&folder, "worksheets/sheet1"), "\"APPLE\")</f>", "</c>"), "<v>apple</v>");
     assert_eq!(export_field(&folder, "out.xlsx", "label"), ["apple", "apple"]);
 }
+
+#[test]
+fn a_cell_that_hides_a_part_or_is_covered_neither_votes_nor_corrects() {
+    for (is_merged, advice) in [(false, "another format"), (true, "unmerge")] {
+        let folder = label_field("price", "number", &[json!(3.5), json!(12.5)], "out.xlsx");
+        save_again(&folder, |workbook| {
+            let sheet = workbook.worksheet_from_index(0).unwrap();
+            if is_merged {
+                sheet.merge_range(1, 3, 2, 3, "3.5", &Format::new()).unwrap();
+            } else {
+                // A German spreadsheet takes a typed `12.5` for the 12th of May.
+                sheet.write_number_with_format(2, 3, 45424, &Format::new().set_num_format("dd. mmm")).unwrap();
+            }
+        });
+        let refusal = folder.run("export out.xlsx --to exported.jsonl").unwrap_err();
+        assert!(refusal.contains(advice), "{refusal}");
+
+        fs::rename(folder.at("out.xlsx"), folder.at("voter.xlsx")).unwrap();
+        folder.run("label --data photos --schema schema.json --voter voter.xlsx --to voted.jsonl").unwrap();
+        let lines = folder.lines("voted.jsonl");
+        assert_eq!([&lines[0]["price"], &lines[1]["price"]], [&json!(3.5), &Value::Null]);
+        assert!(lines[1]["error"].as_str().unwrap().contains(advice), "{}", lines[1]);
+    }
+}

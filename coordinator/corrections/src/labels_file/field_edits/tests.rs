@@ -29,7 +29,7 @@ fn compare_dates(pairs: &str, locale: &str, has_types: bool) -> String {
 fn a_date_that_keeps_its_value_shows_only_its_own_notation() {
     for kept in ["2024-05-05>05/05/2024", "2024-03-15>March 15, 2024", "2024-03-15>15.03.2024"] {
         let pairs = format!("{SWAPPED}|{kept}");
-        assert_eq!(compare_dates(&pairs, "en-US", true), "2024-04-03 2024-06-05 2024-07-08 =", "{kept}");
+        assert_eq!(compare_dates(&pairs, "en-US", true), "~ ~ ? =", "{kept}");
         assert_eq!(compare_dates(&pairs, "en-US", false), "~ ~ ? =", "{kept}");
     }
 }
@@ -45,4 +45,23 @@ fn many_swapped_days_do_not_outvote_a_plain_date() {
 fn a_program_need_not_have_the_locale_of_the_images() {
     let pairs = format!("{SWAPPED}|2024-03-15>15/03/2024");
     assert_eq!(compare_dates(&pairs, "en-US", false), "= = 2024-08-07 =");
+}
+
+#[test]
+fn one_odd_date_among_intact_ones_does_not_overrule_the_locale() {
+    let pairs = format!("{SWAPPED}|2024-03-15>15/03/2024|2024-09-09>2024-09-09");
+    assert_eq!(compare_dates(&pairs, "en-US", false), "? ? ? = =");
+}
+
+#[test]
+fn a_column_that_a_script_has_formatted_gives_no_correction() {
+    assert_eq!(compare_dates("2024-02-01>01.02.2024|2024-03-01>01.03.2024", "en-US", true), "~ ~");
+}
+
+#[test]
+fn a_date_with_another_separator_does_not_take_the_programs_order() {
+    let pairs = "2024-03-15>3/15/2024|2024-03-16>3/16/2024|2024-01-20>07.08.2024";
+    assert_eq!(compare_dates(pairs, "de-DE", false), "= = 2024-08-07");
+    // A text that is no label is refused later.
+    assert_eq!(compare_dates(pairs, "", false), "= = 07.08.2024");
 }
