@@ -125,8 +125,8 @@ impl Fusion {
                 count(weighed.rows as u64, "row")
             ),
             Suspect::Copies { first, second } => format!(
-                "{} and {} agree far more with each other than with the other voters; if one is a copy of the other, \
-                 or shares its errors, leave it out",
+                "{} and {} agree far more with each other than with the other voters, which may just be weaker; if one \
+                 of the two is a copy of the other, leave it out",
                 name(first),
                 name(second)
             ),
@@ -150,6 +150,9 @@ impl Fusion {
         let leader = self.voters.get(weighed.weighing.leader())?;
         let why = match weighed.weighing.doubt? {
             Doubt::FewRows => format!("fewer than {MIN_ROWS} rows were answered, so the votes count equally"),
+            Doubt::NoEvidence if weighed.weighing.consistency.is_none() => {
+                "that takes three voters that agree beyond chance".into()
+            }
             Doubt::NoEvidence => {
                 "similar images do not show who is consistent, and agreement needs three voters".into()
             }

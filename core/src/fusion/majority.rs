@@ -4,6 +4,7 @@
 //! Agreement cannot justify more than that. Models share their errors, so two that agree closely may both be wrong.
 
 use super::agreement::{Pair, Pairs};
+use super::consistency::is_partial;
 use super::suspects::find_constant_answer;
 use super::{Ballots, Doubt, Evidence, Strengths, mean};
 
@@ -23,7 +24,8 @@ const TYPICAL_ROWS: f64 = 2.0;
 
 pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Strengths {
     let sights = measure_sights(pairs, rows, voters);
-    let merits = measure_merits(pairs, &sights);
+    let has_detector = (0..voters).any(|voter| is_detector(rows, voter));
+    let merits = if has_detector { vec![0.0; voters] } else { measure_merits(pairs, &sights) };
     // Merits differ by less than 1, so they cannot add up to a whole vote.
     let by_voter = sights.iter().zip(merits).map(|(sight, merit)| sight * (1.0 + merit / voters as f64)).collect();
     if count_sighted(pairs, &sights) > 2 {
@@ -31,6 +33,13 @@ pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> St
     } else {
         Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }
     }
+}
+
+/// Whether a voter gives one answer and skips the other rows. It speaks by its choice of rows, so agreement on those
+/// rows says nothing about it or about its partner.
+fn is_detector(rows: &[&Ballots], voter: usize) -> bool {
+    let answered = rows.iter().filter(|row| row[voter].answer().is_some()).count();
+    is_partial(answered, rows.len()) && find_constant_answer(rows, voter).is_some()
 }
 
 /// The number of voters that share rows with another, and are not shown to be blind.
@@ -41,10 +50,15 @@ pub(super) fn count_sighted(pairs: &Pairs, sights: &[f64]) -> usize {
 /// Each voter's share of a whole vote: 1, unless it agrees with every other little more than by chance.
 pub(super) fn measure_sights(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> Vec<f64> {
     let is_constant = Vec::from_iter((0..voters).map(|voter| find_constant_answer(rows, voter).is_some()));
+    let comparable = Vec::from_iter((0..voters).filter(|&voter| !is_detector(rows, voter)));
     let measure = |voter: usize| {
+        if !comparable.contains(&voter) {
+            return 1.0;
+        }
         // Two constant voters that differ say nothing about each other.
         let tells = |other: usize, pair: &Pair| !(is_constant[voter] && is_constant[other] && pair.observed == 0.0);
-        let partners = (0..voters).filter_map(|other| pairs.find(voter, other).filter(|pair| tells(other, pair)));
+        let partners =
+            comparable.iter().filter_map(|&other| pairs.find(voter, other).filter(|pair| tells(other, pair)));
         let highest = partners.map(find_highest_kappa).reduce(f64::max);
         let sight = highest.map_or(1.0, |kappa| (kappa / FAIR_KAPPA).clamp(BLIND, 1.0));
         if is_constant[voter] { sight * judge_constant_voter(pairs, voter, &is_constant) } else { sight }

@@ -69,9 +69,11 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
             put_majority_first(row, &fuser.weighing.weights, tie);
         }
     }
-    let suspects = fuser.suspects.iter().map(|suspect| suspect.with_names(name)).collect();
+    let suspects = Vec::from_iter(fuser.suspects.iter().map(|suspect| suspect.with_names(name)));
+    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules.keeps_spellings());
+
     let disputed = pool.rows.iter().filter(|row| row.is_disputed());
-    let weighed = Weighed {
+    Weighed {
         question: pool.asks_one_question().then(|| without_images(&pool.rows[0].record.question)),
         field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
         tag: pool.rows[0].record.field.as_ref().and_then(|question| question.tag.clone()),
@@ -82,9 +84,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         examples: disputed.take(EXAMPLES).map(make_example).collect(),
         known_weights: None,
         suspects,
-    };
-    pool.follow_trusted_voters(&weighed, rules.keeps_spellings());
-    weighed
+    }
 }
 
 /// Lets the answer of several voters win if their weights lead by more than a `tie`, however unsure they say they are.

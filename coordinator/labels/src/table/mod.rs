@@ -7,7 +7,6 @@ mod values;
 
 pub(crate) use answers::{Answers, NO_ANSWER};
 
-use crate::fusion::Weighed;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::question_key::QuestionKey;
 use crate::teacher_answer::{FinalLabel, TeacherAnswer};
@@ -176,10 +175,9 @@ impl<'a> Pool<'a> {
     }
 
     /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
-    pub fn follow_trusted_voters(&mut self, weighed: &Weighed, keeps_spellings: bool) {
-        let weights = &weighed.weighing.weights;
-        self.weights.clone_from(weights);
-        self.seeing_share = self.sum_seeing_weights(weighed);
+    pub fn follow_trusted_voters(&mut self, weights: &[f32], suspects: &[Suspect<String>], keeps_spellings: bool) {
+        self.weights = weights.to_vec();
+        self.seeing_share = self.sum_seeing_weights(weights, suspects);
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
@@ -190,10 +188,9 @@ impl<'a> Pool<'a> {
     }
 
     /// An overruled coarse voter's vote is divided by the scores of the finer one, so it has their bias.
-    fn sum_seeing_weights(&self, weighed: &Weighed) -> f32 {
-        let weights = &weighed.weighing.weights;
+    fn sum_seeing_weights(&self, weights: &[f32], suspects: &[Suspect<String>]) -> f32 {
         let mut sees = Vec::from_iter((0..weights.len()).map(|voter| self.has_features(voter)));
-        for suspect in &weighed.suspects {
+        for suspect in suspects {
             if let Suspect::Coarse { voter, finer, overruled: true, .. } = *suspect {
                 sees[voter] |= self.has_features(finer);
             }

@@ -26,7 +26,10 @@ pub fn list_warnings(fusion: &Fusion) -> Vec<String> {
     for weighed in &fusion.questions {
         for found in find_warnings(fusion, weighed) {
             match warnings.iter_mut().find(|known| known.cause == found.cause) {
-                Some(known) => known.subjects.extend(found.subjects),
+                Some(known) => {
+                    known.details_differ |= known.text != found.text;
+                    known.subjects.extend(found.subjects);
+                }
                 None => warnings.push(found),
             }
         }
@@ -41,11 +44,18 @@ struct VoteWarning {
     cause: String,
     /// As it reads for the first of them.
     text: String,
+    /// Whether it has another answer or number for any of the others.
+    details_differ: bool,
     subjects: Vec<String>,
 }
 
 fn find_warnings(fusion: &Fusion, weighed: &Weighed) -> Vec<VoteWarning> {
-    let warn = |cause: String, text: String| VoteWarning { cause, text, subjects: vec![name_subject(weighed)] };
+    let warn = |cause: String, text: String| VoteWarning {
+        cause,
+        text,
+        details_differ: false,
+        subjects: vec![name_subject(weighed)],
+    };
     let mut warnings = Vec::new();
     for (suspect, sentence) in weighed.suspects.iter().zip(fusion.describe_suspects(weighed)) {
         let cause = match suspect {
@@ -69,13 +79,16 @@ impl VoteWarning {
     /// `all` is the number of fields or questions that the run has.
     fn describe(mut self, all: usize) -> String {
         self.subjects.dedup();
-        if self.subjects.len() == all {
+        let mut lead = "for".to_owned();
+        if self.details_differ && self.subjects.len() > 1 {
+            lead = format!("for `{}`, and similarly for", self.subjects.remove(0));
+        } else if self.subjects.len() == all {
             return self.text;
         }
         let more = self.subjects.len().saturating_sub(NAMED);
         let named = self.subjects[..self.subjects.len() - more].join("`, `");
         let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-        format!("{} (for `{named}`{rest})", self.text)
+        format!("{} ({lead} `{named}`{rest})", self.text)
     }
 }
 

@@ -52,6 +52,17 @@ fn copies_and_constant_voters_are_named_and_independent_ones_are_not() {
 }
 
 #[test]
+fn a_voter_that_names_one_class_and_skips_the_rest_has_a_whole_vote() {
+    let [first, second] = [0, 1].map(|class| {
+        let mut ballots = voter("detector", 0.97, truth);
+        ballots.iter_mut().for_each(|ballot| ballot.answers.retain(|(answer, _)| *answer == class));
+        ballots
+    });
+    let general = voter("general", 0.7, truth);
+    assert_eq!(fuse_all(&[&first, &first, &second, &general]).fuser.weighing.weights, [0.25; 4]);
+}
+
+#[test]
 fn constant_voters_lose_to_two_that_see_alike_but_not_to_one_another() {
     let constant = voter("constant", 1.0, |_| 3);
     let [a, b] = ["a", "b"].map(|name| voter(name, 0.95, truth));
