@@ -3,7 +3,8 @@
 const Page = (() => {
   const $ = (id) => document.getElementById(id);
   const PATIENCE_MS = 30000, SMALL_PIXELS = 128;
-  let busy = false;
+  // The step that is under way.
+  let busy = null;
 
   async function image(url) {
     const img = Object.assign(new Image(), { src: url, alt: 'The image that the question is about' });
@@ -27,11 +28,17 @@ const Page = (() => {
   // seen.
   async function alone(step) {
     if (busy) return;
-    busy = true;
-    const error = await step().then(() => '', (failure) => failure.message);
+    busy = step().then(() => '', (failure) => failure.message);
+    const error = await busy;
     $('error').hidden = !error;
     $('error').textContent = error;
-    busy = false;
+    busy = null;
+  }
+
+  // Acts once the step that is under way has succeeded.
+  async function afterStep(act) {
+    const error = await busy;
+    if (!error) act();
   }
 
   function element(tag, properties, ...children) {
@@ -43,5 +50,5 @@ const Page = (() => {
   // After a mouse click, Enter must not repeat the choice.
   const clicked = (act) => (event) => { if (event.detail > 0) event.currentTarget.blur(); if (event.detail < 2) act(); };
 
-  return { $, image, client, alone, element, percent, clicked };
+  return { $, image, client, alone, afterStep, element, percent, clicked };
 })();

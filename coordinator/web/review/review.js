@@ -111,10 +111,11 @@
 
   // Lists the other labels that the last step changed. Choosing one opens it.
   function showChanges() {
-    const { count, labels, by_undo } = state.changed;
+    const { count, labels, by_undo, are_left } = state.changed;
+    const title = are_left ? 'Changed and not yet checked:' : by_undo ? 'Undo changed back' : 'That also changed';
     const more = count > labels.length ? [Object.assign(new Option(`The grid marks ${count - labels.length} more`), { disabled: true })] : [];
     $('changed').hidden = !count;
-    $('changed').replaceChildren(new Option(`${by_undo ? 'Undo changed back' : 'That also changed'} ${count} ${count === 1 ? 'label' : 'labels'}`, ''),
+    $('changed').replaceChildren(new Option(`${title} ${count} ${count === 1 ? 'label' : 'labels'}`, ''),
       ...labels.map(({ item, text }) => new Option(text, item)), ...more);
   }
 
@@ -171,6 +172,7 @@
   const label = (answer) => send(decision(answer));
   const skip = () => (view === 'picked' ? open(back) : send({ action: 'skip', item: row.item }));
   const undo = () => send({ action: 'undo' });
+  const finish = () => Page.afterStep(() => state.next_step || send({ action: 'finish' }, FINISH_MS));
   const accept = () => row.answer !== null && label(row.answer);
   const pickItem = (item, from) => alone(() => leaveRow(async () => {
     if (view !== 'picked') back = from;
@@ -315,7 +317,7 @@
       if (!event.repeat || view === 'grid' && event.key.startsWith('Arrow')) act();
     } else if (!$('row').hidden && /^\p{L}$/u.test(event.key)) $('other').focus();
   });
-  const buttons = { none: () => label(null), skip, undo, finish: () => send({ action: 'finish' }, FINISH_MS), zoom: Zoom.step,
+  const buttons = { none: () => label(null), skip, undo, finish, zoom: Zoom.step,
     'to-queue': () => open('queue'), 'to-grid': () => open('grid') };
   for (const [id, act] of Object.entries(buttons)) $(id).addEventListener('click', clicked(act));
   $('other').addEventListener('input', edit);

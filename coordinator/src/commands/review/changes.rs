@@ -2,7 +2,7 @@
 
 use super::state::{ReviewState, name_cell};
 use quorum_cluster::foreign::printable;
-use quorum_labels::known::ChangedLabel;
+use quorum_labels::known::{ChangedLabel, Origin};
 use serde_json::{Value, json};
 
 /// The most changes that the page lists, and that the terminal does.
@@ -12,6 +12,22 @@ const IN_TERMINAL: usize = 5;
 const LONGEST_LABEL: usize = 40;
 
 impl ReviewState {
+    /// Takes up the changes of a step. If the person picked one of the listed labels, the rest stay on the list.
+    pub(super) fn update_changes(&mut self) {
+        let earlier = std::mem::replace(&mut self.latest_changes, self.review.list_latest_changes());
+        let picked = self.decisions.last().filter(|label| label.origin == Origin::Picked);
+        let picked_row = picked.and_then(|label| self.review.row_of(&label.item));
+        self.is_checking_changes = earlier.iter().any(|change| Some(change.row) == picked_row);
+        if self.is_checking_changes {
+            let still_holds = |change: &ChangedLabel| {
+                self.review
+                    .guess(change.row)
+                    .is_some_and(|guess| !guess.by_person && guess.answer == change.to.as_deref())
+            };
+            self.latest_changes.extend(earlier.into_iter().filter(still_holds));
+        }
+    }
+
     /// The labels that the last step changed, for the page.
     pub(super) fn describe_latest_changes(&self) -> Value {
         let describe = |change: &ChangedLabel| {
@@ -20,7 +36,7 @@ impl ReviewState {
         };
         let listed = Vec::from_iter(self.latest_changes.iter().take(ON_PAGE).filter_map(describe));
         let by_undo = self.has_just_undone && !listed.is_empty();
-        json!({"count": self.latest_changes.len(), "by_undo": by_undo, "labels": listed})
+        json!({"count": self.latest_changes.len(), "by_undo": by_undo, "are_left": self.is_checking_changes, "labels": listed})
     }
 
     /// The first of the labels that all decisions together changed, as indented lines.

@@ -26,6 +26,8 @@ pub(super) struct ReviewState {
     batches: HashSet<u64>,
     /// The other labels that the person's last decision or undo changed.
     pub latest_changes: Vec<ChangedLabel>,
+    /// Whether the person is working through them, so that they are what is left of an earlier step's.
+    pub is_checking_changes: bool,
     pub has_just_undone: bool,
     /// The names of the run's voters.
     pub voters: Vec<String>,
@@ -42,6 +44,7 @@ impl ReviewState {
             review: opened.review()?,
             voters: opened.run.history.fusion().map(|fusion| fusion.voters).unwrap_or_default(),
             latest_changes: Vec::new(),
+            is_checking_changes: false,
             has_just_undone: false,
             inputs: opened.inputs,
             rows: opened.rows,
@@ -107,7 +110,7 @@ impl ReviewState {
 
     fn reload_after_step(&mut self) -> anyhow::Result<()> {
         self.reload()?;
-        self.latest_changes = self.review.list_latest_changes();
+        self.update_changes();
         Ok(())
     }
 
