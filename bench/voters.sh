@@ -69,8 +69,11 @@ student() {
 
 measure() {
     local set=$OUT/${1%/*} row=${1#*/} source asked part flags rules=2 int8=
-    # The table of voters and students is measured under pool.rules=2, and these rows under the default.
-    case $row in review | safe-labels | two-models) rules= ;; esac
+    # These rows are measured under the default pool.rules, and the others, such as the students, under version 2.
+    case $row in
+        voter) rules= ;;
+        fused | random | constant | review | safe-labels | two-models) rules='' int8=-int8 ;;
+    esac
     [[ $row != *-int8 ]] || int8=-int8
     source=${set##*/} source=${source^^}
     if [ ! -d "$set/data" ]; then
@@ -78,6 +81,10 @@ measure() {
         "$PYTHON" bench/voters/data.py "${set##*/}" "${!source:?}" "$set/draft"
         mv "$set/draft" "$set/data"
     fi
+    # The student is slow, so it votes on only half of a pool.
+    for part in jsonl truth.jsonl; do
+        [ ! -f "$set/data/pool.$part" ] || [ -f "$set/data/half.$part" ] || head -n 150 "$set/data/pool.$part" > "$set/data/half.$part"
+    done
     mkdir -p "$set/$row"
     case ${row%-int8} in
         start | start-validation)
@@ -89,10 +96,10 @@ measure() {
             ask test listed
             once "$set/$row.test.jsonl" label "${asked[@]}" --to "$set/$row.test.jsonl" --set cache.max_mb=0
             ;;
-        fused) label fused pool listed ;;
+        fused) label fused half listed ;;
         random | constant)
             "$PYTHON" bench/voters/data.py "$row" "$set/data" "$set/$row"
-            label "$row" pool listed --voter "$set/$row/$row.jsonl"
+            label "$row" half listed --voter "$set/$row/$row.jsonl"
             ;;
         *-listed | *-open) label "$row" "${row%-*}" "${row#*-}" ;;
         absent | shared)
@@ -115,7 +122,6 @@ measure() {
             label train-open train open
             ;;
         review)
-            int8=-int8
             ask pool listed
             once "$set/$row.jsonl" label "${asked[@]}" --to "$set/$row.jsonl"
             [ ! -f "$set/review.csv" ] || return 0
@@ -123,7 +129,6 @@ measure() {
             mv "$set/review/draft.csv" "$set/review.csv"
             ;;
         safe-labels)
-            int8=-int8
             ask all listed
             once "$set/scores.jsonl" label "${asked[@]}" --to "$set/scores.jsonl"
             [ ! -f "$set/$row.csv" ] || return 0
@@ -131,12 +136,9 @@ measure() {
             mv "$set/$row/draft.csv" "$set/$row.csv"
             ;;
         two-models)
-            # As safe-labels, with the student as a second voter. It is slow, so it gets only the first 200 images.
-            int8=-int8
-            for part in jsonl truth.jsonl; do head -n 200 "$set/data/all.$part" > "$set/data/first.$part"; done
-            ask first listed
-            once "$set/$row.jsonl" label "${asked[@]}" --voter $STUDENT --to "$set/$row.jsonl"
-            "$BIN/quorum-bench" safe-labels "$set/$row.jsonl.run" --truth "$set/data/first.truth.jsonl" --name "${set##*/}-$row" --only stored > "$set/$row.csv"
+            # As safe-labels, with the student as a second voter.
+            label fused half listed
+            "$BIN/quorum-bench" safe-labels "$set/fused.half.jsonl.run" --truth "$set/data/half.truth.jsonl" --name "${set##*/}-$row" --only stored > "$set/$row.csv"
             ;;
         reviewed)
             # The student of seed-1, after a review of 50 rows.
