@@ -47,7 +47,9 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     let texts = changed().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
     let labels = changed().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
     let restated = changed().filter(|cell| cell.is_old_value(&cell.alone));
-    let saved = changed().filter(|cell| neutral.field.may_mean(cell.text, &cell.old_label));
+    // A number's first separator depends on its size, so it says nothing about who wrote it.
+    let dates = changed().filter(|cell| neutral.field.read_own_number(&cell.old_text).is_none());
+    let saved = dates.filter(|cell| neutral.field.may_mean(cell.text, &cell.old_label));
     let column = ComparedColumn {
         question,
         format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
@@ -144,7 +146,7 @@ struct ComparedColumn<'a> {
     typed_format: ColumnFormat,
     /// What those show that plainly have their old value in another form, which is a program's work.
     restated_format: ColumnFormat,
-    /// The separators of the changed cells that may have their old value. Only a person writes another one.
+    /// The separators of the changed dates that may have their old value. Only a person writes another one.
     saved_separators: HashSet<Option<char>>,
     /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
     intact: HashSet<&'a str>,

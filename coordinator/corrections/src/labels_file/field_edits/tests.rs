@@ -11,6 +11,10 @@ const SWAPPED: &str = "2024-03-04>04/03/2024|2024-05-06>06/05/2024|2024-01-20>07
 /// refusal.
 fn compare_dates(pairs: &str, locale: &str, has_types: bool) -> String {
     let schema = r#"{"properties": {"day": {"type": "string", "format": "date"}}}"#;
+    compare_column(schema, pairs, locale, has_types)
+}
+
+fn compare_column(schema: &str, pairs: &str, locale: &str, has_types: bool) -> String {
     let data = DataSection { schema: schema.into(), locale: locale.into(), ..DataSection::default() };
     let question = Schema::load(&(&data).into()).unwrap().questions.remove(0);
     let pairs = pairs.split('|').map(|pair| pair.split_once('>').unwrap());
@@ -64,4 +68,11 @@ fn a_date_with_another_separator_does_not_take_the_programs_order() {
     assert_eq!(compare_dates(pairs, "de-DE", false), "= = 2024-08-07");
     // A text that is no label is refused later.
     assert_eq!(compare_dates(pairs, "", false), "= = 07.08.2024");
+}
+
+#[test]
+fn a_small_number_has_the_notation_of_the_large_ones() {
+    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
+    let pairs = "1234.5>1.234,500|2345.5>2.345,500|7.5>1,625";
+    assert_eq!(compare_column(schema, pairs, "en-US", false), "= = 1.6250");
 }
