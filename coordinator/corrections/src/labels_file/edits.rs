@@ -73,6 +73,11 @@ impl LabelsFile {
                 (CellChange::Unclear(text), Some(question)) => {
                     return Err(at(refuse_as_ambiguous(question, &text).to_string()));
                 }
+                (CellChange::WithoutCentury(text), _) => {
+                    return Err(at(format!(
+                        "the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"
+                    )));
+                }
                 (CellChange::None, _) => continue,
                 _ => {
                     edits.rewritten.push(line.index);

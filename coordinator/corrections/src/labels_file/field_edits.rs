@@ -7,7 +7,10 @@ use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
 use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like, strip_mark};
 use quorum_labels::known::strip_new_marker;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+
+/// Excel keeps an earlier date as text, so that stays intact whatever happens to the others.
+const FIRST_SPREADSHEET_YEAR: u32 = 1900;
 
 /// A cell of the file, beside the label that was written into it.
 pub(super) struct ComparedCell<'a> {
@@ -34,6 +37,8 @@ pub(super) enum CellChange {
     Typed(String),
     /// A person wrote a value that the file's own notation and the stated locale read differently.
     Unclear(String),
+    /// A person changed a date whose century may have been lost when the file was saved.
+    WithoutCentury(String),
 }
 
 /// The changes in one column. A file that `has_types` keeps numbers as numbers.
@@ -41,27 +46,19 @@ pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has
     // The program that saved the file need not have the locale of the images.
     let neutral = question.without_locale();
     let changes = Vec::from_iter(cells.iter().map(|cell| ChangedCell::find(&neutral, cell)));
-    let changed = || changes.iter().flatten();
     let unchanged = cells.iter().zip(&changes).filter(|(_, change)| change.is_none());
-    let intact: HashSet<_> = unchanged.map(|(cell, _)| cell.text.as_str()).filter(|text| !text.is_empty()).collect();
-    let texts = changed().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
-    let labels = changed().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
-    let restated = changed().filter(|cell| cell.is_old_value(&cell.alone));
-    // A number's first separator depends on its size, so it says nothing about who wrote it.
-    let dates = changed().filter(|cell| neutral.field.read_own_number(&cell.old_text).is_none());
-    let saved = dates.filter(|cell| neutral.field.may_mean(cell.text, &cell.old_label));
-    let column = ComparedColumn {
-        question,
-        format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
-        typed_format: ColumnFormat::infer(&question.field, changed().map(|cell| cell.text)),
-        restated_format: ColumnFormat::from_examples(&neutral.field, restated.map(|cell| cell.text)),
-        saved_separators: saved.map(|cell| find_separator(cell.text)).filter(Option::is_some).collect(),
-        neutral,
-        intact_shapes: intact.iter().map(|text| to_shape(text)).collect(),
-        intact,
-        has_types,
-    };
-    changes.iter().map(|cell| cell.as_ref().map_or(CellChange::None, |cell| column.compare(cell))).collect()
+    let intact = IntactCells::new(unchanged.map(|(cell, _)| cell.text.as_str()));
+    // A program writes all dates with one separator, so those with another say nothing about them.
+    let mut by_separator: HashMap<_, Vec<_>> = HashMap::new();
+    for cell in changes.iter().flatten() {
+        by_separator.entry(cell.date_separator).or_default().push(cell);
+    }
+    let mut columns = HashMap::new();
+    for (separator, changed) in by_separator {
+        columns.insert(separator, ComparedColumn::new(question, &changed, &intact, has_types));
+    }
+    let compare = |cell: &ChangedCell| columns[&cell.date_separator].compare(cell);
+    changes.iter().map(|cell| cell.as_ref().map_or(CellChange::None, compare)).collect()
 }
 
 /// Whether a cell may be that which was written with this label, judged by the cell alone.
@@ -101,9 +98,22 @@ fn to_shape(text: &str) -> String {
     text.replace(|c: char| c.is_ascii_digit(), "0")
 }
 
+fn has_dates(question: &FieldQuestion) -> bool {
+    question.field.has_formats() && !question.field.is_number()
+}
+
 /// The character after a text's first digits.
 fn find_separator(text: &str) -> Option<char> {
     text.chars().skip_while(|c| !c.is_numeric()).find(|c| !c.is_numeric())
+}
+
+/// The year of a date in ISO form.
+fn find_year(label: &str) -> Option<u32> {
+    to_shape(label).starts_with("0000-00-00").then(|| label[..4].parse().ok())?
+}
+
+fn count_decimals(number: &str) -> usize {
+    number.rsplit_once(['.', ',']).map_or(0, |(_, decimals)| decimals.len())
 }
 
 fn are_other_values(one: &Reading, other: &Reading) -> bool {
@@ -119,6 +129,8 @@ struct ChangedCell<'a> {
     old_label: String,
     /// What the text says without its column or a locale.
     alone: Reading,
+    /// `None` in a column of anything but dates.
+    date_separator: Option<char>,
 }
 
 impl<'a> ChangedCell<'a> {
@@ -128,11 +140,33 @@ impl<'a> ChangedCell<'a> {
             return None;
         }
         let alone = neutral.interpret(&cell.text, ColumnFormat::default());
-        Some(Self { compared: cell, text: &cell.text, old_text, old_label: label_as_read(cell), alone })
+        let date_separator = find_separator(&cell.text).filter(|_| has_dates(neutral));
+        Some(Self { compared: cell, text: &cell.text, old_text, old_label: label_as_read(cell), alone, date_separator })
+    }
+
+    /// Whether the text leaves out the century, and another one is closer to the written date than that of `label`.
+    fn may_change_century(&self, label: &str) -> bool {
+        let years = self.compared.written.and_then(find_year).zip(find_year(label));
+        let has_century = self.text.split(|c: char| !c.is_numeric()).any(|digits| digits.chars().count() >= 4);
+        !has_century && years.is_some_and(|(written, new)| written.abs_diff(new) > 50)
     }
 
     fn is_old_value(&self, reading: &Reading) -> bool {
         matches!(reading, Reading::Value(label) if *label == self.old_label)
+    }
+}
+
+/// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
+struct IntactCells<'a> {
+    texts: HashSet<&'a str>,
+    shapes: HashSet<String>,
+}
+
+impl<'a> IntactCells<'a> {
+    fn new(texts: impl Iterator<Item = &'a str>) -> Self {
+        let may_change = |text: &&str| find_year(text).is_none_or(|year| year >= FIRST_SPREADSHEET_YEAR);
+        let texts = HashSet::from_iter(texts.filter(|text| !text.is_empty()).filter(may_change));
+        Self { shapes: texts.iter().map(|text| to_shape(text)).collect(), texts }
     }
 }
 
@@ -146,15 +180,27 @@ struct ComparedColumn<'a> {
     typed_format: ColumnFormat,
     /// What those show that plainly have their old value in another form, which is a program's work.
     restated_format: ColumnFormat,
-    /// The separators of the changed dates that may have their old value. Only a person writes another one.
-    saved_separators: HashSet<Option<char>>,
-    /// The cells that are still as they were written. A program rewrites all cells of a kind, or none.
-    intact: HashSet<&'a str>,
-    intact_shapes: HashSet<String>,
+    intact: &'a IntactCells<'a>,
     has_types: bool,
 }
 
-impl ComparedColumn<'_> {
+impl<'a> ComparedColumn<'a> {
+    fn new(question: &'a FieldQuestion, changed: &[&ChangedCell], intact: &'a IntactCells, has_types: bool) -> Self {
+        let neutral = question.without_locale();
+        let texts = changed.iter().map(|cell| Some(WrittenCell { text: cell.text, is_typed: false }));
+        let labels = changed.iter().map(|cell| Some(WrittenCell { text: &cell.old_label, is_typed: true }));
+        let restated = changed.iter().filter(|cell| cell.is_old_value(&cell.alone));
+        Self {
+            question,
+            format: ColumnFormat::infer_each(&neutral.field, &[texts.collect(), labels.collect()])[0],
+            typed_format: ColumnFormat::infer(&question.field, changed.iter().map(|cell| cell.text)),
+            restated_format: ColumnFormat::from_examples(&neutral.field, restated.map(|cell| cell.text)),
+            neutral,
+            intact,
+            has_types,
+        }
+    }
+
     fn compare(&self, cell: &ChangedCell) -> CellChange {
         if strip_new_marker(cell.text).is_some() {
             return CellChange::Typed(cell.text.to_owned());
@@ -181,7 +227,7 @@ impl ComparedColumn<'_> {
             return CellChange::Unclear(cell.text.to_owned());
         };
         let typed = match reading {
-            Reading::Value(value) if value == cell.old_label && !field.is_free_text() => {
+            _ if cell.is_old_value(&reading) && !field.is_free_text() => {
                 let is_plain = !is_open || is_restated || is_by_person;
                 // A person may mean the century or the seconds that the new text implies.
                 let is_shortened = cell.compared.written != Some(&cell.old_label);
@@ -197,6 +243,9 @@ impl ComparedColumn<'_> {
         match typed {
             CellChange::Typed(text) if cell.compared.written == Some(&text) => CellChange::None,
             _ if !is_by_person && self.may_be_rewritten(&cell.old_text, cell.text) => CellChange::Rewritten,
+            CellChange::Typed(text) if field.list_meanings(&text).iter().any(|new| cell.may_change_century(new)) => {
+                CellChange::WithoutCentury(cell.text.to_owned())
+            }
             typed => typed,
         }
     }
@@ -205,9 +254,6 @@ impl ComparedColumn<'_> {
     ///
     /// The old labels alone do not show the program's notation, because a person may have swapped days and months.
     fn read_saved_cell(&self, cell: &ChangedCell, as_restated: Reading) -> Option<Reading> {
-        if !self.saved_separators.is_empty() && !self.saved_separators.contains(&find_separator(cell.text)) {
-            return Some(self.question.interpret(cell.text, ColumnFormat::default()));
-        }
         let beside_labels = self.neutral.interpret(cell.text, self.format);
         let as_typed = self.question.interpret(cell.text, self.typed_format);
         let rival = match as_restated {
@@ -236,7 +282,8 @@ impl ComparedColumn<'_> {
     fn was_left_alone(&self, cell: &ChangedCell) -> bool {
         let count_digits = |number: &str| number.matches(char::is_numeric).count();
         let is_padded = count_digits(cell.text) > count_digits(&cell.old_text);
-        self.has_intact_like(&cell.old_text) || is_padded && !self.intact.is_empty()
+        let is_unpadded = |shape: &String| count_decimals(shape) != count_decimals(cell.text);
+        self.has_intact_like(&cell.old_text) || is_padded && self.intact.shapes.iter().any(is_unpadded)
     }
 
     /// A number such as `1.625` is in the notation in which Quorum wrote the file.
@@ -262,14 +309,14 @@ impl ComparedColumn<'_> {
         let is_date = field.has_formats() && !is_number;
         let is_percentage = text.ends_with('%');
         let is_other_value = is_number && self.has_types && !is_percentage || is_date && text.parse::<u32>().is_err();
-        let is_refuted = self.intact.contains(written) || is_number && self.has_intact_like(written);
+        let is_refuted = self.intact.texts.contains(written) || is_number && self.has_intact_like(written);
         let is_refuted = is_refuted && !(is_percentage && self.has_types);
         !is_other_value && !is_refuted && may_become(written, text)
     }
 
     /// Whether a cell with digits and marks in the same places is intact.
     fn has_intact_like(&self, written: &str) -> bool {
-        self.intact_shapes.contains(&to_shape(written))
+        self.intact.shapes.contains(&to_shape(written))
     }
 }
 

@@ -20,8 +20,8 @@ pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &NumberFormat) ->
 /// typed date, this is the one that shows least.
 fn find_date_code(format: &NumberFormat) -> &str {
     match (format.format_code.as_str(), format.format_id) {
-        ("General", Some(55 | 57)) => "yyyy-mm",
-        ("General", Some(56 | 58)) => "mm-dd",
+        ("General", Some(34 | 52 | 55 | 57)) => "yyyy-mm",
+        ("General", Some(32 | 33 | 35 | 53 | 56 | 58)) => "mm-dd",
         ("General", _) => "yyyy-mm-dd",
         (code, _) => code,
     }
@@ -58,11 +58,11 @@ fn show_number(cell: &Cell, format: &str) -> Option<String> {
 fn show_code(digits: &str, section: &Section) -> Option<String> {
     let mask = &section.mask;
     let places = mask.matches(PLACE).count();
-    let has_groups = mask.contains(&format!("{PLACE}-{PLACE}"));
-    let has_prefix = mask.starts_with(char::is_alphabetic) && mask.ends_with(PLACE) && places > 1;
-    let is_padded = places == mask.len() && places > digits.len();
-    let has_other_codes = section.codes.contains(|code| !"0-() ".contains(code));
-    if !(has_groups || has_prefix || is_padded) || has_other_codes || digits.parse::<u64>().is_err() {
+    let has_text = places > 1 && places < mask.len();
+    let is_padded = places > digits.len();
+    let has_other_codes = section.codes.contains(|code| !"0-/() ".contains(code));
+    let is_fraction = section.codes.contains("0/0");
+    if !(has_text || is_padded) || has_other_codes || is_fraction || digits.parse::<u64>().is_err() {
         return None;
     }
     // The first place takes the digits for which there is no other.
@@ -107,6 +107,11 @@ fn split_sections(format: &str) -> Vec<Section> {
                 } else if inside.chars().all(|letter| matches!(letter, 'h' | 'm' | 's')) {
                     section.codes += &inside;
                 }
+            }
+            // After a zero, as in the `0#" "##` of a telephone number, each digit is always shown.
+            '#' if section.codes.starts_with('0') => {
+                section.codes.push('0');
+                section.mask.push(PLACE);
             }
             _ => {
                 section.codes.push(letter.to_ascii_lowercase());
@@ -167,6 +172,11 @@ mod tests {
             (19.0, "[<1]0%;;", None),
             (12.0, r#""INV-2020-"0000"#, Some("INV-2020-0012")),
             (123.0, r#""No. "00"#, Some("No. 123")),
+            (12.0, r#""2024-"0000"#, Some("2024-0012")),
+            (12.0, r#""INV"/0000"-A""#, Some("INV/0012-A")),
+            (61_234.0, r###"0#" "##" "##"###, Some("06 12 34")),
+            (12.0, "0.##", None),
+            (12.0, "0/00", None),
             (5.0, r#"0"000""#, None),
             (0.19, "[<1]0%;0", Some("19%")),
             (0.19, "[>=1]General;0%", Some("19%")),

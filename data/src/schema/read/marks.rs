@@ -9,7 +9,7 @@ pub(crate) const MERGED: &str = "#MERGED!";
 /// Why a marked cell has no value. The reason goes on from its text.
 pub(super) fn explain_mark(text: &str) -> Option<&'static str> {
     if text.ends_with(PARTLY_HIDDEN) {
-        return Some("is a date whose format hides its day or year; give the cell another format");
+        return Some("is a date whose format may hide its day or year; give the cell another format");
     }
     (text == MERGED).then_some("is covered by another cell; unmerge them")
 }

@@ -193,7 +193,8 @@ impl SchemaField {
         if self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }
     }
 
-    fn is_number(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_number(&self) -> bool {
         self.behaviour.notations().contains(&Notation::DecimalPoint)
     }
 

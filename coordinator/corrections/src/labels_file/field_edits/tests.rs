@@ -24,7 +24,7 @@ fn compare_column(schema: &str, pairs: &str, locale: &str, has_types: bool) -> S
         CellChange::Typed(label) => label.as_str(),
         CellChange::None => "=",
         CellChange::Rewritten => "~",
-        CellChange::Unclear(_) => "?",
+        CellChange::Unclear(_) | CellChange::WithoutCentury(_) => "?",
     });
     Vec::from_iter(shown).join(" ")
 }
@@ -65,9 +65,25 @@ fn a_column_that_a_script_has_formatted_gives_no_correction() {
 #[test]
 fn a_date_with_another_separator_does_not_take_the_programs_order() {
     let pairs = "2024-03-15>3/15/2024|2024-03-16>3/16/2024|2024-01-20>07.08.2024";
-    assert_eq!(compare_dates(pairs, "de-DE", false), "= = 2024-08-07");
-    // A text that is no label is refused later.
-    assert_eq!(compare_dates(pairs, "", false), "= = 07.08.2024");
+    // A text that is no label is later read in the locale, or refused.
+    assert_eq!(compare_dates(pairs, "de-DE", false), "= = 07.08.2024");
+    assert_eq!(compare_dates(&format!("{pairs}|2024-03-03>03.03.2024"), "de-DE", false), "= = 07.08.2024 =");
+    assert_eq!(compare_dates(&format!("{pairs}|2024-03-04>04.03.2024"), "de-DE", false), "= = 07.08.2024 ~");
+}
+
+#[test]
+fn a_correction_does_not_move_a_date_to_another_century() {
+    let pairs = "1942-03-25>3/25/42|1938-04-26>4/26/38|1945-03-14>3/19/45|1946-03-14>3/4/48|1985-03-14>3/19/85";
+    assert_eq!(compare_dates(pairs, "en-US", false), "= = ? ? 1985-03-19");
+    assert_eq!(compare_dates("1924-03-14>3/19/2024", "en-US", false), "2024-03-19");
+}
+
+#[test]
+fn a_cell_that_no_program_would_change_shows_nothing_by_being_intact() {
+    let pairs = "1895-06-17>1895-06-17|1924-03-04>3/4/1924|1931-05-01>5/1/1931";
+    assert_eq!(compare_dates(pairs, "en-GB", false), "= ~ ~");
+    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
+    assert_eq!(compare_column(schema, "12.5>12.500|25>25.000|1.8590>1.859", "id-ID", false), "~ ~ =");
 }
 
 #[test]
