@@ -9,6 +9,8 @@ const VOTERS: [usize; 5] = [2, 3, 3, 4, 5];
 const OPEN: u64 = 1 << 30;
 /// The width of the image features.
 const WIDTH: usize = 8;
+/// A model spreads its score over at most this many answers.
+const SCORED: u64 = 5;
 
 /// What the rows' true answers are like. Answers are numbers, and 0 stands for "no" or "absent".
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -39,6 +41,11 @@ pub enum VoterKind {
     WithConfidences,
     /// One has image features, in which rows with one answer are alike.
     Seeing,
+    /// Models that are little better than chance, or far better, spread their scores over several answers, some more
+    /// evenly than others. In half of the panels, one has image features.
+    Scoring,
+    /// The same, beside some blind voters that are always certain.
+    ScoringBesideBlind,
 }
 
 impl AnswerKind {
@@ -58,7 +65,7 @@ impl AnswerKind {
 }
 
 impl VoterKind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Equal,
         Self::Unequal,
         Self::Partial,
@@ -67,7 +74,13 @@ impl VoterKind {
         Self::RightlyConstant,
         Self::WithConfidences,
         Self::Seeing,
+        Self::Scoring,
+        Self::ScoringBesideBlind,
     ];
+
+    fn has_scores(self) -> bool {
+        matches!(self, Self::Scoring | Self::ScoringBesideBlind)
+    }
 }
 
 /// Random numbers, one after another.
@@ -106,7 +119,9 @@ pub struct Panel {
     /// By voter and row.
     pub votes: Vec<Vec<Option<u64>>>,
     /// By voter and row; empty for a voter that gives none.
-    pub confidences: Vec<Vec<f32>>,
+    confidences: Vec<Vec<f32>>,
+    /// By voter and row, the answers that share the rest of the score; empty for a voter that scores none.
+    runners_up: Vec<Vec<Vec<u64>>>,
     /// The first voter's image features, by row; empty if it has none.
     pub features: Vec<Vec<f32>>,
 }
@@ -125,15 +140,21 @@ impl Panel {
         let rows = DrawnRows::draw(answers, voters == VoterKind::RightlyConstant, dice);
         let size = VOTERS[dice.draw_below(VOTERS.len() as u64) as usize];
         let common_skill = dice.draw_between(0.65, 0.92);
+        let least_skill = if voters.has_scores() && answers.count() > 2 { 0.25 } else { 0.55 };
         let mut votes = Vec::new();
         for _ in 0..size {
-            let skill = if voters == VoterKind::Equal { common_skill } else { dice.draw_between(0.55, 0.97) };
+            let skill = if voters == VoterKind::Equal { common_skill } else { dice.draw_between(least_skill, 0.97) };
             votes.push(Vec::from_iter((0..rows.truth.len()).map(|row| Some(rows.draw_vote(row, skill, dice)))));
         }
 
         let minority = 1 + dice.draw_below(size as u64 / 2) as usize;
         match voters {
             VoterKind::Equal | VoterKind::Unequal | VoterKind::WithConfidences | VoterKind::Seeing => {}
+            VoterKind::Scoring => return rows.add_scores(votes, size, dice),
+            VoterKind::ScoringBesideBlind => {
+                votes[size - minority..].fill_with(|| rows.draw_blind_votes(dice));
+                return rows.add_scores(votes, size - minority, dice);
+            }
             VoterKind::Partial => votes[..minority].iter_mut().for_each(|voter| leave_gaps(voter, dice)),
             VoterKind::Blind => votes[..minority].fill_with(|| rows.draw_blind_votes(dice)),
             VoterKind::Copied => copy_second_voter(&mut votes, dice),
@@ -147,7 +168,17 @@ impl Panel {
                 *confidences = draw_confidences(votes, &rows.truth, dice);
             }
         }
-        Self { truth: rows.truth, votes, confidences, features }
+        Self { truth: rows.truth, votes, confidences, runners_up: vec![Vec::new(); size], features }
+    }
+
+    /// A voter's answers to a row with their scores, its own answer first.
+    pub fn list_scores(&self, voter: usize, row: usize) -> Vec<(u64, f32)> {
+        let confidence = self.confidences[voter].get(row).copied().unwrap_or(1.0);
+        let mut scores = Vec::from_iter(self.votes[voter][row].map(|answer| (answer, confidence)));
+        if let Some(others) = self.runners_up[voter].get(row) {
+            scores.extend(others.iter().map(|&answer| (answer, (1.0 - confidence) / others.len() as f32)));
+        }
+        scores
     }
 
     /// The chance that a plain majority is right about a row, if it breaks ties at random.
@@ -190,6 +221,31 @@ impl DrawnRows {
         } else {
             draw_other(self.kind, right, dice)
         }
+    }
+
+    /// Makes a panel in which the first `models` voters score several answers.
+    fn add_scores(self, votes: Vec<Vec<Option<u64>>>, models: usize, dice: &mut Dice) -> Panel {
+        let scored = self.kind.count().min(SCORED);
+        let even = 1.0 / scored as f32;
+        let mut confidences = vec![Vec::new(); votes.len()];
+        let mut runners_up = vec![Vec::new(); votes.len()];
+        for voter in 0..models {
+            let sharpness = dice.draw_between(0.1, 1.0) as f32;
+            let leads = draw_confidences(&votes[voter], &self.truth, dice);
+            confidences[voter] = leads.iter().map(|lead| even + (1.0 - even) * sharpness * lead).collect();
+            for &answer in votes[voter].iter().flatten() {
+                let mut answers = vec![answer];
+                while answers.len() < scored as usize {
+                    let other = draw_other(self.kind, answer, dice);
+                    if !answers.contains(&other) {
+                        answers.push(other);
+                    }
+                }
+                runners_up[voter].push(answers.split_off(1));
+            }
+        }
+        let features = if dice.happens(0.5) { draw_features(&self.truth, dice) } else { Vec::new() };
+        Panel { truth: self.truth, votes, confidences, runners_up, features }
     }
 
     /// One answer for all rows, the true answers in another order, or any answers.

@@ -25,6 +25,9 @@ pub struct PanelsArgs {
     /// Leave out the two kinds of voter that play no part in choosing rules: partial ones, and those with features.
     #[arg(long)]
     tuning: bool,
+    /// Only the kinds of voter whose names contain this text.
+    #[arg(long, default_value = "")]
+    only: String,
 }
 
 /// The results of some panels.
@@ -74,9 +77,10 @@ fn measure_family(
 pub fn run(args: &PanelsArgs) -> anyhow::Result<()> {
     let blanks = Blanks::new(args.rules)?;
     let is_held_out = |voters: &VoterKind| matches!(voters, VoterKind::Partial | VoterKind::Seeing);
+    let is_named = |voters: &VoterKind| format!("{voters:?}").contains(&args.only);
     let mut failures = Vec::new();
     println!("answers,voters,measure,n,mean,low,high");
-    for voters in VoterKind::ALL.into_iter().filter(|voters| !(args.tuning && is_held_out(voters))) {
+    for voters in VoterKind::ALL.into_iter().filter(is_named).filter(|voters| !(args.tuning && is_held_out(voters))) {
         for answers in AnswerKind::ALL {
             let family = measure_family(&blanks, answers, voters, args)?;
             family.print();
@@ -94,7 +98,7 @@ mod tests {
     /// A few panels are too noisy for the limits, so this takes all kinds of answer together.
     fn list_failures(rules: u32, kinds: &[VoterKind]) -> Vec<String> {
         let blanks = Blanks::new(rules).unwrap();
-        let args = PanelsArgs { panels: 10, seed: 0, rules, tuning: false };
+        let args = PanelsArgs { panels: 10, seed: 0, rules, tuning: false, only: String::new() };
         let mut failures = Vec::new();
         for &voters in kinds {
             let measure = |answers| measure_family(&blanks, answers, voters, &args).unwrap().panels;

@@ -102,9 +102,9 @@ impl Blanks {
         let mut answered = Vec::new();
         for (row, record) in cells.records.iter().enumerate() {
             let mut ballots = Vec::new();
-            for (votes, confidences) in panel.votes.iter().zip(&panel.confidences) {
-                let confidence = confidences.get(row).copied().unwrap_or(1.0);
-                let answers = Vec::from_iter(votes[row].map(|answer| (name_answer(kind, answer), confidence)));
+            for voter in 0..panel.votes.len() {
+                let scores = panel.list_scores(voter, row).into_iter();
+                let answers = scores.map(|(answer, score)| (name_answer(kind, answer), score)).collect();
                 ballots.push(Ballot { answers, ..Ballot::default() });
             }
             if record.field.as_ref().is_some_and(|question| !question.field.is_open()) {

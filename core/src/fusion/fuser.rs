@@ -15,6 +15,9 @@ const LEAST_TRUST: f32 = 0.01;
 pub struct Fuser {
     pub weighing: Weighing,
     pub suspects: Vec<Suspect>,
+    /// For each voter, whether another agrees with it beyond chance.
+    #[doc(hidden)]
+    pub confirmed: Vec<bool>,
     /// `None` under rules that take the plain weighted mean.
     guards: Option<Guards>,
 }
@@ -36,7 +39,8 @@ impl Fuser {
         threads: usize,
     ) -> Self {
         let measured = VoterStatistics::new(rows, fixed.len(), one_question, rules.behaviours(), threads);
-        let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), guards: None };
+        let confirmed = (0..fixed.len()).map(|voter| measured.pairs.confirmed(voter)).collect();
+        let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), confirmed, guards: None };
         if !rules.guards_fusion() {
             return fuser;
         }

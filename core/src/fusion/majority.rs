@@ -28,7 +28,13 @@ pub(super) fn count_votes(pairs: &Pairs, rows: &[&Ballots], voters: usize) -> St
     let merits = if has_detector { vec![0.0; voters] } else { measure_merits(pairs, &sights) };
     // Merits differ by less than 1, so they cannot add up to a whole vote.
     let by_voter = sights.iter().zip(merits).map(|(sight, merit)| sight * (1.0 + merit / voters as f64)).collect();
-    if count_sighted(pairs, &sights) > 2 {
+    let sighted = count_sighted(pairs, &sights);
+    // A constant voter that nobody seconds cannot settle the disputes of two others.
+    let is_idle = |&voter: &usize| {
+        let is_constant = find_constant_answer(rows, voter).is_some();
+        is_constant && sights[voter] >= SIGHTED && !pairs.is_mostly_seconded(voter)
+    };
+    if sighted > 2 + (0..voters).filter(is_idle).count() {
         Strengths { by_voter, evidence: Evidence::Agreement, doubt: None }
     } else {
         Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }

@@ -1,13 +1,13 @@
 //! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
 
-use super::readings::{fuse_readings, move_to_front, put_medoid_first};
+use super::readings::{fuse_readings, put_medoid_first};
+use super::ties::{apply_discounts, draw_lots, find_discounts, put_majority_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::fusion::{Ballot, Fuser};
-use quorum_core::seed::Stream;
 use quorum_data::without_images;
 
 /// Number of disagreeing rows that a summary lists per question.
@@ -46,6 +46,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     // Values that are read from each image are no classes, which one voter could lump together.
     let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
     let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
+    let discounts = find_discounts(&ballots, &fuser, fixed);
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
     let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
@@ -61,6 +62,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         }
         if rules.favours_majority() {
             draw_lots(row);
+            apply_discounts(row, &fuser.weighing.weights, &discounts);
         }
         if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
             put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));
@@ -84,32 +86,6 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         examples: disputed.take(EXAMPLES).map(make_example).collect(),
         known_weights: None,
         suspects,
-    }
-}
-
-/// Lets the answer of several voters win if their weights lead by more than a `tie`, however unsure they say they are.
-/// Each tool has its own scale of confidence, so that only breaks ties.
-fn put_majority_first(row: &mut Row, weights: &[f32], tie: f32) {
-    let list_backers = |answer: usize| {
-        let voters = row.ballots.iter().zip(weights);
-        voters.filter(move |(ballot, _)| ballot.answer() == Some(answer)).map(|(_, weight)| *weight)
-    };
-    let support = Vec::from_iter(row.own.iter().map(|&(answer, _)| list_backers(answer).sum::<f32>()));
-    let leads = |&at: &usize| {
-        let is_ahead = |other: usize| other == at || support[at] - support[other] > tie;
-        list_backers(row.own[at].0).count() > 1 && (0..support.len()).all(is_ahead)
-    };
-    if let Some(majority) = (1..row.own.len()).find(leads) {
-        move_to_front(&mut row.own, majority);
-    }
-}
-
-/// Breaks a tie for the lead by the row's content, so that it favours no voter and no answer, and every run agrees.
-fn draw_lots(row: &mut Row) {
-    let tied = row.own.iter().take_while(|(_, share)| *share == row.own[0].1).count();
-    if tied > 1 {
-        let winner = Stream::named(&row.record.content(), &[tied as u64, 0]).below(tied as u64, 0);
-        row.own.swap(0, winner as usize);
     }
 }
 

@@ -8,3 +8,4 @@ pub(crate) mod pool;
 mod readings;
 mod responses;
 pub(crate) mod store;
+mod ties;

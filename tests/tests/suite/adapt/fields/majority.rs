@@ -1,6 +1,6 @@
 //! The vote is no worse than a plain majority, known labels count in proportion, and the commands say what they know.
 
-use super::{LABEL, Project, column};
+use super::{LABEL, Project, column, project_with, write_table};
 use crate::review_page::Page;
 use quorum_core::seed::Stream;
 use serde_json::{Value, json};
@@ -210,4 +210,18 @@ fn a_confidence_breaks_a_tie_but_not_a_majority_and_a_text_keeps_its_stop() {
     write_rows(&project, "c.jsonl", 0..2, |_| json!({"place": "Bonn"}));
     project.output_of(&format!("{LABEL} {THREE} --to out.jsonl"));
     assert_eq!(column(&project, "out.jsonl", "place"), json!(["Wertheim a. M.", "Bonn"]));
+}
+
+#[test]
+fn a_blind_voter_wins_no_tie_by_being_certain() {
+    let project = project_with(24, json!({"total": {"type": "integer"}}));
+    let write = |name: &str, cell: fn(usize) -> String| {
+        let lines = Vec::from_iter((0..24).map(cell));
+        write_table(&project, name, "total;total_confidence", &Vec::from_iter(lines.iter().map(String::as_str)));
+    };
+    write("a.csv", |row| format!("{row};0.3"));
+    write("b.csv", |row| if row < 12 { format!("{row};0.2") } else { format!("{};0.2", row + 100) });
+    write("blind.csv", |row| format!("{};1", row + 200));
+    project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --voter blind.csv --to out.jsonl"));
+    assert_eq!(column(&project, "out.jsonl", "total"), json!(Vec::from_iter(0..24)));
 }
