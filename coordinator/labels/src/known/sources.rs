@@ -96,14 +96,26 @@ impl Sources {
         self.entries[row].iter().take_while(|entry| entry.source == LABEL_FREE)
     }
 
-    /// The lead of a row's label-free pseudo-label over the next answer, plus its share of an unweighted vote.
+    /// The lead of a row's label-free pseudo-label over the next answer.
+    fn measure_margin(&self, row: usize) -> f32 {
+        let mut shares = self.list_label_free(row).map(|entry| entry.probability);
+        shares.next().unwrap_or_default() - shares.next().unwrap_or_default()
+    }
+
+    /// The margin that a quarter of the rows with a pseudo-label reach; 1 if there are none.
+    pub fn find_wide_margin(&self) -> f32 {
+        let labelled = (0..self.rows()).filter(|&row| self.label_free(row).is_some());
+        let mut margins = Vec::from_iter(labelled.map(|row| self.measure_margin(row)));
+        margins.sort_by(f32::total_cmp);
+        margins.get(margins.len() * 3 / 4).copied().unwrap_or(1.0)
+    }
+
+    /// A row's margin, plus its pseudo-label's share of an unweighted vote.
     /// Without that share, all rows would look alike if one voter has all of the weight.
     pub fn measure_sureness(&self, row: usize) -> f32 {
-        let mut shares = self.list_label_free(row).map(|entry| entry.probability);
-        let margin = shares.next().unwrap_or_default() - shares.next().unwrap_or_default();
         let backs = |entry: &&Entry| entry.source != LABEL_FREE && Some(entry.answer) == self.label_free(row);
         let votes: f32 = self.entries[row].iter().filter(backs).map(|entry| entry.probability).sum();
-        margin + votes / self.voters().max(1) as f32
+        self.measure_margin(row) + votes / self.voters().max(1) as f32
     }
 
     /// An answer's label-free confidence in a row, as a share of the likeliest answer's; 1 if the row has no answer.

@@ -17,6 +17,8 @@ const CAUTION: f64 = 0.5;
 /// That caution fades for near copies of a labelled image, with its weight to this power, unless another one
 /// without the same mistake is as near.
 const NEAR_COPY: f64 = 2.5;
+/// Labels can spread with full strength if a quarter of the rows have this margin.
+const FULL_MARGIN: f64 = 0.7;
 /// Rows in one job of a thread.
 const CHUNK: usize = 4096;
 
@@ -81,6 +83,9 @@ pub(super) struct Spread {
     is_labelled: Vec<bool>,
     /// From 0 to 1: how far spreading is borne out among the labelled rows.
     strength: f64,
+    /// Flat scores are far from every label, which makes spreading seem to help, and any neighbour overturns them. So
+    /// the strength is limited by the margins of the surer rows.
+    most_strength: f64,
     /// The share of that strength that is given up because the labels are corrections.
     caution: f64,
     pub predictions: Vec<Prediction>,
@@ -127,7 +132,9 @@ impl Spread {
     /// It has no results until [`Self::update`] is called.
     pub fn new(sources: Sources, similarity: Similarity) -> Self {
         let expects_corrections = sources.mixing != Mixing::Fitted;
+        let wide_margin = if sources.mixing == Mixing::Adjusted { sources.find_wide_margin() } else { 1.0 };
         Self {
+            most_strength: (f64::from(wide_margin) / FULL_MARGIN).clamp(0.0, 1.0),
             is_labelled: vec![false; sources.rows()],
             nearest: vec![Vec::new(); sources.rows()],
             effects: vec![Vec::new(); sources.rows()],
@@ -268,7 +275,7 @@ impl Spread {
                 shift_squared += shift * shift;
             }
         }
-        (shift_times_error / shift_squared).clamp(0.0, 1.0)
+        (shift_times_error / shift_squared).max(0.0).min(self.most_strength)
     }
 
     fn mix_sources(&self, row: usize) -> impl Iterator<Item = (usize, f64)> {

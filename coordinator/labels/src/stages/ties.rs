@@ -5,6 +5,8 @@ use crate::table::Row;
 use quorum_core::fusion::{Ballot, Ballots, Evidence, Fuser, fuse};
 use quorum_core::seed::Stream;
 
+const SLIVER: f64 = 0.01;
+
 /// A factor for each voter's confidences. A blind voter can be certain, so one that no other confirms counts as no
 /// surer, on average, than the least sure voter.
 pub(super) fn find_discounts(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f32>]) -> Vec<f32> {
@@ -13,7 +15,7 @@ pub(super) fn find_discounts(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f
         return discounts;
     }
     let voting = Vec::from_iter((0..fixed.len()).filter(|&voter| fixed[voter].is_none()));
-    let means = Vec::from_iter(voting.iter().map(|&voter| average_confidence(rows, voter)));
+    let means = Vec::from_iter(voting.iter().map(|&voter| average_lead(rows, voter)));
     let least = means.iter().copied().fold(1.0, f32::min);
     for (voter, mean) in voting.into_iter().zip(means) {
         if !fuser.confirmed[voter] {
@@ -23,11 +25,19 @@ pub(super) fn find_discounts(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f
     discounts
 }
 
-/// It includes one certain answer, so that a single row does not pass for the voter's habit.
-fn average_confidence(rows: &[&Ballots], voter: usize) -> f32 {
-    let first_answers = || rows.iter().filter_map(|row| row[voter].answers.first());
-    let sum: f64 = first_answers().map(|&(_, confidence)| f64::from(confidence)).sum();
-    ((sum + 1.0) / (first_answers().count() + 1) as f64) as f32
+/// By how much a voter's answer leads its next one on average; 1 if it gave none. A single row does not show a voter's
+/// habit, so a sliver of a certain answer is added, by which the surer voter then still wins.
+fn average_lead(rows: &[&Ballots], voter: usize) -> f32 {
+    let mut sum = SLIVER;
+    let mut count = SLIVER;
+    for row in rows {
+        let mut scores = row[voter].answers.iter().map(|&(_, score)| f64::from(score));
+        if let Some(first) = scores.next() {
+            sum += (first - scores.next().unwrap_or_default()).max(0.0);
+            count += 1.0;
+        }
+    }
+    (sum / count) as f32
 }
 
 /// Counts the vote again with [`find_discounts`], if they concern a voter that backs the leading answer.
