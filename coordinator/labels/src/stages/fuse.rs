@@ -1,7 +1,7 @@
 //! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
 
 use super::readings::{fuse_readings, put_medoid_first};
-use super::ties::{apply_discounts, draw_lots, find_discounts, put_majority_first};
+use super::ties::{discount_unconfirmed, draw_lots, find_habits, put_majority_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::table::{Pool, Row, Table};
@@ -46,7 +46,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     // Values that are read from each image are no classes, which one voter could lump together.
     let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
     let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
-    let discounts = find_discounts(&ballots, &fuser, fixed);
+    let habits = find_habits(&ballots, &fuser, fixed);
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
     let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
@@ -62,7 +62,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         }
         if rules.favours_majority() {
             draw_lots(row);
-            apply_discounts(row, &fuser.weighing.weights, &discounts);
+            discount_unconfirmed(row, &fuser.weighing.weights, &habits);
         }
         if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
             put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));

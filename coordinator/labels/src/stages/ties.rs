@@ -5,49 +5,57 @@ use crate::table::Row;
 use quorum_core::fusion::{Ballot, Ballots, Evidence, Fuser, fuse};
 use quorum_core::seed::Stream;
 
-const SLIVER: f64 = 0.01;
+/// It takes this many rows that another voter answered too, to show a voter's habit.
+const FEWEST_ROWS: usize = 10;
+/// A voter whose answers lead by less has no say, so it is no measure for the others.
+const LEAST_LEAD: f32 = 0.01;
 
-/// A factor for each voter's confidences. A blind voter can be certain, so one that no other confirms counts as no
-/// surer, on average, than the least sure voter.
-pub(super) fn find_discounts(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f32>]) -> Vec<f32> {
-    let mut discounts = vec![1.0; fixed.len()];
+/// How sure a voter usually is.
+#[derive(Clone, Copy)]
+pub(super) struct Habit {
+    /// By how much its answer leads its next one, on average.
+    lead: f32,
+    /// Whether another voter agrees with it beyond chance.
+    is_confirmed: bool,
+}
+
+/// Each voter's habit, if it is known. There are none if consistency or the user has set the weights.
+pub(super) fn find_habits(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f32>]) -> Vec<Option<Habit>> {
     if fuser.weighing.evidence == Evidence::Consistency || fixed.iter().flatten().any(|&share| share > 0.0) {
-        return discounts;
+        return Vec::new();
     }
-    let voting = Vec::from_iter((0..fixed.len()).filter(|&voter| fixed[voter].is_none()));
-    let means = Vec::from_iter(voting.iter().map(|&voter| average_lead(rows, voter)));
-    let least = means.iter().copied().fold(1.0, f32::min);
-    for (voter, mean) in voting.into_iter().zip(means) {
-        if !fuser.confirmed[voter] {
-            discounts[voter] = least / mean;
-        }
-    }
-    discounts
+    let shared = Vec::from_iter(rows.iter().filter(|row| row.iter().filter_map(Ballot::answer).count() > 1));
+    let find = |voter: usize| {
+        let leads = Vec::from_iter(shared.iter().filter_map(|row| measure_lead(&row[voter])));
+        let lead = (leads.iter().sum::<f64>() / leads.len() as f64) as f32;
+        let is_known = fixed[voter].is_none() && leads.len() >= FEWEST_ROWS && lead >= LEAST_LEAD;
+        is_known.then_some(Habit { lead, is_confirmed: fuser.confirmed[voter] })
+    };
+    (0..fixed.len()).map(find).collect()
 }
 
-/// By how much a voter's answer leads its next one on average; 1 if it gave none. A single row does not show a voter's
-/// habit, so a sliver of a certain answer is added, by which the surer voter then still wins.
-fn average_lead(rows: &[&Ballots], voter: usize) -> f32 {
-    let mut sum = SLIVER;
-    let mut count = SLIVER;
-    for row in rows {
-        let mut scores = row[voter].answers.iter().map(|&(_, score)| f64::from(score));
-        if let Some(first) = scores.next() {
-            sum += (first - scores.next().unwrap_or_default()).max(0.0);
-            count += 1.0;
-        }
-    }
-    (sum / count) as f32
+fn measure_lead(ballot: &Ballot) -> Option<f64> {
+    let mut scores = ballot.answers.iter().map(|&(_, score)| f64::from(score));
+    Some(scores.next()? - scores.next().unwrap_or_default())
 }
 
-/// Counts the vote again with [`find_discounts`], if they concern a voter that backs the leading answer.
-pub(super) fn apply_discounts(row: &mut Row, weights: &[f32], discounts: &[f32]) {
+/// A blind voter can be certain. So if one that no other confirms backs the leading answer, the vote is counted again
+/// as if such voters were usually no surer than the least sure voter of this row.
+pub(super) fn discount_unconfirmed(row: &mut Row, weights: &[f32], habits: &[Option<Habit>]) {
     let Some(&(leader, _)) = row.own.first() else { return };
-    let is_discounted = |(ballot, &discount): (&Ballot, &f32)| discount < 1.0 && ballot.answer() == Some(leader);
-    if !row.ballots.iter().zip(discounts).any(is_discounted) {
+    let answering = row.ballots.iter().zip(habits).filter_map(|(ballot, habit)| ballot.answer().and(*habit));
+    let least = answering.map(|habit| habit.lead).fold(1.0, f32::min);
+    let mut weights = weights.to_vec();
+    let mut is_leader_discounted = false;
+    for (voter, habit) in habits.iter().enumerate() {
+        if let Some(habit) = habit.filter(|habit| !habit.is_confirmed && habit.lead > least) {
+            weights[voter] *= least / habit.lead;
+            is_leader_discounted |= row.ballots[voter].answer() == Some(leader);
+        }
+    }
+    if !is_leader_discounted {
         return;
     }
-    let weights = Vec::from_iter(weights.iter().zip(discounts).map(|(weight, discount)| weight * discount));
     let recounted = fuse(&row.ballots, &weights);
     let Some(&(_, largest)) = recounted.first() else { return };
     if let Some(winner) = row.own.iter().position(|&(answer, _)| recounted.contains(&(answer, largest))) {

@@ -1,6 +1,6 @@
 //! The vote is no worse than a plain majority, known labels count in proportion, and the commands say what they know.
 
-use super::{LABEL, Project, column, project_with, write_table};
+use super::{LABEL, Project, column, write_table};
 use crate::review_page::Page;
 use quorum_core::seed::Stream;
 use serde_json::{Value, json};
@@ -214,7 +214,7 @@ fn a_confidence_breaks_a_tie_but_not_a_majority_and_a_text_keeps_its_stop() {
 
 #[test]
 fn a_blind_voter_wins_no_tie_by_being_certain() {
-    let project = project_with(24, json!({"total": {"type": "integer"}}));
+    let project = super::project_with(24, json!({"total": {"type": "integer"}}));
     let write = |name: &str, cell: fn(usize) -> String| {
         let lines = Vec::from_iter((0..24).map(cell));
         write_table(&project, name, "total;total_confidence", &Vec::from_iter(lines.iter().map(String::as_str)));
@@ -224,4 +224,13 @@ fn a_blind_voter_wins_no_tie_by_being_certain() {
     write("blind.csv", |row| format!("{};1", row + 200));
     project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --voter blind.csv --to out.jsonl"));
     assert_eq!(column(&project, "out.jsonl", "total"), json!(Vec::from_iter(0..24)));
+}
+
+#[test]
+fn a_few_rows_do_not_discount_the_surer_voter() {
+    let project = super::project_with(3, json!({"total": {"type": "integer"}}));
+    write_table(&project, "a.csv", "total;total_confidence", &["11;0.1", "12;0.2", "13;0.3"]);
+    write_table(&project, "b.csv", "total;total_confidence", &["1;0.99", "2;0.99", "3;0.99"]);
+    project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --to out.jsonl"));
+    assert_eq!(column(&project, "out.jsonl", "total"), json!([1, 2, 3]));
 }
