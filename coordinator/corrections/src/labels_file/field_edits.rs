@@ -45,7 +45,10 @@ pub(super) enum CellChange {
 pub(super) fn find_changes(question: &FieldQuestion, cells: &[ComparedCell], has_types: bool) -> Vec<CellChange> {
     // The program that saved the file need not have the locale of the images.
     let neutral = question.without_locale();
-    let changes = Vec::from_iter(cells.iter().map(|cell| ChangedCell::find(&neutral, cell)));
+    let mut years = Vec::from_iter(cells.iter().filter_map(|cell| find_year(cell.written?)));
+    years.sort_unstable();
+    let usual_year = years.get(years.len() / 2).copied();
+    let changes = Vec::from_iter(cells.iter().map(|cell| ChangedCell::find(&neutral, cell, usual_year)));
     let unchanged = cells.iter().zip(&changes).filter(|(_, change)| change.is_none());
     let intact = IntactCells::new(unchanged.map(|(cell, _)| cell.text.as_str()));
     // A program writes all dates with one separator, so those with another say nothing about them.
@@ -116,6 +119,10 @@ fn count_decimals(number: &str) -> usize {
     number.rsplit_once(['.', ',']).map_or(0, |(_, decimals)| decimals.len())
 }
 
+fn is_value(reading: &Reading) -> bool {
+    matches!(reading, Reading::Value(_))
+}
+
 fn are_other_values(one: &Reading, other: &Reading) -> bool {
     matches!((one, other), (Reading::Value(one), Reading::Value(other)) if one != other)
 }
@@ -131,24 +138,34 @@ struct ChangedCell<'a> {
     alone: Reading,
     /// `None` in a column of anything but dates.
     date_separator: Option<char>,
+    /// The year that was written, or else the column's median.
+    expected_year: Option<u32>,
 }
 
 impl<'a> ChangedCell<'a> {
-    fn find(neutral: &FieldQuestion, cell: &'a ComparedCell<'a>) -> Option<Self> {
+    fn find(neutral: &FieldQuestion, cell: &'a ComparedCell<'a>, usual_year: Option<u32>) -> Option<Self> {
         let old_text = write_cell(neutral, cell);
         if is_intact(cell, &old_text) {
             return None;
         }
         let alone = neutral.interpret(&cell.text, ColumnFormat::default());
         let date_separator = find_separator(&cell.text).filter(|_| has_dates(neutral));
-        Some(Self { compared: cell, text: &cell.text, old_text, old_label: label_as_read(cell), alone, date_separator })
+        Some(Self {
+            compared: cell,
+            text: &cell.text,
+            old_text,
+            old_label: label_as_read(cell),
+            alone,
+            date_separator,
+            expected_year: cell.written.and_then(find_year).or(usual_year),
+        })
     }
 
-    /// Whether the text leaves out the century, and another one is closer to the written date than that of `label`.
+    /// Whether the text leaves out the century, and another one is closer to the expected year than that of `label`.
     fn may_change_century(&self, label: &str) -> bool {
-        let years = self.compared.written.and_then(find_year).zip(find_year(label));
+        let years = self.expected_year.zip(find_year(label));
         let has_century = self.text.split(|c: char| !c.is_numeric()).any(|digits| digits.chars().count() >= 4);
-        !has_century && years.is_some_and(|(written, new)| written.abs_diff(new) > 50)
+        !has_century && years.is_some_and(|(expected, new)| expected.abs_diff(new) > 50)
     }
 
     fn is_old_value(&self, reading: &Reading) -> bool {
@@ -213,7 +230,7 @@ impl<'a> ComparedColumn<'a> {
         let is_open = matches!(cell.alone, Reading::Doubtful(_));
         let is_own_number = field.read_own_number(cell.text).is_some();
         let as_restated = self.neutral.interpret(cell.text, self.restated_format);
-        let is_restated = matches!(as_restated, Reading::Value(_));
+        let is_restated = is_value(&as_restated);
         let is_by_person = is_open && !is_restated && self.was_left_alone(cell);
         let reading = if is_open && is_own_number && (is_by_person || self.has_types) {
             cell.alone.clone()
@@ -261,6 +278,7 @@ impl<'a> ComparedColumn<'a> {
             Reading::Value(_) if self.was_left_alone(cell) && are_other_values(&as_restated, &as_typed) => return None,
             Reading::Value(_) => as_restated,
             _ if cell.is_old_value(&beside_labels) => return Some(beside_labels),
+            _ if cell.date_separator.is_some() && is_value(&beside_labels) && !is_value(&as_typed) => return None,
             _ => as_typed,
         };
         (!are_other_values(&beside_labels, &rival)).then_some(beside_labels)

@@ -46,6 +46,8 @@ pub(super) struct Index<'a> {
     /// Whether each row's id is its path.
     pub is_folder: bool,
     image_sizes: HashSet<u64>,
+    /// The rows that are one document, by its hash.
+    by_file_hash: Lookup,
 }
 
 /// A question without what tables change in it.
@@ -70,12 +72,18 @@ impl<'a> Index<'a> {
         }
         let mut index = Self {
             is_folder: data.records().iter().zip(&names).all(|(record, name)| name.is_some() && record.id == *name),
-            image_sizes: data.records().iter().flat_map(|record| &record.images).map(ImageBytes::size).collect(),
+            image_sizes: data
+                .records()
+                .iter()
+                .flat_map(|record| &record.images)
+                .map(|image| image.original().size())
+                .collect(),
             paths: Paths::new(root.display().to_string(), names),
             root,
             rows,
             by_item: Lookup::default(),
             by_image_hash: Lookup::default(),
+            by_file_hash: Lookup::default(),
             by_id: Lookup::default(),
             by_question: Lookup::default(),
             by_number: Lookup::default(),
@@ -86,6 +94,7 @@ impl<'a> Index<'a> {
             index.by_item.add(row.content.clone(), at);
             index.by_item.add(row.content.as_deref().map(item_as_letters), at);
             index.by_image_hash.add(row.record.and_then(Record::image_hash), at);
+            index.by_file_hash.add(row.record.and_then(hash_document), at);
             index.by_id.add(row.id.map(str::to_owned), at);
             if let Some(Record { question, .. }) = row.record {
                 let plain = plain_questions.entry(question).or_insert_with(|| plain_question(question));
@@ -107,8 +116,18 @@ impl<'a> Index<'a> {
         let may_be_copy = file.metadata().is_ok_and(|found| self.image_sizes.contains(&found.len()));
         let Some(Ok(bytes)) = may_be_copy.then(|| std::fs::read(file)) else { return &[] };
         let record = Record { images: vec![ImageBytes::new(bytes, None)], ..Record::default() };
-        self.by_image_hash.get(record.image_hash().as_deref())
+        match self.by_file_hash.get(Some(&record.images[0].hash())) {
+            [] => self.by_image_hash.get(record.image_hash().as_deref()),
+            documents => documents,
+        }
     }
+}
+
+/// The hash of the file that all of a row's images were drawn from, if there is one.
+fn hash_document(record: &Record) -> Option<String> {
+    let first = record.images.first()?;
+    let document = first.original();
+    (document != first && record.images.iter().all(|page| page.original() == document)).then(|| document.hash())
 }
 
 /// The folder of a table, or the folder itself, without any `#SPLIT`.

@@ -43,6 +43,7 @@ fn many_swapped_days_do_not_outvote_a_plain_date() {
     let pairs = format!("2024-01-02>02/01/2024|2024-09-10>10/09/2024|{SWAPPED}|2024-03-15>03/15/2024");
     assert_eq!(compare_dates(&pairs, "en-US", false), "2024-02-01 2024-10-09 2024-04-03 2024-06-05 2024-07-08 =");
     assert_eq!(compare_dates(&pairs, "", false), "? ? ? ? ? =");
+    assert_eq!(compare_dates(SWAPPED, "", false), "~ ~ ?");
 }
 
 #[test]
@@ -75,6 +76,7 @@ fn a_date_with_another_separator_does_not_take_the_programs_order() {
 fn a_correction_does_not_move_a_date_to_another_century() {
     let pairs = "1942-03-25>3/25/42|1938-04-26>4/26/38|1945-03-14>3/19/45|1946-03-14>3/4/48|1985-03-14>3/19/85";
     assert_eq!(compare_dates(pairs, "en-US", false), "= = ? ? 1985-03-19");
+    assert_eq!(compare_dates("1942-03-25>3/25/42|null>4/26/38", "en-US", false), "= ?");
     assert_eq!(compare_dates("1924-03-14>3/19/2024", "en-US", false), "2024-03-19");
 }
 
