@@ -61,8 +61,14 @@ fn show_code(digits: &str, section: &Section) -> Option<String> {
     let has_text = places > 1 && places < mask.len();
     let is_padded = places > digits.len();
     let has_other_codes = section.codes.contains(|code| !"0-/() ".contains(code));
-    let is_fraction = section.codes.contains("0/0");
-    if !(has_text || is_padded) || has_other_codes || is_fraction || digits.parse::<u64>().is_err() {
+    // The marks of `(00)` or `0"."00` would make another number of it.
+    let marks = mask.replace([PLACE, ' '], "");
+    let has_sign = marks == "-" && !mask.trim().trim_matches('-').contains('-');
+    let is_other_number = section.codes.contains("0/0")
+        || has_sign
+        || matches!(marks.as_str(), "." | ",")
+        || mask.starts_with('(') && mask.ends_with(')');
+    if !(has_text || is_padded) || has_other_codes || is_other_number || digits.parse::<u64>().is_err() {
         return None;
     }
     // The first place takes the digits for which there is no other.
@@ -177,6 +183,9 @@ mod tests {
             (61_234.0, r###"0#" "##" "##"###, Some("06 12 34")),
             (12.0, "0.##", None),
             (12.0, "0/00", None),
+            (1250.0, "(00)", None),
+            (1250.0, "-00", None),
+            (1250.0, r#"0"."00"#, None),
             (5.0, r#"0"000""#, None),
             (0.19, "[<1]0%;0", Some("19%")),
             (0.19, "[>=1]General;0%", Some("19%")),
