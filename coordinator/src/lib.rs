@@ -17,6 +17,8 @@ mod voters;
 
 pub use quorum_hub as hub;
 pub use quorum_labels as questions;
+#[doc(hidden)]
+pub use quorum_pages as pages;
 pub use quorum_preflight::{plan, prepare};
 pub use quorum_scheduler as state;
 pub use quorum_server::{launcher, run, service, trace, web, weights};

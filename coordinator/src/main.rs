@@ -5,6 +5,7 @@
 
 use quorum_cluster::{listen, logging};
 use quorum_coordinator::commands::{Cli, dispatch, init_logging, parse_or_exit, values_of};
+use quorum_coordinator::pages;
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
 
@@ -13,6 +14,11 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = pages::draw_if_asked() {
+        return code;
+    }
+    pages::install();
+
     if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {
         console::set_colors_enabled(false);
         console::set_colors_enabled_stderr(false);

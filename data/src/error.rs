@@ -110,6 +110,8 @@ pub enum DataError {
     Coco { path: PathBuf },
     #[error("data set {path}: {reason}")]
     Classes { path: PathBuf, reason: String },
+    #[error("data.pages (--pages): {reason}")]
+    Pages { reason: String },
 }
 
 /// The candidate with the smallest edit distance to `requested`, if it is near enough to be a likely misspelling.

@@ -12,6 +12,8 @@ mod deprecated;
 pub mod error;
 pub mod fault;
 pub mod order;
+#[doc(hidden)]
+pub mod pages;
 pub mod progress;
 pub mod prompt;
 pub mod record;

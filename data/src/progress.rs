@@ -44,6 +44,12 @@ impl Progress {
         }
     }
 
+    /// Counts several rows that were read together.
+    pub fn tick_batch(&self, rows: usize) {
+        self.rows.update(|all| all + rows.saturating_sub(1) as u64);
+        self.tick();
+    }
+
     /// Uncounts rows that will be read again.
     pub fn take_back(&self, rows: usize) {
         self.rows.update(|all| all.saturating_sub(rows as u64));

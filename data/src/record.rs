@@ -1,12 +1,13 @@
 //! One question with its images, and the names of the columns it is read from.
 
-use crate::dataset::StoredImage;
+use crate::dataset::{Page, StoredImage};
 use crate::decode::{DecodeError, Limits, dimensions};
 use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::schema::FieldQuestion;
 use crate::skipped::Skipped;
 use quorum_core::config::DataSection;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// One encoded image, shared without copying.
@@ -39,6 +40,28 @@ impl ImageBytes {
         self.stored.as_ref()?.own_file()
     }
 
+    pub(crate) fn page(&self) -> Option<&Page> {
+        self.stored.as_ref()?.page.as_deref()
+    }
+
+    /// Whether it was drawn from a page of a PDF or TIFF.
+    #[doc(hidden)]
+    pub fn is_page(&self) -> bool {
+        self.page().is_some_and(|page| page.page_count.is_some())
+    }
+
+    /// Whether a renderer made it, so that [`Self::hash`] is not that of its bytes.
+    #[doc(hidden)]
+    pub fn is_drawn(&self) -> bool {
+        self.page().is_some()
+    }
+
+    /// What the data names: the document that it is a page of, or else the image itself.
+    #[doc(hidden)]
+    pub fn original(&self) -> &Self {
+        self.page().filter(|page| !page.stands_alone).map_or(self, |page| &page.document)
+    }
+
     /// Number of encoded bytes.
     pub fn size(&self) -> u64 {
         self.stored.as_ref().map_or(self.bytes.len() as u64, |stored| stored.size)
@@ -52,7 +75,8 @@ impl ImageBytes {
         self.stored.as_ref().map_or_else(|| dimensions(&self.bytes, limits), |stored| Ok(stored.dimensions))
     }
 
-    /// BLAKE3 of the encoded bytes, 64 hex digits: the image's name on the wire and in caches.
+    /// BLAKE3 of the encoded bytes, 64 hex digits: the image's name in caches and stored labels. That of a document's
+    /// page is made of the document's and the page's number, so that it outlasts the renderer.
     pub fn hash(&self) -> String {
         self.stored.as_ref().map_or_else(|| blake3::hash(&self.bytes), |stored| stored.hash).to_hex().to_string()
     }
@@ -104,6 +128,19 @@ impl Record {
             [] => vec![self.question.trim().to_owned()],
             images => images.iter().map(ImageBytes::hash).collect(),
         }
+    }
+
+    /// Its question with one placeholder for all pages, which documents of any length have in common.
+    #[doc(hidden)]
+    pub fn shared_question(&self) -> Cow<'_, str> {
+        let mut question = Cow::Borrowed(self.question.as_str());
+        if self.images.iter().any(ImageBytes::is_page) {
+            let repeated = IMAGE_PLACEHOLDER.repeat(2);
+            while question.contains(&repeated) {
+                question = question.replace(&repeated, IMAGE_PLACEHOLDER).into();
+            }
+        }
+        question
     }
 
     /// Whether it is no more than its images.

@@ -90,6 +90,17 @@ const NO_VISION: &[&str] = &[
     "only supported by certain models",
     "required for image input",
 ];
+const NO_ROOM: &[&str] = &[
+    "context size",
+    "context length",
+    "context_length",
+    "context window",
+    "maximum model length",
+    "prompt is too long",
+    "too many images",
+    "image(s) may be provided",
+    "exceeds the maximum number of tokens",
+];
 const NO_ROUTE: &[&str] = &["unexpected endpoint"];
 const CERTIFICATE: &[&str] = &["certificate"];
 const NO_TLS: &[&str] = &["corrupt message"];
@@ -100,11 +111,14 @@ const TRUST: &str = "if a private authority signed its certificate, put that aut
 const USE_VISION: &str = "choose a model that takes images, or start llama-server with --mmproj";
 const CHECK_MODEL: &str = "{url}, and check the model's name";
 const LATER: &str = "repeat the command once it works again";
+const SEND_LESS: &str = "send fewer pages (--pages or --split-pages) or smaller images (--set data.max_pixels=1000000), \
+                         or enlarge the server's context (OLLAMA_CONTEXT_LENGTH, llama-server -c, or vLLM's \
+                         --max-model-len and --limit-mm-per-prompt)";
 const RAISE_LIMIT: &str = "give it more tokens with --set 'teacher.extra_body={\"max_tokens\": 16000}', or let it \
                            think less with the field reasoning_effort";
 
 /// The first line that applies decides.
-const TABLE: [Rule; 24] = {
+const TABLE: [Rule; 26] = {
     use Action::{Refuse, Skip, Stop};
     use When::{Is, Status};
     [
@@ -130,6 +144,8 @@ const TABLE: [Rule; 24] = {
         rule(Status(404..=407), ANY, 0, Stop, CHECK_MODEL),
         rule(Status(408..=409), ANY, 6, Skip, LATER),
         rule(Status(429..=429), ANY, 6, Stop, "{rate}"),
+        rule(Status(400..=500), NO_ROOM, 0, Skip, SEND_LESS),
+        rule(Status(413..=413), ANY, 0, Skip, SEND_LESS),
         rule(Status(400..=499), ANY, 0, Skip, "does its model take images?"),
         // Mostly a fault with one input, which waiting does not mend.
         rule(Status(500..=501), ANY, 3, Skip, LATER),

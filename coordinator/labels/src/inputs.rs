@@ -72,8 +72,8 @@ pub struct RunInputs {
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
-    /// Grey images served so far, by BLAKE3. There is one per size.
-    greys: Mutex<HashMap<String, ImageBytes>>,
+    /// Grey images and drawn pages, which are added when a prompt first has them.
+    later_blobs: Mutex<HashMap<String, ImageBytes>>,
     pub(super) scoring: Scoring,
     /// `data.choices` as people write them, built on first use.
     pub(super) listed_names: OnceLock<ListedNames>,
@@ -130,7 +130,7 @@ impl RunInputs {
             teacher: Votes::default(),
             known_labels: Vec::new(),
             earlier_rows: Vec::new(),
-            greys: Mutex::default(),
+            later_blobs: Mutex::default(),
             listed_names: OnceLock::new(),
             answers_in_use: OnceLock::new(),
             replay: Replay::default(),
@@ -154,9 +154,18 @@ impl RunInputs {
     pub fn read_blob(&self, hash: &str) -> Result<Option<Arc<[u8]>>, DataError> {
         let blob = match self.blobs.get(hash) {
             Some(blob) => Some(blob.clone()),
-            None => self.greys.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned(),
+            None => self.later_blobs.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned(),
         };
         blob.map(|blob| blob.load()).transpose()
+    }
+
+    /// The name under which members fetch an image. They check it against the bytes, so a drawn page gets a second one.
+    /// An unreadable page keeps its own hash, so its worker reports the error.
+    pub(crate) fn name_blob(&self, image: &ImageBytes) -> String {
+        let Some(Ok(bytes)) = image.is_drawn().then(|| image.load()) else { return image.hash() };
+        let hash = ImageBytes::new(bytes, None).hash();
+        self.later_blobs.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), image.clone());
+        hash
     }
 
     /// Registers a grey image of the same size and returns its hash.
@@ -164,7 +173,7 @@ impl RunInputs {
     fn register_grey(&self, image: &ImageBytes) -> String {
         let Ok(grey) = quorum_data::blank(image, &Limits::from(&self.config.data)) else { return image.hash() };
         let hash = grey.hash();
-        self.greys.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), grey);
+        self.later_blobs.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), grey);
         hash
     }
 
@@ -355,7 +364,7 @@ impl RunInputs {
         let images = if task.purpose == TaskKind::Blind {
             record.images.iter().map(|image| self.register_grey(image)).collect()
         } else {
-            record.images.iter().map(ImageBytes::hash).collect()
+            record.images.iter().map(|image| self.name_blob(image)).collect()
         };
         Ok(v1::PromptSpec { row: record.row, text, system: record.system.clone(), images })
     }

@@ -10,6 +10,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::durable;
 use quorum_core::parallel::parallel;
 use quorum_corrections::known::MODEL_LABELLED;
+use quorum_data::pages::{DocumentFormat, split_page_name};
 use quorum_data::{Dataset, ImageBytes};
 use scratch::Scratch;
 use std::collections::{BTreeMap, HashSet};
@@ -42,14 +43,17 @@ impl ClassFolders {
     /// Refuses data whose labels do not fit into folders.
     pub fn check(&self, data: &Dataset) -> anyhow::Result<()> {
         ensure!(data.schema().is_none(), "class folders hold one label for each image, not fields; write a table");
-        require_one_image(data, "class folders")?;
+        require_one_image(data, "class folders", count_files)?;
         let records = data.records();
         ensure!(
-            records.iter().all(|record| record.question == records[0].question),
+            records.iter().all(|record| record.shared_question() == records[0].shared_question()),
             "class folders hold the answers to one question, but the data has several; write a table"
         );
-        let are_files = records.iter().flat_map(|record| &record.images).all(|image| image.file().is_some());
-        ensure!(are_files || !self.links, "the images are stored inside a data file; leave out --links to copy them");
+        let are_files = records.iter().flat_map(|record| &record.images).all(|image| image.original().file().is_some());
+        ensure!(
+            are_files || !self.links,
+            "the images are stored inside a data file or a document; leave out --links to copy them"
+        );
         Ok(())
     }
 
@@ -87,7 +91,7 @@ impl ClassFolders {
             // This also makes sure that the file is still the image that was labelled.
             let bytes = image.load()?;
             let original = image.file().or(image.path.as_deref().map(Path::new)).unwrap_or(Path::new("image"));
-            let stem = original.file_stem().unwrap_or_default().to_string_lossy();
+            let stem = find_stem(original);
             let target = folder.join(names.claim(&stem, &choose_ending(original, &bytes)?));
             match image.file().filter(|_| self.links) {
                 Some(file) => std::os::unix::fs::symlink(file.canonicalize()?, target)?,
@@ -95,6 +99,20 @@ impl ClassFolders {
             }
         }
         Ok(())
+    }
+}
+
+/// The pages of a document count as one file.
+fn count_files(images: &[ImageBytes]) -> usize {
+    images.chunk_by(|one, next| next.is_page() && one.original() == next.original()).count()
+}
+
+/// A page of `scan.pdf` has a name such as `scan-page-2`.
+fn find_stem(original: &Path) -> String {
+    let stem = original.file_stem().unwrap_or_default().to_string_lossy();
+    match original.to_str().and_then(split_page_name) {
+        Some((_, page)) => format!("{stem}-page-{page}"),
+        None => stem.into_owned(),
     }
 }
 
@@ -116,9 +134,12 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 
 /// Other tools know an image by its extension, so one that has none gets that of its format.
 fn choose_ending(original: &Path, bytes: &[u8]) -> anyhow::Result<String> {
+    let document = DocumentFormat::detect(bytes);
     let own = original.extension().and_then(|extension| extension.to_str());
-    let extension = match own.filter(|own| ImageFormat::from_extension(own).is_some()) {
+    let extension = match own.filter(|own| document.is_some() || ImageFormat::from_extension(own).is_some()) {
         Some(own) => own,
+        None if document == Some(DocumentFormat::Pdf) => "pdf",
+        None if document == Some(DocumentFormat::Heic) => "heic",
         None => image::guess_format(bytes)?.extensions_str().first().context("the image has an unknown format")?,
     };
     Ok(format!(".{extension}"))

@@ -148,9 +148,9 @@ pub fn directory(path: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Refuses data that cannot be written as `what`, which has exactly one image in each entry.
-fn require_one_image(data: &Dataset, what: &str) -> anyhow::Result<()> {
+fn require_one_image(data: &Dataset, what: &str, count: fn(&[quorum_data::ImageBytes]) -> usize) -> anyhow::Result<()> {
     for record in data.input_rows().records() {
-        let images = record.images.len();
+        let images = count(&record.images);
         ensure!(images == 1, "{what} need one image in each row, but row {} has {images}; write a table", record.row);
     }
     Ok(())

@@ -97,14 +97,17 @@ fn write_question(given: &DataSection, question: &str, images: &[PathBuf], dir: 
     Ok(DataSection {
         schema: String::new(),
         locale: String::new(),
+        split_pages: false,
         ..make_rendered_data_section(given, &file, !images.is_empty())
     })
 }
 
-/// Reads an image file and checks that it decodes.
+/// Reads an image file and checks that it decodes. A document is checked when its pages are drawn.
 fn read_image(path: &Path, limits: &Limits) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limits.max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
-    quorum_data::decode(&bytes, limits)?;
+    if quorum_data::pages::DocumentFormat::detect(&bytes).is_none() {
+        quorum_data::decode(&bytes, limits)?;
+    }
     Ok(bytes)
 }

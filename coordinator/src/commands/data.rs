@@ -126,6 +126,7 @@ impl<'a> ShownRow<'a> {
         let text = quorum_data::prompt(&record.question, &config.data.suffix);
         let mut image_names = Vec::new();
         for (name, image) in images::names(record, root).into_iter().zip(&record.images) {
+            let name = name.or_else(|| image.original().path.clone());
             image_names.push(name.unwrap_or_else(|| format!("embedded:{:.16}", image.hash())));
         }
 

@@ -82,7 +82,7 @@ fn write_class_folders(folders: &ClassFolders, inputs: &RunInputs, table: &Label
     for (row, label) in table.labels() {
         let images = images_by_label.entry(label).or_default();
         if let Some(image) = inputs.training_record(row).and_then(|record| record.images.first()) {
-            images.push(image);
+            images.push(image.original());
         }
     }
     folders.write(&images_by_label)

@@ -47,6 +47,12 @@ pub struct RunOptions {
     /// (data.locale). Without it, 1.234 and 03/04/2026 are read as the other cells of their column show.
     #[arg(long, value_name = "LOCALE", value_parser = parse_locale)]
     pub locale: Option<String>,
+    /// The pages to read of each PDF or TIFF, such as 1 or 1-3,last (data.pages). Without it, all are read.
+    #[arg(long, value_name = "LIST", value_parser = parse_pages)]
+    pub pages: Option<String>,
+    /// Make each page of a PDF or TIFF a row of its own (data.split_pages). Without it, a document is one row.
+    #[arg(long)]
+    pub split_pages: bool,
     /// What [`Self::read_schema`] found in that file.
     #[arg(skip)]
     pub(crate) schema_file: Option<SchemaFile>,
@@ -182,6 +188,10 @@ pub fn values_of(flag: &str, line: impl IntoIterator<Item = String>) -> Vec<Stri
         }
     }
     found
+}
+
+fn parse_pages(list: &str) -> Result<String, String> {
+    quorum_data::pages::PageSelection::parse(list).map(|_| list.to_owned())
 }
 
 impl RunOptions {

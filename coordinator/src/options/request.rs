@@ -86,6 +86,12 @@ impl RunOptions {
         if let Some(locale) = &self.locale {
             set.push(format_text_setting("data.locale", locale));
         }
+        if let Some(pages) = &self.pages {
+            set.push(format_text_setting("data.pages", pages));
+        }
+        if self.split_pages {
+            set.push("data.split_pages=true".to_owned());
+        }
         if self.int8 {
             set.push("model.int8=true".to_owned());
         }

@@ -28,6 +28,8 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
     add("data.choices", "--choices", options.choices.is_some());
     add("data.schema", "--schema", options.schema.is_some());
     add("data.locale", "--locale", options.locale.is_some());
+    add("data.pages", "--pages", options.pages.is_some());
+    add("data.split_pages", "--split-pages", options.split_pages);
     add("teacher.voters", "--voter", !options.voter.is_empty());
     if let Some(data) = bare_data {
         add("data.train", &shell::path(data), true);

@@ -109,6 +109,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("replay.share", "0.0"), ("replay.sources", "['own', 'bundled']")],
     &[("forgetting.check", "true"), ("forgetting.questions", "''")],
     &[("data.locale", "''")],
+    &[("data.pages", "''"), ("data.split_pages", "false"), ("data.max_pages", "100")],
 ];
 
 /// Parses a legacy value.

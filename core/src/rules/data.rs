@@ -1,6 +1,6 @@
 //! The versions of `data.rules`: how files and choices are read.
 
-pub(crate) const NEWEST: u32 = 4;
+pub(crate) const NEWEST: u32 = 5;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
 /// no run can have begun with it.
@@ -31,6 +31,9 @@ pub struct DataRules {
     /// format needs several cells to show it.
     #[doc(hidden)]
     pub whole_values: bool,
+    /// Documents: PDF, TIFF and HEIC files are read, and an endpoint gets images at a size that suits them.
+    #[doc(hidden)]
+    pub documents: bool,
 }
 
 impl DataRules {
@@ -47,6 +50,7 @@ impl DataRules {
             speaks_choices: version >= 3,
             refuses_inner_adapters: version >= 3,
             whole_values: version >= 4,
+            documents: version >= 5,
         }
     }
 

@@ -4,6 +4,7 @@ use super::answers::{self, Labels};
 use super::cells::{Cell, wrong};
 use super::chat::{Conversation, answered};
 use super::columns::Chosen;
+use super::documents::place_pages;
 use super::images::Loader;
 use super::kinds::is_video;
 use super::name::{folded, quoted};
@@ -98,13 +99,14 @@ impl Builder<'_> {
         }
         let mut loaded = Vec::new();
         for (index, cell) in cells.into_iter().enumerate() {
-            let (image, loss) = self.loader.load(cell, index, self.reread)?;
+            let (pages, loss) = self.loader.load(cell, index, self.reread)?;
             notes.extend(loss.map(Note::Lost));
-            loaded.push(image);
+            loaded.push(pages);
         }
-        let images = order.into_iter().map(|i: usize| loaded[i].clone()).collect();
+        let question = place_pages(&question, order.iter().map(|&i: &usize| loaded[i].len()));
+        let images = order.into_iter().flat_map(|i| loaded[i].clone()).collect();
         let record = Record { row: 0, id, question, images, answer: None, response, system, choices, field: None };
-        Ok(Built { record, labels, notes, images: loaded })
+        Ok(Built { record, labels, notes, images: loaded.concat() })
     }
 
     fn conversation(&self) -> Result<Conversation, Fault> {

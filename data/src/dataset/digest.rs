@@ -31,10 +31,10 @@ impl Dataset {
                 field(&mut both, Some(serde_json::json!([record.system, record.choices]).to_string()));
             }
             field(&mut both, Some((record.images.len() as u64).to_le_bytes()));
-            // An image's other cells would only read it again.
+            // An image's other cells would only read it again, and a page's pixels depend on the renderer.
             let is_first_cell = record.field.as_ref().is_none_or(|question| question.index == 0);
             for image in &record.images {
-                if !is_first_cell {
+                if !is_first_cell || image.page().is_some() {
                     field(&mut both, Some(image.hash()));
                     continue;
                 }

@@ -1,11 +1,14 @@
 //! Images of records: loading and checking each once. A name leaves the data directory only through a link inside it.
 
+use super::documents::Document;
+use super::kinds::is_document;
 use super::name::quoted;
-use super::picture::ImageCell;
+use super::picture::{ImageCell, is_image};
 use super::stored::{MAX_INLINE_BYTES, Reread, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
 use crate::decode::{DecodeError, Loss, decode_noting, dimensions};
 use crate::fault::Fault;
+use crate::pages::{DocumentFormat, split_page_name};
 use crate::record::ImageBytes;
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -15,8 +18,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Tried in this order where a name leaves its extension out.
 const EXTENSIONS: [&str; 7] = ["jpg", "jpeg", "png", "webp", "JPG", "JPEG", "PNG"];
 
-/// An image, and what it lost in decoding.
-type Checked = (ImageBytes, Option<Loss>);
+/// One image or the pages of one document, and what was lost in decoding.
+pub(super) type Checked = (Vec<ImageBytes>, Option<Loss>);
+
+/// The file and the row from which an image can be read again.
+type Origin = (Arc<Path>, Option<Reread>);
+
+pub(super) enum LoadedFile<'a> {
+    Image(ImageBytes, Option<Loss>),
+    Document(Document<'a>),
+}
+
+impl LoadedFile<'_> {
+    pub fn into_images(self) -> Result<Checked, Fault> {
+        match self {
+            Self::Image(image, loss) => Ok((vec![image], loss)),
+            Self::Document(document) => Ok((document.join_pages()?, None)),
+        }
+    }
+}
 
 /// Loads the images that one file names or holds.
 pub(super) struct Loader<'a> {
@@ -55,25 +75,43 @@ impl<'a> Loader<'a> {
     /// Loads image number `index` of a row.
     pub fn load(&self, cell: ImageCell, index: usize, row: Option<&Reread>) -> Result<Checked, Fault> {
         match cell {
-            ImageCell::Loaded(image) => Ok((image, None)),
+            ImageCell::Loaded(image) => Ok((vec![image], None)),
             ImageCell::Bytes(bytes, name) => {
                 let origin =
                     row.filter(|_| bytes.len() > MAX_INLINE_BYTES).map(|row| (self.file.clone(), Some(row.clone())));
                 let shown = name.clone().unwrap_or_else(|| format!("image {index}"));
-                self.check(bytes, name, origin).map_err(|error| undecodable(&shown, &error))
+                self.load_bytes(bytes, name, origin, &shown)?.into_images()
             }
             ImageCell::Path(name) => {
                 let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Some(image) = known().get(&name) {
                     return Ok(image.clone());
                 }
-                self.load_file(&name, &name).inspect(|image| drop(known().insert(name, image.clone())))
+                self.load_named(&name).inspect(|image| drop(known().insert(name, image.clone())))
             }
         }
     }
 
-    /// Loads the file at `path` as the image `name`.
-    pub fn load_file(&self, path: &str, name: &str) -> Result<Checked, Fault> {
+    /// Loads a file that a table names, or one page of it.
+    fn load_named(&self, name: &str) -> Result<Checked, Fault> {
+        let Some((name, page)) = split_page_name(name).filter(|_| self.options.rules().documents) else {
+            return self.load_file(name, name)?.into_images();
+        };
+        let (bytes, path) = self.read(name, name)?;
+        let file = keep_document(&bytes, Some(name.to_owned()), Some((path, None)));
+        let document = Document::draw(file, &bytes, Some(page), self.options)?;
+        let images = document.split_pages().map(|(_, image)| image).collect::<Result<_, _>>()?;
+        Ok((images, None))
+    }
+
+    /// Loads the file at `path` as the image or document `name`.
+    pub fn load_file(&self, path: &str, name: &str) -> Result<LoadedFile<'a>, Fault> {
+        let (bytes, path) = self.read(path, name)?;
+        self.load_bytes(bytes, Some(name.to_owned()), Some((path, None)), name)
+    }
+
+    /// A file's content and its real path.
+    fn read(&self, path: &str, name: &str) -> Result<(Vec<u8>, Arc<Path>), Fault> {
         let fault = |kind, reason: String| Fault::new(kind, format!("image {}: {reason}", quoted(name)));
         let path = resolve(path, self)?;
         let max = self.options.limits.max_bytes;
@@ -82,16 +120,31 @@ impl<'a> Loader<'a> {
         if bytes.len() as u64 > max {
             return Err(fault(Fault::IMAGE_TOO_LARGE, format!("more than data.max_image_bytes = {max} bytes")));
         }
-        self.check(bytes, Some(name.to_owned()), Some((path.into(), None))).map_err(|error| undecodable(name, &error))
+        Ok((bytes, path.into()))
     }
 
-    /// `origin`: the file and the row from which it can be read again.
+    fn load_bytes(
+        &self,
+        bytes: Vec<u8>,
+        name: Option<String>,
+        origin: Option<Origin>,
+        shown: &str,
+    ) -> Result<LoadedFile<'a>, Fault> {
+        let is_misnamed = is_document(Path::new(shown)) && !is_image(&bytes);
+        if self.options.rules().documents && (DocumentFormat::detect(&bytes).is_some() || is_misnamed) {
+            let file = keep_document(&bytes, name, origin);
+            return Document::draw(file, &bytes, None, self.options).map(LoadedFile::Document);
+        }
+        let (image, loss) = self.check(bytes, name, origin).map_err(|error| undecodable(shown, &error))?;
+        Ok(LoadedFile::Image(image, loss))
+    }
+
     fn check(
         &self,
         bytes: Vec<u8>,
         name: Option<String>,
-        origin: Option<(Arc<Path>, Option<Reread>)>,
-    ) -> Result<Checked, DecodeError> {
+        origin: Option<Origin>,
+    ) -> Result<(ImageBytes, Option<Loss>), DecodeError> {
         let limits = &self.options.limits;
         let (dimensions, loss) = match self.options.check {
             ImageCheck::Full => decode_noting(&bytes, limits).map(|(image, loss)| (image.dimensions(), loss))?,
@@ -100,12 +153,24 @@ impl<'a> Loader<'a> {
         // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
         let origin =
             origin.filter(|_| self.options.lazy && crate::decode::dimensions(&bytes, limits) == Ok(dimensions));
-        let Some((file, row)) = origin else { return Ok((ImageBytes::new(bytes, name), loss)) };
-        let hash = blake3::hash(&bytes);
-        let size = bytes.len() as u64;
-        let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row) };
-        Ok((ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }, loss))
+        let Some(origin) = origin else { return Ok((ImageBytes::new(bytes, name), loss)) };
+        Ok((leave_on_disk(&bytes, name, origin, dimensions), loss))
     }
+}
+
+/// A document's own file, which has no dimensions.
+fn keep_document(bytes: &[u8], name: Option<String>, origin: Option<Origin>) -> ImageBytes {
+    match origin {
+        Some(origin) => leave_on_disk(bytes, name, origin, (0, 0)),
+        None => ImageBytes::new(bytes, name),
+    }
+}
+
+fn leave_on_disk(bytes: &[u8], name: Option<String>, (file, row): Origin, dimensions: (u32, u32)) -> ImageBytes {
+    let hash = blake3::hash(bytes);
+    let size = bytes.len() as u64;
+    let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row), page: None };
+    ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }
 }
 
 fn undecodable(name: &str, error: &DecodeError) -> Fault {

@@ -2,6 +2,8 @@
 
 use super::name::quoted;
 use crate::error::DataError;
+use crate::pages::split_page_name;
+use quorum_core::rules::DataRules;
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
 
@@ -28,13 +30,17 @@ pub(super) struct Input {
 }
 
 const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of \
-                    images (.png, .jpg, .webp, .gif, .bmp)";
+                    images (.png, .jpg, .webp, .gif, .bmp, .tif, .pdf)";
+
+pub(super) const NEWER_RULES: &str = "documents need data.rules=5, with which a new run starts";
 
 /// Files that describe a data set and hold none of it.
 const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
-const UNSUPPORTED_IMAGES: &[&str] = &["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"];
+/// Files that are drawn first. Older rules do not read them.
+const DOCUMENTS: &[&str] = &["pdf", "tiff", "tif", "heic", "heif"];
+const UNSUPPORTED_IMAGES: &[&str] = &["avif", "svg", "ico", "ppm", "jxl"];
 /// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not
 /// images.
 const RAW_IMAGES: &[&str] =
@@ -73,6 +79,15 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
     }
 }
 
+/// The kind of a file in a folder, where a document counts as an image.
+pub(super) fn find_kind(path: &Path, rules: DataRules) -> Option<Kind> {
+    kind_of(path).or((rules.documents && is_document(path)).then_some(Kind::Image))
+}
+
+pub(super) fn is_document(path: &Path) -> bool {
+    ending(path).is_some_and(|ending| DOCUMENTS.contains(&ending.as_str()))
+}
+
 /// Whether a file only describes others.
 pub(super) fn is_description(path: &Path) -> bool {
     path.file_name().and_then(OsStr::to_str).is_some_and(|name| DESCRIPTIONS.contains(&name))
@@ -85,7 +100,15 @@ pub(super) fn is_unsupported_image(path: &Path) -> bool {
 
 /// Whether a file is an image in any format.
 pub(super) fn is_image(path: &Path) -> bool {
-    kind_of(path) == Some(Kind::Image) || ending(path).is_some_and(|e| e != "pdf" && UNSUPPORTED_IMAGES.contains(&&*e))
+    let is_other_image =
+        |ending: String| ending != "pdf" && (is_document(path) || UNSUPPORTED_IMAGES.contains(&&*ending));
+    kind_of(path) == Some(Kind::Image) || ending(path).is_some_and(is_other_image)
+}
+
+/// Whether a table's cell names an image, a document that these rules read, or a page of one.
+pub(super) fn names_image(name: &str, rules: DataRules) -> bool {
+    let file = split_page_name(name).map_or(name, |(file, _)| file);
+    is_image(name.as_ref()) || rules.documents && is_document(file.as_ref())
 }
 
 pub(super) fn is_video(path: &Path) -> bool {
@@ -100,6 +123,7 @@ fn ending(path: &Path) -> Option<String> {
 pub(super) fn unknown(path: &Path) -> DataError {
     let (what, hint) = match kind_of(path) {
         Some(Kind::Image) => ("one image, without a question".to_string(), "give the directory it is in".to_string()),
+        _ if is_document(path) => ("a document".to_string(), NEWER_RULES.to_string()),
         _ => ("unknown kind of file".to_string(), advice(path).unwrap_or_else(|| READ.to_string())),
     };
     DataError::UnknownKind { path: path.to_path_buf(), what, hint }
@@ -169,7 +193,7 @@ mod tests {
             ("a.xls", "save the sheet as CSV"),
             ("a.jsonl.gz", "unpack"),
             ("a.feather", "to_parquet"),
-            ("a.TIFF", "PNG or JPEG"),
+            ("a.AVIF", "PNG or JPEG"),
             ("a.zzz", "give .parquet, .jsonl"),
             ("a", "give .parquet, .jsonl"),
             ("a.png", "give the directory it is in"),

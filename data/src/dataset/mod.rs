@@ -18,6 +18,7 @@ mod class_folders;
 mod classes;
 mod columns;
 mod digest;
+mod documents;
 mod field_labels;
 mod field_values;
 mod fields;
@@ -59,6 +60,7 @@ pub use formats::{Worksheet, read_worksheet, shows_percentage_or_date, workbook_
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;
+pub(crate) use stored::Page;
 pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
@@ -190,13 +192,14 @@ impl Dataset {
         self.file_counts.as_ref()
     }
 
-    /// One line on the files of a folder, and one on the rows if any is skipped.
+    /// One line on the files of a folder, one on any documents, and one on the rows if any is skipped.
     pub fn account(&self) -> Vec<String> {
         let rows = self.skipped_rows.first().map(|first| {
             let all = count(self.len() as u64 + self.skipped_count(), "row");
             format!("{all}, {} used, {} skipped; the first: {first}", self.len(), count(self.skipped_count(), "row"))
         });
-        self.file_counts.iter().map(FileCounts::to_string).chain(rows).collect()
+        let pages = documents::count_pages(self.input_rows().records(), &self.options);
+        self.file_counts.iter().map(FileCounts::to_string).chain(pages).chain(rows).collect()
     }
 
     /// The columns of its files, used or ignored.

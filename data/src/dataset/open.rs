@@ -3,7 +3,8 @@
 use super::account::FileCounts;
 use super::answers::Labels;
 use super::build::Built;
-use super::images::Loader;
+use super::documents::place_pages;
+use super::images::{Checked, LoadedFile, Loader};
 use super::kinds::Input;
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
@@ -11,6 +12,7 @@ use super::source::{self, Source};
 use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
 use crate::fault::{Fault, SkippedRow};
+use crate::pages::PageSelection;
 use crate::progress::Progress;
 use crate::prompt::{ImagePlacement, place_images};
 use crate::record::Record;
@@ -35,7 +37,7 @@ struct Gathered {
 
 impl Dataset {
     /// Reads a `.parquet`, `.jsonl`, `.json`, `.csv`, `.tsv`, `.xlsx`, `.arrow` or `.tar` file; a directory of such
-    /// files (by name; rows count on), else of images; or one split of a directory, `DIR#SPLIT`.
+    /// files (by name; rows count on), else of images and documents; or one split of a directory, `DIR#SPLIT`.
     ///
     /// # Errors
     /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
@@ -44,6 +46,7 @@ impl Dataset {
             return Self::open_cells(path, options);
         }
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
+        PageSelection::parse(&options.pages).map_err(|reason| DataError::Pages { reason })?;
         let progress = Progress::new("reading", path);
         let source = source::find(path, options)?;
         let is_image_folder = source::is_images(&source.files);
@@ -104,7 +107,7 @@ impl Gathered {
         Ok(())
     }
 
-    /// Reads each image as a file of one row, with the template's fixed text as its question.
+    /// Reads each image or document as a file of its own, with the template's fixed text as its question.
     fn read_images(&mut self, source: &Source, options: &OpenOptions) -> Result<(), DataError> {
         let question = Template::fixed_text(&options.template);
         if question.trim().is_empty() {
@@ -112,17 +115,21 @@ impl Gathered {
         }
         let one = |file: &Input| {
             let name = file.path.strip_prefix(&source.root).unwrap_or(&file.path).display().to_string();
-            lone_image(&file.path, &name, &question, &Loader::new(&file.path, &source.root, options)).map_err(|fault| {
-                let id = Some(name.clone());
-                let question = Some(question.clone());
-                fault.about(Skipped { id, images: vec![name], question, ..Skipped::default() })
-            })
+            let loader = Loader::new(&file.path, &source.root, options);
+            let build = |(name, images): (String, Result<Checked, Fault>)| {
+                images.and_then(|images| build_row(images, &name, &question, options)).map_err(|fault| {
+                    let id = Some(name.clone());
+                    let question = Some(question.clone());
+                    fault.about(Skipped { id, images: vec![name], question, ..Skipped::default() })
+                })
+            };
+            Vec::from_iter(load_rows(&file.path, name, &loader).into_iter().map(build))
         };
         for batch in source.files.chunks(batch_rows()) {
-            for (file, built) in batch.iter().zip(each(batch, one, failed)) {
-                self.progress.tick();
-                self.add(file, vec![Outcome { number: 0, line: None, built }]);
+            for (file, rows) in batch.iter().zip(each(batch, one, || vec![failed()])) {
+                self.add(file, (0..).zip(rows).map(|(number, built)| Outcome { number, line: None, built }).collect());
             }
+            self.progress.tick_batch(batch.len());
         }
         Ok(())
     }
@@ -175,12 +182,20 @@ fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
     to.extend(items);
 }
 
-fn lone_image(path: &Path, name: &str, question: &str, loader: &Loader) -> Result<Built, Fault> {
-    let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
-    let (image, loss) = loader.load_file(&absolute.display().to_string(), name)?;
-    let choices =
-        if loader.options.rules().prompts { quorum_core::answer::options::in_text(question) } else { Vec::new() };
-    let question = place_images(question, 1, ImagePlacement::FirstIfNone)?;
-    let record = Record { id: Some(name.to_owned()), question, images: vec![image], choices, ..Record::default() };
+/// The name and the images of each row that a file in a folder gives.
+fn load_rows(path: &Path, name: String, loader: &Loader) -> Vec<(String, Result<Checked, Fault>)> {
+    let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()));
+    match absolute.and_then(|absolute| loader.load_file(&absolute.display().to_string(), &name)) {
+        Ok(LoadedFile::Document(document)) if document.is_split() => {
+            document.split_pages().map(|(name, page)| (name, page.map(|page| (vec![page], None)))).collect()
+        }
+        loaded => vec![(name, loaded.and_then(LoadedFile::into_images))],
+    }
+}
+
+fn build_row((images, loss): Checked, name: &str, question: &str, options: &OpenOptions) -> Result<Built, Fault> {
+    let choices = if options.rules().prompts { quorum_core::answer::options::in_text(question) } else { Vec::new() };
+    let question = place_pages(&place_images(question, 1, ImagePlacement::FirstIfNone)?, [images.len()]);
+    let record = Record { id: Some(name.to_owned()), question, images, choices, ..Record::default() };
     Ok(Built { record, notes: Vec::from_iter(loss.map(Note::Lost)), ..Built::default() })
 }

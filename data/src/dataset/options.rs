@@ -48,6 +48,12 @@ pub struct OpenOptions {
     pub schema: String,
     /// As `data.locale`.
     pub locale: String,
+    /// As `data.pages`.
+    pub pages: String,
+    /// As `data.split_pages`.
+    pub split_pages: bool,
+    /// As `data.max_pages`.
+    pub max_pages: u32,
     /// The bytes that the cells of a schema may take, if there is a limit.
     #[doc(hidden)]
     pub memory: Option<u64>,
@@ -110,6 +116,9 @@ impl From<&DataSection> for OpenOptions {
             choices: ChoiceList { answers: section.choices.clone(), ids: section.choice_ids.clone() },
             schema: section.schema.clone(),
             locale: section.locale.clone(),
+            pages: section.pages.clone(),
+            split_pages: section.split_pages,
+            max_pages: section.max_pages,
             memory: None,
             cell_bytes: CELL_BYTES,
         }

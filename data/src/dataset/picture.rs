@@ -62,7 +62,7 @@ fn collect(column: &str, cell: &Cell, rules: DataRules, found: &mut Vec<ImageCel
         // Lists are padded with nulls to one length.
         Cell::Null if rules.prompts && !found.is_empty() => {}
         Cell::Null => return Err(wrong(column, "has an image with neither bytes nor path")),
-        Cell::Text(text) if rules.prompts && names(text).all(|name| kinds::is_image(name.as_ref())) => {
+        Cell::Text(text) if rules.prompts && names(text).all(|name| kinds::names_image(name, rules)) => {
             found.extend(names(text).map(|name| parse_text(column, name)).collect::<Result<Vec<_>, _>>()?);
         }
         Cell::Text(text) if !text.is_empty() => found.push(parse_text(column, text)?),

@@ -2,7 +2,7 @@
 
 use super::OpenOptions;
 use super::card::{CARD, Card, Config};
-use super::kinds::{Input, Kind, is_description, kind_of, nothing_in};
+use super::kinds::{Input, Kind, find_kind, is_description, nothing_in};
 use super::splits::{meant, one_split, stem, whole};
 use crate::error::DataError;
 use quorum_core::rules::DataRules;
@@ -41,7 +41,7 @@ pub fn select_files(
     }
     let within = paths.iter().filter(|path| path.starts_with(&dir));
     let inputs: Vec<Input> =
-        within.filter_map(|path| Some(Input { kind: kind_of(path)?, path: path.clone() })).collect();
+        within.filter_map(|path| Some(Input { kind: find_kind(path, rules)?, path: path.clone() })).collect();
     let chosen = select(&dir, inputs.clone(), &card, (subset, split), rules)?;
     if chosen.is_empty() {
         return Err(nothing_in(&dir, &paths));

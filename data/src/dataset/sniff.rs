@@ -3,11 +3,12 @@
 use super::cells::Cell;
 use super::formats::{SAMPLED, TableReader};
 use super::images::Loader;
-use super::kinds::{is_image, is_video};
+use super::kinds::{is_document, is_image, is_video};
 use super::name::quoted;
 use super::picture::{self, ImageCell};
 use super::stored::read_file;
 use crate::error::DataError;
+use crate::pages::{DocumentFormat, split_page_name};
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -21,13 +22,19 @@ enum Sign {
     Name,
     /// A file's name without an extension, which an id or a count can match by chance.
     Stem,
+    /// Beside a column of images, it only says where they come from.
+    Document,
     File,
     Embedded,
 }
 
 /// The sign, and what identifies the image.
 fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
-    let name = match picture::images("", cell, loader.options.rules()).map(|images| images?.into_iter().next()) {
+    let rules = loader.options.rules();
+    let name = match picture::images("", cell, rules).map(|images| images?.into_iter().next()) {
+        Ok(Some(ImageCell::Bytes(bytes, _))) if rules.documents && DocumentFormat::detect(&bytes).is_some() => {
+            return Some((Sign::Document, blake3::hash(&bytes)));
+        }
         Ok(Some(ImageCell::Bytes(bytes, _))) => {
             return picture::is_image(&bytes).then(|| (Sign::Embedded, blake3::hash(&bytes)));
         }
@@ -37,6 +44,10 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
             first.get("path").unwrap_or(first).as_str()?.split('?').next()?.to_owned()
         }
     };
+    let file = split_page_name(&name).map_or(&*name, |(file, _)| file);
+    if rules.documents && is_document(file.as_ref()) && loader.locate(file).is_some() {
+        return Some((Sign::Document, blake3::hash(name.as_bytes())));
+    }
     match loader.locate(&name).filter(|path| read_file(path, 16).is_ok_and(|start| picture::is_image(&start))) {
         Some(path) => {
             let sign = if is_image(Path::new(&name)) { Sign::File } else { Sign::Stem };

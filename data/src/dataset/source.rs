@@ -2,7 +2,7 @@
 
 use super::account::{FileCounts, LeftOut};
 use super::card::{CARD, Card};
-use super::kinds::{Input, Kind, kind_of, not_found, nothing_in, unknown};
+use super::kinds::{Input, Kind, find_kind, is_document, not_found, nothing_in, unknown};
 use super::select::select;
 use super::split_names::separate_split;
 use super::walk::Walk;
@@ -34,8 +34,10 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         // Excel's "Unicode Text" is TSV in UTF-16, named `.txt`.
         let unicode =
             || super::stored::read_file(&location, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
+        // One document may have many pages, but one image is no data set.
+        let is_data = |kind: &Kind| *kind != Kind::Image || is_document(&location);
         let kind =
-            kind_of(&location).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&location))?;
+            find_kind(&location, options.rules()).or_else(unicode).filter(is_data).ok_or_else(|| unknown(&location))?;
         if requested_split.is_some() {
             return Err(not_found(path));
         }
@@ -43,7 +45,9 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         return Ok(Source { root, files: vec![Input { path: location, kind }], rest: None });
     }
     let Walk { files, mut rest, .. } = Walk::scan(&location, options.rules())?;
-    let has_images = files.iter().any(|f| f.kind == Kind::Image);
+    // Beside archives, a document is more likely to describe them than to be the data.
+    let has_archives = files.iter().any(|f| f.kind == Kind::Tar);
+    let has_images = files.iter().any(|f| f.kind == Kind::Image && !(has_archives && is_document(&f.path)));
     let mut readable = Vec::new();
     for file in files {
         if !options.rules().layouts && matches!(file.kind, Kind::Arrow | Kind::Tar | Kind::Sheet) {
@@ -76,6 +80,7 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
         LeftOut::TooDeep => Some("give a folder further down"),
         LeftOut::Unreadable => Some("check the permissions"),
         LeftOut::UnsupportedImage => Some("convert the images to PNG or JPEG, or give them their ending"),
+        LeftOut::Document => Some("start a new run, or change that setting"),
         _ => None,
     };
     if let Some(hint) = rest.iter().find_map(hint) {

@@ -3,6 +3,7 @@
 use super::cells::Cell;
 use super::picture;
 use crate::error::DataError;
+use crate::record::ImageBytes;
 use std::fs::File;
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +25,17 @@ pub struct StoredImage {
     pub(super) file: Arc<Path>,
     /// Its row, unless the file is the image.
     pub(super) row: AssertUnwindSafe<Option<Reread>>,
+    /// Set if it was drawn from a document. `file` is then in the cache.
+    pub(crate) page: Option<Box<Page>>,
+}
+
+/// Where a drawn page comes from.
+pub(crate) struct Page {
+    pub document: ImageBytes,
+    /// The document's number of pages; `None` for a photograph.
+    pub page_count: Option<u32>,
+    /// Whether its row is about this page, and not about the document.
+    pub stands_alone: bool,
 }
 
 impl StoredImage {
@@ -37,10 +49,14 @@ impl StoredImage {
     }
 
     pub(crate) fn own_file(&self) -> Option<&Path> {
-        self.row.is_none().then_some(&self.file)
+        (self.row.is_none() && self.page.is_none()).then_some(&self.file)
     }
 
     fn find(&self) -> io::Result<Option<Vec<u8>>> {
+        if self.page.is_some() {
+            let explain = |e| io::Error::other(format!("{e}; repeat the command to draw the page again"));
+            return std::fs::read(&self.file).map(Some).map_err(explain);
+        }
         let is_it = |bytes: &[u8]| bytes.len() as u64 == self.size && blake3::hash(bytes) == self.hash;
         match &*self.row {
             Some(reread) => Ok(picture::find(&reread()?, &is_it)),

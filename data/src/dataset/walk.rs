@@ -1,10 +1,11 @@
 //! Lists every file below a directory: those that may be read, and the others, each with its reason.
 
 use super::account::LeftOut;
-use super::kinds::{Input, is_unsupported_image, kind_of};
+use super::kinds::{Input, find_kind, is_document, is_unsupported_image};
 use super::picture;
 use super::stored::read_file;
 use crate::error::DataError;
+use crate::pages::DocumentFormat;
 use quorum_core::rules::DataRules;
 use std::collections::HashSet;
 use std::fs::{self, DirEntry};
@@ -80,7 +81,7 @@ impl Walk {
                     }
                     entered => entered?,
                 }
-            } else if let Some(kind) = kind_of(&path).filter(|_| path.is_file()) {
+            } else if let Some(kind) = find_kind(&path, rules).filter(|_| path.is_file()) {
                 self.files.push(Input { path, kind });
             } else {
                 let reason = why_unread(&path);
@@ -113,13 +114,12 @@ fn entries(dir: &Path) -> io::Result<Vec<DirEntry>> {
 fn why_unread(path: &Path) -> LeftOut {
     // Text may begin with the two letters that mark a bitmap.
     let is_image = |start: Vec<u8>| picture::is_image(&start) && (!start.starts_with(b"BM") || start.contains(&0));
-    let is_other_image = |start: &[u8]| {
-        let brand = start.get(4..12).unwrap_or_default();
-        [b"II*\0", b"MM\0*"].iter().any(|tiff| start.starts_with(*tiff))
-            || [b"ftypheic", b"ftypmif1", b"ftypavif"].iter().any(|heif| brand == *heif)
-    };
+    let is_other_image =
+        |start: &[u8]| DocumentFormat::detect(start).is_some() || start.get(4..12) == Some(b"ftypavif");
     if !path.exists() {
         LeftOut::BrokenLink
+    } else if is_document(path) && path.is_file() {
+        LeftOut::Document
     } else if is_unsupported_image(path) || read_file(path, 16).is_ok_and(|s| is_other_image(&s) || is_image(s)) {
         LeftOut::UnsupportedImage
     } else {

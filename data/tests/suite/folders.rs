@@ -45,7 +45,7 @@ fn generated(dir: &Path, seed: u64, elsewhere: &Path) -> (u64, Option<u64>) {
         let folder =
             Path::new(pick("train|train|val")).join(pick("|cat|a b|train|@eaDir/x.jpg|.git/objects|1/2/3/4/5|é.d"));
         fs::create_dir_all(dir.join(&folder)).unwrap();
-        let ending = pick(".png|.JPG|.png|.heic|.xmp|.txt|.png.json||.png?w=1|.DS_Store");
+        let ending = pick(".png|.JPG|.png|.avif|.xmp|.txt|.png.json||.png?w=1|.DS_Store");
         let name = folder.join(format!("{}{at}{ending}", pick("||.|x.y.|test_")));
         let path = dir.join(&name);
         let is_image = matches!(ending, ".png" | ".JPG");

@@ -43,7 +43,7 @@ fn a_folder_is_its_images_whatever_else_is_in_it() {
         (".thumbnails/c.png", PNG),
         ("Thumbs.db", b""),
         ("prices.csv", b"fruit,price\nplum,3\n"),
-        ("d.HEIC", b""),
+        ("d.AVIF", b""),
         ("1/2/3/4/5/e.png", PNG),
     ]);
     let question = "Is {question} in {{this}} {set?";
@@ -52,7 +52,7 @@ fn a_folder_is_its_images_whatever_else_is_in_it() {
     assert_eq!((ids, data.skipped_count()), (vec!["A.PNG", "may/b.png"], 0));
     assert_eq!(data.records()[1].question, format!("<image>{question}"));
     let notes = data.account().join("\n");
-    assert!(["2 data files", "d.HEIC", "4/5"].iter().all(|part| notes.contains(part)), "{notes}");
+    assert!(["2 data files", "d.AVIF", "4/5"].iter().all(|part| notes.contains(part)), "{notes}");
 }
 
 #[test]

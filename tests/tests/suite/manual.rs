@@ -45,6 +45,7 @@ fn belongings(home: &Path, page: &str) {
         .iter()
         .for_each(|name| link(name, "tests/fixtures/tiny_digits/questions.parquet"));
     ["tests", "deploy"].iter().for_each(|name| link(name, name));
+    link("scans", "tests/fixtures/documents");
     link("other-model", "tests/fixtures/internvl");
     link("google/siglip2-base-patch16-224", "tests/fixtures/siglip");
     for (folder, images) in [("photos", 24), ("held-out", 6), ("week2", 5)] {

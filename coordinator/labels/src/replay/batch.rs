@@ -84,11 +84,13 @@ impl RunInputs {
             vote: vote::vote(&[], &self.config.vote),
             rewards: vec![1.0],
         };
+        let name_blob =
+            |hash: &String| self.blobs.get(hash).map_or_else(|| hash.clone(), |image| self.name_blob(image));
         let prompt = v1::PromptSpec {
             row: n,
             text: row.question.clone(),
             system: row.system.clone(),
-            images: row.images.clone(),
+            images: row.images.iter().map(name_blob).collect(),
         };
         let group = v1::GroupMsg::try_from(&group).map_err(NoSuchTask::new)?;
         Ok(v1::BatchItem { prompt: Some(prompt), group: Some(group) })

@@ -29,7 +29,7 @@ impl LabelStudioTasks {
 
     /// Refuses data that the interface cannot show.
     pub fn check(&self, data: &Dataset) -> anyhow::Result<()> {
-        require_one_image(data, "Label Studio's tasks")
+        require_one_image(data, "Label Studio's tasks", <[ImageBytes]>::len)
     }
 
     /// Writes a task for each usable row of `data`, and returns instructions for importing them. `lines` are the

@@ -1,6 +1,6 @@
 //! Which shared options each sub-command uses, and its example. Lists are long option names separated by spaces.
 
-const INPUTS: &str = "model data test question short-answers choices";
+const INPUTS: &str = "model data test question short-answers choices pages split-pages";
 const VOTERS: &str = "voter voter-weight known-labels";
 const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device int8";
@@ -153,14 +153,19 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "answer",
-        shown: &["model data question short-answers choices schema locale progress", SETTINGS, SAMPLING, SERVERS],
+        shown: &[
+            "model data question short-answers choices schema locale pages split-pages progress",
+            SETTINGS,
+            SAMPLING,
+            SERVERS,
+        ],
         unlisted: &["test"],
         example: "answer runs/mine --data questions.jsonl --to answers.csv",
     },
     Usage {
         path: "label",
         shown: &[
-            "model data question short-answers choices schema locale insecure progress",
+            "model data question short-answers choices schema locale pages split-pages insecure progress",
             VOTERS,
             SETTINGS,
             SAMPLING,
@@ -172,13 +177,18 @@ const COMMANDS: &[Usage] = &[
     Usage { path: "review", shown: &["data"], unlisted: &[], example: "review labels.csv" },
     Usage {
         path: "eval",
-        shown: &["model test question short-answers choices schema locale progress", SETTINGS, SAMPLING, SERVERS],
+        shown: &[
+            "model test question short-answers choices schema locale pages split-pages progress",
+            SETTINGS,
+            SAMPLING,
+            SERVERS,
+        ],
         unlisted: &[],
         example: "eval runs/mine --test test.jsonl",
     },
     Usage {
         path: "compare",
-        shown: &["data question schema locale set progress", SAMPLING, SERVERS],
+        shown: &["data question schema locale pages split-pages set progress", SAMPLING, SERVERS],
         unlisted: &["model config test short-answers"],
         example: "compare runs/mine --data held-out.jsonl",
     },

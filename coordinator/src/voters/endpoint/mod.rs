@@ -1,6 +1,7 @@
 //! A voter behind an OpenAI-compatible chat endpoint. Only the coordinator calls it, which keeps the key and the rate
 //! limit in one process.
 
+mod images;
 mod job;
 mod object;
 mod request;
@@ -101,7 +102,8 @@ impl Endpoint {
 
     /// The ballot of a reply that has been paid for already.
     fn find_stored(&self, replies: &ReplyCache, key: &str, prompt: &Prompt) -> Option<Ballot> {
-        if let Some(reply) = replies.get(key) {
+        if let Some(reply) = replies.get(key).or_else(|| replies.get(&prompt.full_size_key(self.chat.fields().extra())))
+        {
             return Some(reply.to_ballot(prompt));
         }
         if replies.is_empty() || !self.chat.fields().extra().is_empty() {
@@ -128,6 +130,13 @@ impl Endpoint {
             count(new.len() as u64, "request"),
             replies.path.display()
         ));
+        let may_be_ollama = is_loopback(url) || url.contains(":11434");
+        if may_be_ollama && new.iter().any(|question| question.prompt.may_overflow_ollama()) {
+            notify(
+                "warning: some requests may exceed 4,096 tokens; if the server is Ollama, raise OLLAMA_CONTEXT_LENGTH, \
+                 because it drops images that do not fit without saying so",
+            );
+        }
     }
 }
 

@@ -1,25 +1,23 @@
 //! What an endpoint is asked about a row, and the keys under which its reply is stored.
 
+use super::images::SentImage;
 use super::object;
-use anyhow::Context;
-use base64::prelude::{BASE64_STANDARD, Engine};
-use image::codecs::jpeg::JpegEncoder;
 use quorum_chat::ChatRequest;
 use quorum_core::RunConfig;
-use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
+use quorum_data::{IMAGE_PLACEHOLDER, Limits, Record};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::speller::NameStyle;
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 
-/// Endpoints scale larger images down themselves, or refuse them.
-const LONGEST_EDGE: u32 = 2048;
-const JPEG_QUALITY: u8 = 95;
 /// Minimum output token limit, because a reasoning model's thinking counts as output.
 const LEAST_TOKENS: u32 = 2048;
 /// Follows the question if the whole response counts as the answer. Changing it changes the keys of stored replies.
 const ANSWER_ALONE: &str = "\nReply with the answer alone, without a sentence or an explanation.";
+const OLLAMA_CONTEXT: usize = 4096;
+const OLLAMA_IMAGE_TOKENS: usize = 768;
+const BYTES_PER_TOKEN: usize = 3;
 
 /// The output token limit, unless `teacher.extra_body` sets one.
 pub(super) fn default_token_limit(config: &RunConfig) -> u64 {
@@ -42,8 +40,8 @@ impl Prompt<'_> {
     pub fn build_request(&self) -> anyhow::Result<ChatRequest> {
         let limits = Limits::from(&self.inputs.config.data);
         let mut image_urls = Vec::new();
-        for image in &self.record.images {
-            image_urls.push(encode_image(image, &limits)?);
+        for image in self.plan_images(self.inputs.config.data.max_pixels) {
+            image_urls.push(image.encode(&limits)?);
         }
         let messages = self.build_messages(&self.instruction(), image_urls);
         Ok(ChatRequest { messages, schema: self.build_reply_schema() })
@@ -52,16 +50,25 @@ impl Prompt<'_> {
     /// The key of the reply. It leaves out the token limit, which has not shaped a reply that finished, and the fields
     /// that are adapted to the server.
     pub fn key(&self, extra_fields: &Map<String, Value>) -> String {
+        self.make_key(extra_fields, self.inputs.config.data.max_pixels)
+    }
+
+    /// The key of a reply to the same images without `data.max_pixels`, which is at least as good.
+    pub fn full_size_key(&self, extra_fields: &Map<String, Value>) -> String {
+        self.make_key(extra_fields, 0)
+    }
+
+    fn make_key(&self, extra_fields: &Map<String, Value>, max_pixels: u64) -> String {
         let mut fields = Value::from(extra_fields.clone());
         fields.sort_all_objects();
-        let messages = self.build_messages(&self.instruction(), self.image_hashes());
+        let messages = self.build_messages(&self.instruction(), self.name_images(max_pixels));
         hash(&json!({"messages": messages, "fields": fields}))
     }
 
     /// The keys under which release c5e8fb0b may have stored a reply. They include the token limit, which may have
     /// changed since, so the usual limits are tried too.
     pub fn legacy_keys(&self) -> impl Iterator<Item = String> {
-        let messages = self.build_messages("", self.image_hashes());
+        let messages = self.build_messages("", self.name_images(0));
         let mut limits = vec![default_token_limit(&self.inputs.config)];
         for doublings in 0..5 {
             limits.push(u64::from(LEAST_TOKENS) << doublings);
@@ -86,8 +93,20 @@ impl Prompt<'_> {
         }
     }
 
-    fn image_hashes(&self) -> Vec<String> {
-        self.record.images.iter().map(ImageBytes::hash).collect()
+    /// Whether it may not fit into Ollama's smallest context, by Ollama's own count. Ollama then drops the first images
+    /// without an error.
+    pub fn may_overflow_ollama(&self) -> bool {
+        let images: usize = self.plan_images(0).map(|image| image.strips as usize).sum();
+        let text = self.build_user_text(&self.instruction());
+        images > 0 && images * OLLAMA_IMAGE_TOKENS + text.len() / BYTES_PER_TOKEN > OLLAMA_CONTEXT
+    }
+
+    fn plan_images(&self, max_pixels: u64) -> impl Iterator<Item = SentImage<'_>> {
+        self.record.images.iter().map(move |image| SentImage::new(image, &self.inputs.config.data, max_pixels))
+    }
+
+    fn name_images(&self, max_pixels: u64) -> Vec<Vec<String>> {
+        self.plan_images(max_pixels).map(|image| vec![image.name()]).collect()
     }
 
     /// The names of each answer of `data.choices`. There are none for a row with options, which are in its question.
@@ -117,7 +136,7 @@ impl Prompt<'_> {
         Some(json!({"type": "object", "properties": properties, "required": ["answer"], "additionalProperties": false}))
     }
 
-    fn build_messages(&self, instruction: &str, image_urls: Vec<String>) -> Value {
+    fn build_messages(&self, instruction: &str, image_urls: Vec<Vec<String>>) -> Value {
         let mut messages = Vec::new();
         let system = self.record.system.as_ref().unwrap_or(&self.inputs.config.template.system);
         if !system.is_empty() {
@@ -145,15 +164,15 @@ impl Prompt<'_> {
     }
 }
 
-/// Splits a text into the parts of a message, with an image in the place of each placeholder.
-fn interleave_images(text: &str, image_urls: Vec<String>) -> Vec<Value> {
+/// Splits a text into the parts of a message, with an image or its strips in the place of each placeholder.
+fn interleave_images(text: &str, image_urls: Vec<Vec<String>>) -> Vec<Value> {
     let mut parts = Vec::new();
     let mut image_urls = image_urls.into_iter();
     for piece in text.split(IMAGE_PLACEHOLDER) {
         if !piece.trim().is_empty() {
             parts.push(json!({"type": "text", "text": piece}));
         }
-        if let Some(url) = image_urls.next() {
+        for url in image_urls.next().unwrap_or_default() {
             parts.push(json!({"type": "image_url", "image_url": {"url": url}}));
         }
     }
@@ -162,20 +181,4 @@ fn interleave_images(text: &str, image_urls: Vec<String>) -> Vec<Value> {
 
 fn hash(value: &Value) -> String {
     blake3::hash(value.to_string().as_bytes()).to_hex().to_string()
-}
-
-/// Re-encodes the pixels that Quorum's own models see, so that file metadata such as the GPS location is never sent.
-fn encode_image(image: &ImageBytes, limits: &Limits) -> anyhow::Result<String> {
-    let mut pixels = quorum_data::decode(&image.load()?, limits)?;
-    let longest = pixels.width().max(pixels.height());
-    if longest > LONGEST_EDGE {
-        let shrink = |side: u32| (side as usize * LONGEST_EDGE as usize).div_ceil(longest as usize);
-        pixels = quorum_model::resize_bicubic(&pixels, shrink(pixels.width()), shrink(pixels.height()));
-    }
-
-    let mut jpeg = Vec::new();
-    JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY)
-        .encode_image(&pixels)
-        .context("its image cannot be encoded")?;
-    Ok(format!("data:image/jpeg;base64,{}", BASE64_STANDARD.encode(jpeg)))
 }

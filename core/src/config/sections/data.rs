@@ -79,11 +79,17 @@ pub struct DataSection {
     /// The ids of `data.choices`, in its order, if the list has any.
     /// A label may be an id, and outputs get a column with it.
     pub choice_ids: Vec<String>,
-    /// A flat JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
+    /// A JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
     pub schema: String,
     /// How the numbers and dates of a schema's fields are written, as a language and a country such as "de-DE"
     /// (`--locale`). Empty = infer it from each column.
     pub locale: String,
+    /// The pages of each PDF or TIFF that are read, such as "1-3,last" (`--pages`). Empty = all.
+    pub pages: String,
+    /// Make each page of the documents in a folder a row of its own (`--split-pages`).
+    pub split_pages: bool,
+    /// Documents with more pages to read are refused.
+    pub max_pages: u32,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
@@ -103,11 +109,11 @@ pub struct DataSection {
     pub max_tiles: u32,
     /// Images with more pixels are refused: a guard against damaged or hostile files.
     pub max_image_pixels: u64,
-    /// Encoded images with more bytes are refused.
+    /// Encoded images and documents with more bytes are refused.
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files and choices are read, from 1 to 4.
+    /// Version of the rules by which files and choices are read, from 1 to 5.
     /// A run keeps the version that it began with.
     pub rules: u32,
 }
@@ -154,6 +160,9 @@ impl Default for DataSection {
             choice_ids: Vec::new(),
             schema: String::new(),
             locale: String::new(),
+            pages: String::new(),
+            split_pages: false,
+            max_pages: 100,
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),

@@ -1,0 +1,90 @@
+//! A document's folder in the cache: its number of pages, and each page's image or the reason why it has none.
+
+use image::codecs::jpeg::JpegEncoder;
+use image::codecs::png::{CompressionType, FilterType, PngEncoder};
+use image::{DynamicImage, ImageReader};
+use quorum_core::config::CacheSection;
+use quorum_core::durable;
+use quorum_data::pages::{PageFile, PageRequest};
+use serde::{Deserialize, Serialize};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Raise it whenever a library or this crate draws or refuses any page differently.
+const RENDERER_VERSION: u32 = 1;
+/// A page that takes more bytes as a PNG is a photograph or a scan, and is stored as a JPEG.
+const LARGEST_PNG: usize = 8 << 20;
+const JPEG_QUALITY: u8 = 95;
+/// Stands for a page's number while the document is being opened.
+pub(crate) const OPENING: u32 = 0;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DocumentCache {
+    dir: PathBuf,
+}
+
+impl DocumentCache {
+    pub fn locate(request: &PageRequest) -> io::Result<Self> {
+        let root = CacheSection::default().root().ok_or_else(|| io::Error::other("there is no home directory"))?;
+        // The limit decides which pages are refused.
+        let renderer = format!("{RENDERER_VERSION}-{}", request.max_pixels);
+        Ok(Self { dir: std::path::absolute(root)?.join("pages").join(renderer).join(request.hash) })
+    }
+
+    /// Documents may be confidential, so only their user can read the folder.
+    pub fn create(&self) -> io::Result<&Path> {
+        fs::create_dir_all(durable::parent(&self.dir))?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        Ok(&self.dir)
+    }
+
+    pub fn read_count(&self) -> Option<u32> {
+        fs::read_to_string(self.dir.join("count")).ok()?.parse().ok()
+    }
+
+    pub fn write_count(&self, pages: u32) -> io::Result<()> {
+        durable::write(&self.dir.join("count"), pages.to_string().as_bytes())
+    }
+
+    /// Why the renderer could not go on at this page.
+    pub fn read_fatal(&self, page: u32) -> Option<String> {
+        fs::read_to_string(self.locate_file(page, "fatal")).ok()
+    }
+
+    pub fn write_fatal(&self, page: u32, reason: &str) -> io::Result<()> {
+        durable::write(&self.locate_file(page, "fatal"), reason.as_bytes())
+    }
+
+    /// `None` if the page has not been tried yet.
+    pub fn read_page(&self, page: u32) -> Option<Result<PageFile, String>> {
+        if let Ok(reason) = fs::read_to_string(self.locate_file(page, "refused")) {
+            return Some(Err(reason));
+        }
+        let path = self.locate_file(page, "image");
+        let dimensions = ImageReader::open(&path).ok()?.with_guessed_format().ok()?.into_dimensions().ok()?;
+        Some(Ok(PageFile { size: path.metadata().ok()?.len(), dimensions, path }))
+    }
+
+    pub fn write_page(&self, page: u32, drawn: &Result<DynamicImage, String>) -> io::Result<()> {
+        match drawn {
+            Ok(image) => durable::write(&self.locate_file(page, "image"), &encode(image).map_err(io::Error::other)?),
+            Err(reason) => durable::write(&self.locate_file(page, "refused"), reason.as_bytes()),
+        }
+    }
+
+    fn locate_file(&self, page: u32, ending: &str) -> PathBuf {
+        self.dir.join(format!("{page}.{ending}"))
+    }
+}
+
+fn encode(image: &DynamicImage) -> image::ImageResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    image.write_with_encoder(PngEncoder::new_with_quality(&mut bytes, CompressionType::Fast, FilterType::Up))?;
+    let is_opaque = || image.as_rgba8().is_none_or(|rgba| rgba.pixels().all(|pixel| pixel[3] == u8::MAX));
+    if bytes.len() > LARGEST_PNG && is_opaque() {
+        bytes.clear();
+        image.write_with_encoder(JpegEncoder::new_with_quality(&mut bytes, JPEG_QUALITY))?;
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,67 @@
+//! The process that draws one document into the cache.
+
+use crate::cache::OPENING;
+use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB};
+use crate::{Document, heic, pdf, tiff};
+use quorum_data::pages::DocumentFormat;
+use std::io::{self, Read, Write};
+use std::process::ExitCode;
+
+/// Draws a document, if this process was started for that. It writes to its standard output only if it fails for a
+/// reason that has nothing to do with the document.
+pub fn draw_if_asked() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.next().filter(|first| first == ARGUMENT)?;
+    let Err(error) = run(&arguments.next()?.to_string_lossy()) else { return Some(ExitCode::SUCCESS) };
+    _ = write!(io::stdout(), "{error}");
+    Some(ExitCode::FAILURE)
+}
+
+fn run(job: &str) -> io::Result<()> {
+    let job: Job = serde_json::from_str(job)?;
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    renew_limits();
+    let opened = match DocumentFormat::detect(&bytes) {
+        Some(DocumentFormat::Pdf) => pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file))),
+        Some(DocumentFormat::Tiff) => tiff::TiffPages::open(&bytes).map(|pages| draw_pages(&job, pages)),
+        Some(DocumentFormat::Heic) => Ok(draw_pages(&job, heic::Photograph(&bytes))),
+        None => Err("it is no PDF, TIFF or HEIC file; was it downloaded completely?".to_owned()),
+    };
+    opened.unwrap_or_else(|reason| job.cache.write_fatal(OPENING, &reason))
+}
+
+fn draw_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
+    let page_count = document.count_pages() as u32;
+    if page_count == 0 {
+        return job.cache.write_fatal(OPENING, "it has no pages");
+    }
+    job.cache.write_count(page_count)?;
+    // The parent reports a selection that does not fit.
+    for page in job.select_pages(page_count).unwrap_or_default() {
+        if job.cache.read_page(page).is_none() {
+            renew_limits();
+            job.cache.write_page(page, &document.draw(page as usize - 1, job.max_pixels))?;
+        }
+    }
+    Ok(())
+}
+
+/// Has the kernel end this process if the next step takes too much time or memory. macOS does not limit the memory.
+fn renew_limits() {
+    let mut spent = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is to a live value of the right type.
+    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut spent) };
+    let seconds = spent.tv_sec.unsigned_abs() + 1 + CPU_SECONDS;
+    for (resource, most) in [(libc::RLIMIT_CPU, seconds), (libc::RLIMIT_DATA, MEMORY_GIB << 30), (libc::RLIMIT_CORE, 0)]
+    {
+        let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+        // SAFETY: as above.
+        unsafe {
+            if libc::getrlimit(resource, &raw mut limit) == 0 {
+                limit.rlim_cur = most.min(limit.rlim_max);
+                libc::setrlimit(resource, &raw const limit);
+            }
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Draws the pages of PDFs and TIFFs, and HEIC photographs, for [`quorum_data::pages`].
+//!
+//! A child process draws each document into the cache, under limits on its time and memory. So a file that hangs or
+//! crashes a library costs no other document.
+
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod cache;
+mod child;
+mod heic;
+mod job;
+mod parent;
+mod pdf;
+mod tiff;
+
+#[doc(hidden)]
+pub use child::draw_if_asked;
+
+/// Lets this process read documents. Its `main` must begin with [`draw_if_asked`].
+#[doc(hidden)]
+pub fn install() {
+    quorum_data::pages::install_renderer(parent::draw);
+}
+
+/// An open file in one of the formats.
+trait Document {
+    fn count_pages(&self) -> usize;
+
+    /// Draws the page with this index, from 0, or says why it cannot be drawn whole.
+    fn draw(&mut self, index: usize, max_pixels: u64) -> Result<image::DynamicImage, String>;
+}
+
+fn check_pixels(width: u32, height: u32, max: u64) -> Result<(), String> {
+    if u64::from(width) * u64::from(height) > max {
+        return Err(quorum_data::DecodeError::TooManyPixels { width, height, max }.to_string());
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Takes a document's pages from the cache, and starts a child to draw those that are not there.
+
+use crate::cache::{DocumentCache, OPENING};
+use crate::heic;
+use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB};
+use quorum_cluster::os::dies_with_us;
+use quorum_cluster::process::Child;
+use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, PageRequest};
+use std::io::{self, Seek, Write};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+/// For a child that finishes no page and yet stays within its CPU time.
+const STALL: Duration = Duration::from_secs(600);
+/// The exit status of a Rust program that panics.
+const PANICKED: i32 = 101;
+
+enum Lookup {
+    Found(DrawnDocument),
+    /// The first page that has not been tried, or [`OPENING`].
+    Lacks(u32),
+}
+
+pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
+    // This refusal is not stored, because another build may share the cache.
+    if DocumentFormat::detect(request.bytes) == Some(DocumentFormat::Heic) && !cfg!(feature = "heic") {
+        return Err(heic::NOT_BUILT.to_owned());
+    }
+    let job = Job {
+        cache: DocumentCache::locate(request).map_err(explain_io)?,
+        selection: request.selection.clone(),
+        max_pages: request.max_pages,
+        max_pixels: request.max_pixels,
+    };
+    if let Lookup::Found(document) = look_up(&job)? {
+        return Ok(document);
+    }
+    let status = run_child(&job, request.bytes).map_err(explain_io)?;
+    match look_up(&job)? {
+        Lookup::Found(document) => Ok(document),
+        Lookup::Lacks(page) => Err(record_failure(&job, page, status)),
+    }
+}
+
+fn explain_io(error: io::Error) -> String {
+    format!("its pages cannot be drawn into the cache ({error}); QUORUM_CACHE_DIR names another folder")
+}
+
+fn look_up(job: &Job) -> Result<Lookup, String> {
+    let lack = |page: u32| job.cache.read_fatal(page).map_or(Ok(Lookup::Lacks(page)), Err);
+    let Some(page_count) = job.cache.read_count() else { return lack(OPENING) };
+    let mut pages = Vec::new();
+    for number in job.select_pages(page_count)? {
+        let Some(image) = job.cache.read_page(number) else { return lack(number) };
+        pages.push(DrawnPage { number, image });
+    }
+    Ok(Lookup::Found(DrawnDocument { page_count, pages }))
+}
+
+fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {
+    let dir = job.cache.create()?;
+    let mut input = tempfile::tempfile_in(dir)?;
+    input.write_all(bytes)?;
+    input.rewind()?;
+
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg(ARGUMENT).arg(serde_json::to_string(job)?);
+    command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::null());
+    dies_with_us(&mut command, libc::SIGKILL);
+    // Ctrl-C must not reach it, or the document would seem to be at fault.
+    let mut child = Child::spawn_group(&mut command)?;
+    let status = loop {
+        let files = dir.read_dir()?.count();
+        match child.wait(STALL) {
+            Some(status) => break status,
+            None if dir.read_dir()?.count() > files => {}
+            None => return Err(io::ErrorKind::TimedOut.into()),
+        }
+    };
+    let complaint = child.stdout.take().map(io::read_to_string).transpose()?.unwrap_or_default();
+    if complaint.is_empty() { Ok(status) } else { Err(io::Error::other(complaint)) }
+}
+
+/// Says why the child ended at a page. If the document is at fault, later commands do not try it again.
+fn record_failure(job: &Job, page: u32, status: ExitStatus) -> String {
+    let has_crashed = matches!(status.signal(), Some(libc::SIGABRT | libc::SIGSEGV | libc::SIGBUS | libc::SIGILL));
+    let failure = if status.signal() == Some(libc::SIGXCPU) {
+        format!("took more than {CPU_SECONDS} CPU seconds")
+    } else if has_crashed || status.code() == Some(PANICKED) {
+        format!("crashed the renderer, or took more than {MEMORY_GIB} GiB of memory")
+    } else {
+        return format!("the renderer was stopped ({status}); repeat the command");
+    };
+    let step = if page == OPENING { "opening it".to_owned() } else { format!("page {page}") };
+    let reason = format!("{step} {failure}; save the file again with another program");
+    job.cache.write_fatal(page, &reason).map_or_else(explain_io, |()| reason)
+}

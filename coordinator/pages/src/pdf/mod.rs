@@ -1,0 +1,128 @@
+//! Draws a PDF's pages with `hayro`. Like a viewer, that passes over most of what it cannot read. A model would take
+//! such a gap for an absent value, so the modules below look for them.
+
+mod damage;
+mod fonts;
+mod forms;
+
+use crate::{Document, check_pixels};
+use fonts::Substitutes;
+use hayro::hayro_interpret::{InterpreterSettings, InterpreterWarning};
+use hayro::hayro_syntax::object::Dict;
+use hayro::hayro_syntax::{DecryptionError, LoadPdfError, Pdf};
+use hayro::vello_cpu::color::palette::css::WHITE;
+use hayro::{PixmapSettings, RenderCache, RenderSettings};
+use image::{DynamicImage, RgbaImage};
+use std::sync::{Arc, OnceLock};
+
+/// Pixels for each point, which gives 150 dpi.
+const USUAL_SCALE: f32 = 150.0 / 72.0;
+/// Bounds on the shorter side in pixels, since a scan's page can have any size in points.
+const NARROWEST: f32 = 1240.0;
+const WIDEST: f32 = 2480.0;
+/// A very long page is drawn narrower, but never so narrow that its print is lost.
+const LONGEST: f32 = 24_000.0;
+const ILLEGIBLE: f32 = 400.0;
+
+/// Follows each fault that another renderer may get past.
+const REDRAW: &str = "if it looks right in a viewer, print it to a new PDF, and check that nothing is missing there";
+
+pub(crate) fn open(bytes: Vec<u8>) -> Result<Pdf, String> {
+    damage::check_ending(&bytes)?;
+    let file = Pdf::new(bytes).map_err(|error| match error {
+        LoadPdfError::Decryption(DecryptionError::PasswordProtected) => {
+            "it needs a password; remove that with `qpdf --decrypt --password=PASSWORD OLD.pdf NEW.pdf`".to_owned()
+        }
+        LoadPdfError::Decryption(_) => format!("its encryption cannot be read; {REDRAW}"),
+        LoadPdfError::Invalid => format!("it is damaged; {REDRAW}"),
+    })?;
+    check_catalogue(&file)?;
+    Ok(file)
+}
+
+/// Refuses a file whose pages are not all of its content.
+fn check_catalogue(file: &Pdf) -> Result<(), String> {
+    let catalogue: Dict = file.xref().get(file.xref().root_id()).unwrap_or_default();
+    if catalogue.get(b"NeedsRendering") == Some(true) {
+        return Err("it is an XFA form, which only Adobe's viewers draw; print it to a new PDF there".to_owned());
+    }
+    if catalogue.contains_key(b"Collection") {
+        return Err("it is a portfolio of other files; take them out with `pdfdetach -saveall FILE.pdf`".to_owned());
+    }
+    let stated = catalogue.get::<Dict>(b"Pages").and_then(|pages| pages.get::<usize>(b"Count")).unwrap_or_default();
+    let found = file.pages().len();
+    if found < stated {
+        return Err(format!("it is damaged: only {found} of its {stated} pages can be found; {REDRAW}"));
+    }
+    Ok(())
+}
+
+pub(crate) struct PdfPages<'a> {
+    file: &'a Pdf,
+    cache: RenderCache<'a>,
+    substitutes: Substitutes<'a>,
+}
+
+impl<'a> PdfPages<'a> {
+    pub fn new(file: &'a Pdf) -> Self {
+        Self { file, cache: RenderCache::new(), substitutes: Substitutes::default() }
+    }
+
+    fn draw_whole(&self, index: usize, scale: f32) -> Result<DynamicImage, String> {
+        let page = &self.file.pages()[index];
+        damage::check_page(page)?;
+        forms::check_annotations(page)?;
+
+        let first_fault = Arc::new(OnceLock::new());
+        let reported = first_fault.clone();
+        let warning_sink = Arc::new(move |warning| {
+            if let Some(fault) = describe_warning(warning) {
+                reported.get_or_init(|| fault);
+            }
+        });
+        let settings = InterpreterSettings { warning_sink, ..self.substitutes.make_settings() };
+        let size = PixmapSettings { x_scale: scale, y_scale: scale, bg_color: WHITE };
+        let pixmap = hayro::render(page, &self.cache, &settings, &RenderSettings::default(), &size);
+        if let Some(fault) = first_fault.get() {
+            return Err((*fault).to_owned());
+        }
+        self.substitutes.check_text(page)?;
+
+        let pixels = pixmap.data_as_u8_slice().to_vec();
+        let image = RgbaImage::from_raw(pixmap.width().into(), pixmap.height().into(), pixels);
+        Ok(image.ok_or("it has no pixels")?.into())
+    }
+}
+
+impl Document for PdfPages<'_> {
+    fn count_pages(&self) -> usize {
+        self.file.pages().len()
+    }
+
+    fn draw(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {
+        let (width, height) = self.file.pages()[index].render_dimensions();
+        let scale = choose_scale(width.min(height), width.max(height))?;
+        check_pixels((width * scale) as u32, (height * scale) as u32, max_pixels)?;
+        self.draw_whole(index, scale).map_err(|fault| format!("{fault}; {REDRAW}"))
+    }
+}
+
+/// The sides are in points.
+fn choose_scale(shorter: f32, longer: f32) -> Result<f32, String> {
+    let scale = USUAL_SCALE.max(NARROWEST / shorter).min(WIDEST / shorter).min(LONGEST / longer);
+    if shorter * scale >= ILLEGIBLE {
+        Ok(scale)
+    } else {
+        Err(format!("it is over {} times as long as it is wide; divide it into several pages", LONGEST / ILLEGIBLE))
+    }
+}
+
+fn describe_warning(warning: InterpreterWarning) -> Option<&'static str> {
+    match warning {
+        InterpreterWarning::UnsupportedFont => Some("one of its fonts cannot be read"),
+        InterpreterWarning::ImageDecodeFailure => Some("one of its images cannot be decoded"),
+        // Most empty check boxes have none. `forms` looks at those with a value.
+        InterpreterWarning::UnresolvedAnnotationAppearance => None,
+        _ => Some("a part of it cannot be drawn"),
+    }
+}

@@ -1,0 +1,64 @@
+//! Turns a TIFF's samples into grey or colour pixels of 8 bits.
+
+use super::{Decoded, TiffDecoder, has_reversed_bits, read_tag};
+use image::{DynamicImage, GrayImage, RgbImage, RgbaImage};
+use tiff::ColorType;
+use tiff::decoder::DecodingResult;
+use tiff::tags::Tag;
+
+pub(super) fn decode(decoder: &mut TiffDecoder) -> Decoded<DynamicImage> {
+    let (width, height) = decoder.dimensions()?;
+    let colour = decoder.colortype()?;
+    if has_reversed_bits(decoder) {
+        return Err("its bits are in reverse order".into());
+    }
+    if read_tag(decoder, Tag::PlanarConfiguration) == Some(2) && !matches!(colour, ColorType::Gray(_)) {
+        return Err("its colours are stored apart".into());
+    }
+    let samples = match decoder.read_image()? {
+        DecodingResult::U8(samples) => samples,
+        DecodingResult::U16(samples) => narrow_samples(&samples),
+        _ => return Err("its samples are no whole numbers from 0 to 65,535".into()),
+    };
+    let from_grey = |samples| GrayImage::from_raw(width, height, samples).map(DynamicImage::from);
+    let from_rgb = |samples| RgbImage::from_raw(width, height, samples).map(DynamicImage::from);
+    let image = match colour {
+        ColorType::Gray(bits @ (1 | 2 | 4)) => from_grey(unpack_grey(&samples, width as usize, bits.into())),
+        ColorType::Gray(8 | 16) => from_grey(samples),
+        ColorType::RGB(8 | 16) => from_rgb(samples),
+        ColorType::RGBA(8 | 16) => RgbaImage::from_raw(width, height, samples).map(DynamicImage::from),
+        ColorType::CMYK(8) => from_rgb(samples.as_chunks().0.iter().flat_map(convert_cmyk).collect()),
+        ColorType::YCbCr(8) => from_rgb(samples.as_chunks().0.iter().flat_map(convert_ycbcr).collect()),
+        other => return Err(format!("its colours are {other:?}").into()),
+    };
+    Ok(image.ok_or("some pixels are missing")?)
+}
+
+/// Keeps the highest 8 bits that are in use, since a sensor of 12 bits would otherwise give a black image.
+fn narrow_samples(samples: &[u16]) -> Vec<u8> {
+    let brightest = samples.iter().copied().max().unwrap_or_default();
+    let shift = u8::BITS.saturating_sub(brightest.leading_zeros());
+    samples.iter().map(|sample| (sample >> shift) as u8).collect()
+}
+
+/// Each line begins with a new byte.
+fn unpack_grey(packed: &[u8], width: usize, bits: usize) -> Vec<u8> {
+    let white = (1 << bits) - 1;
+    let mut levels = Vec::new();
+    for line in packed.chunks_exact((width * bits).div_ceil(8)) {
+        let read = |at: usize| line[at / 8] >> (8 - bits - at % 8) & white;
+        levels.extend((0..width).map(|x| read(x * bits) * (u8::MAX / white)));
+    }
+    levels
+}
+
+fn convert_cmyk(&[cyan, magenta, yellow, black]: &[u8; 4]) -> [u8; 3] {
+    [cyan, magenta, yellow].map(|ink| (u16::from(!ink) * u16::from(!black) / 255) as u8)
+}
+
+/// As JPEG defines it.
+fn convert_ycbcr(&[luma, blue, red]: &[u8; 3]) -> [u8; 3] {
+    let blue = f32::from(blue) - 128.0;
+    let red = f32::from(red) - 128.0;
+    [1.402 * red, -0.344 * blue - 0.714 * red, 1.772 * blue].map(|chroma| (f32::from(luma) + chroma + 0.5) as u8)
+}
