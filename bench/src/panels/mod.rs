@@ -17,12 +17,12 @@ pub struct PanelsArgs {
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(2..))]
     panels: u64,
     /// Selects the panels. Report with the default, and choose rules with any other.
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 2027)]
     seed: u64,
     /// The version of pool.rules.
     #[arg(long, default_value_t = quorum_core::config::PoolSection::default().rules)]
     rules: u32,
-    /// Leave out the two kinds of voter that play no part in choosing rules: partial ones, and those with features.
+    /// Leave out the two kinds of voter that play no part in choosing rules, `Partial` and `Seeing`.
     #[arg(long)]
     tuning: bool,
     /// Only the kinds of voter whose names contain this text.

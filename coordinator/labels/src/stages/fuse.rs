@@ -46,7 +46,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     // Values that are read from each image are no classes, which one voter could lump together.
     let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
     let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
-    let habits = find_habits(&ballots, &fuser, fixed);
+    let habits = if rules.favours_majority() { find_habits(&ballots, &fuser, fixed) } else { Vec::new() };
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
     let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
