@@ -273,12 +273,16 @@ impl<'a> ComparedColumn<'a> {
     fn read_saved_cell(&self, cell: &ChangedCell, as_restated: Reading) -> Option<Reading> {
         let beside_labels = self.neutral.interpret(cell.text, self.format);
         let as_typed = self.question.interpret(cell.text, self.typed_format);
+        let may_be_unchanged = self.neutral.field.may_mean(cell.text, &cell.old_label);
         let rival = match as_restated {
             Reading::Value(_) if as_restated == as_typed => return Some(as_typed),
             Reading::Value(_) if self.was_left_alone(cell) && are_other_values(&as_restated, &as_typed) => return None,
             Reading::Value(_) => as_restated,
             _ if cell.is_old_value(&beside_labels) => return Some(beside_labels),
             _ if cell.date_separator.is_some() && is_value(&beside_labels) && !is_value(&as_typed) => return None,
+            _ if cell.date_separator.is_some() && !is_value(&beside_labels) && !may_be_unchanged => {
+                return Some(as_typed);
+            }
             _ => as_typed,
         };
         (!are_other_values(&beside_labels, &rival)).then_some(beside_labels)

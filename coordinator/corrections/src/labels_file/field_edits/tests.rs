@@ -66,10 +66,11 @@ fn a_column_that_a_script_has_formatted_gives_no_correction() {
 #[test]
 fn a_date_with_another_separator_does_not_take_the_programs_order() {
     let pairs = "2024-03-15>3/15/2024|2024-03-16>3/16/2024|2024-01-20>07.08.2024";
-    // A text that is no label is later read in the locale, or refused.
-    assert_eq!(compare_dates(pairs, "de-DE", false), "= = 07.08.2024");
-    assert_eq!(compare_dates(&format!("{pairs}|2024-03-03>03.03.2024"), "de-DE", false), "= = 07.08.2024 =");
-    assert_eq!(compare_dates(&format!("{pairs}|2024-03-04>04.03.2024"), "de-DE", false), "= = 07.08.2024 ~");
+    assert_eq!(compare_dates(pairs, "de-DE", false), "= = 2024-08-07");
+    assert_eq!(compare_dates(&format!("{pairs}|2024-03-03>03.03.2024"), "de-DE", false), "= = 2024-08-07 =");
+    assert_eq!(compare_dates(&format!("{pairs}|2024-03-04>04.03.2024"), "de-DE", false), "= = 2024-08-07 ~");
+    // A text that is no label is refused later.
+    assert_eq!(compare_dates(pairs, "", false), "= = 07.08.2024");
 }
 
 #[test]
