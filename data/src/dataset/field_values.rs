@@ -1,6 +1,7 @@
 //! A table with a column for each field of a schema, and perhaps one of confidences beside each. One rule says for
 //! every such table which cells are values, which are empty and which have failed.
 
+use super::SheetRequest;
 use super::fields::{Values, read_typed_values, read_values};
 use super::label_studio::ANNOTATION_ID;
 use super::name::{folded, quoted};
@@ -71,7 +72,9 @@ impl FieldValues {
         let fields = schema.fields.iter().map(|field| field.name.clone());
         let names = Vec::from_iter(fields.chain(schema.fields.iter().map(|field| field.confidence_column())));
         let names = Vec::from_iter(names.iter().map(String::as_str).chain(LINE_COLUMNS));
-        let table = if is_whole { read_typed_values(path, &names)? } else { read_values(path, &names)? };
+        let amounts = schema.fields.iter().filter(|field| field.column_type().is_number());
+        let sheet = SheetRequest { number_columns: amounts.map(|field| field.name.clone()).collect() };
+        let table = if is_whole { read_typed_values(path, &names, sheet)? } else { read_values(path, &names)? };
         let mut values = Self { schema: schema.clone(), table, is_whole, notes: Vec::new() };
         if is_whole {
             for (at, field) in schema.fields.iter().enumerate() {

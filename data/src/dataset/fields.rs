@@ -5,7 +5,7 @@ use super::columns::spelled;
 use super::kinds::{Kind, kind_of};
 use super::label_studio::{self, Annotations};
 use super::name::folded;
-use super::{OpenOptions, formats};
+use super::{OpenOptions, SheetRequest, formats};
 use crate::error::DataError;
 use serde_json::Value;
 use std::ops::ControlFlow;
@@ -84,7 +84,7 @@ pub struct Fields<const N: usize> {
 /// The file or one of its rows cannot be read.
 pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Result<Fields<N>, DataError> {
     let mut rows = Vec::new();
-    let scanned = scan_columns(path, &requested, formats::IMPLIED, |cells, found, kind| {
+    let scanned = scan_columns(path, &requested, formats::IMPLIED, SheetRequest::default(), |cells, found, kind| {
         let field = |name: &String| Field::from_cell(cells.column(name), kind);
         rows.push(std::array::from_fn(|at| found[at].as_ref().map(field).unwrap_or_default()));
     })?;
@@ -110,18 +110,18 @@ pub struct Values {
 /// # Errors
 /// The file or one of its rows cannot be read.
 pub fn read_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
-    read_values_as(path, names, formats::IMPLIED)
+    read_values_as(path, names, formats::IMPLIED, SheetRequest::default())
 }
 
 /// As [`read_values`]. Decimals, timestamps, long integers and a workbook's percentages keep their meaning too.
-pub(super) fn read_typed_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
-    read_values_as(path, names, formats::TYPED)
+pub(super) fn read_typed_values(path: &Path, names: &[&str], sheet: SheetRequest) -> Result<Values, DataError> {
+    read_values_as(path, names, formats::TYPED, sheet)
 }
 
-fn read_values_as(path: &Path, names: &[&str], role: &'static str) -> Result<Values, DataError> {
+fn read_values_as(path: &Path, names: &[&str], role: &'static str, sheet: SheetRequest) -> Result<Values, DataError> {
     let mut rows = Vec::new();
     let requested = Vec::from_iter(names.iter().map(std::slice::from_ref));
-    let scanned = scan_columns(path, &requested, role, |cells, found, kind| {
+    let scanned = scan_columns(path, &requested, role, sheet, |cells, found, kind| {
         let value =
             |name: &Option<String>| name.as_ref().map_or(Value::Null, |name| to_value(cells.column(name), kind));
         rows.push(found.iter().map(value).collect());
@@ -153,10 +153,11 @@ fn scan_columns(
     path: &Path,
     requested: &[&[&str]],
     role: &'static str,
+    sheet: SheetRequest,
     mut on_row: impl FnMut(&Cell, &[Option<String>], Kind),
 ) -> Result<Scanned, DataError> {
     let kind = kind_of(path).unwrap_or(Kind::Jsonl);
-    let (mut table, mut header) = formats::open(path, kind, &OpenOptions::default())?;
+    let (mut table, mut header) = formats::open(path, kind, &OpenOptions { sheet, ..OpenOptions::default() })?;
     let mut columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
     if label_studio::is_export(&columns)
         && let Some(annotations) = Annotations::read(&*table, columns.iter().any(|name| name == "predictions"))?

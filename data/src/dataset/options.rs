@@ -1,6 +1,6 @@
 //! How a data set is read: the settings of `[data]` as this crate needs them.
 
-use super::ChoiceList;
+use super::{ChoiceList, SheetRequest};
 use crate::decode::Limits;
 use crate::record::Columns;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
@@ -60,6 +60,8 @@ pub struct OpenOptions {
     /// The bytes that the command needs for each of them, beside its question.
     #[doc(hidden)]
     pub cell_bytes: u64,
+    #[doc(hidden)]
+    pub sheet: SheetRequest,
 }
 
 impl OpenOptions {
@@ -121,6 +123,7 @@ impl From<&DataSection> for OpenOptions {
             max_pages: section.max_pages,
             memory: None,
             cell_bytes: CELL_BYTES,
+            sheet: SheetRequest::default(),
         }
     }
 }

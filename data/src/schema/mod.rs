@@ -90,6 +90,13 @@ pub enum ColumnType {
     Truth,
 }
 
+impl ColumnType {
+    #[doc(hidden)]
+    pub fn is_number(self) -> bool {
+        matches!(self, Self::Real | Self::Whole)
+    }
+}
+
 /// What one cell of each image asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldQuestion {

@@ -8,10 +8,18 @@ use std::cmp::Ordering;
 /// Stands for the code `0`, to tell it from a zero in literal text.
 const PLACE: char = '\0';
 
-/// A cell as it is shown, if its format is a part of its value.
-pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &NumberFormat) -> Option<String> {
+/// A cell whose format is a part of its value, as it is shown.
+pub(super) struct ShownCell {
+    pub text: String,
+    /// Whether it is a number that is shown as a code. Its marks, as in `Rs-12`, would change it as an amount.
+    pub is_code: bool,
+}
+
+pub(super) fn show_cell(stored: &DataRef, cell: &Cell, format: &NumberFormat) -> Option<ShownCell> {
     match stored {
-        DataRef::DateTime(_) | DataRef::DateTimeIso(_) => show_date(cell.as_str()?, find_date_code(format)),
+        DataRef::DateTime(_) | DataRef::DateTimeIso(_) => {
+            show_date(cell.as_str()?, find_date_code(format)).map(|text| ShownCell { text, is_code: false })
+        }
         _ => show_number(cell, &format.format_code),
     }
 }
@@ -43,32 +51,26 @@ fn show_date(date: &str, format: &str) -> Option<String> {
 }
 
 /// A number as it is shown, if its format makes it a percentage or a code.
-fn show_number(cell: &Cell, format: &str) -> Option<String> {
+fn show_number(cell: &Cell, format: &str) -> Option<ShownCell> {
     let Cell::Number(digits) = cell else { return None };
     let sections = split_sections(format);
     let section = select_section(&sections, digits.parse().ok()?)?;
     if section.codes.contains('%') {
         let percent: f64 = format!("{digits}e2").parse().ok()?;
-        return Some(format!("{}%", write_number_label(&percent.to_string())));
+        return Some(ShownCell { text: format!("{}%", write_number_label(&percent.to_string())), is_code: false });
     }
-    show_code(digits, section)
+    show_code(digits, section).map(|text| ShownCell { text, is_code: true })
 }
 
 /// A whole number as a code such as `00123`, `02134-1234` or `INV-0012`.
 fn show_code(digits: &str, section: &Section) -> Option<String> {
     let mask = &section.mask;
     let places = mask.matches(PLACE).count();
-    let has_text = places > 1 && places < mask.len();
+    let has_text = places > 0 && places < mask.trim().len();
     let is_padded = places > digits.len();
     let has_other_codes = section.codes.contains(|code| !"0-/() ".contains(code));
-    // The marks of `(00)` or `0"."00` would make another number of it.
-    let marks = mask.replace([PLACE, ' '], "");
-    let has_sign = marks == "-" && !mask.trim().trim_matches('-').contains('-');
-    let is_other_number = section.codes.contains("0/0")
-        || has_sign
-        || matches!(marks.as_str(), "." | ",")
-        || mask.starts_with('(') && mask.ends_with(')');
-    if !(has_text || is_padded) || has_other_codes || is_other_number || digits.parse::<u64>().is_err() {
+    let is_fraction = section.codes.contains("0/0");
+    if !(has_text || is_padded) || has_other_codes || is_fraction || digits.parse::<u64>().is_err() {
         return None;
     }
     // The first place takes the digits for which there is no other.
@@ -161,6 +163,10 @@ fn meets_condition(number: f64, condition: &str) -> bool {
 mod tests {
     use super::*;
 
+    fn show_text(cell: &Cell, format: &str) -> Option<String> {
+        show_number(cell, format).map(|shown| shown.text)
+    }
+
     #[test]
     fn literal_text_makes_no_percentage_or_date() {
         for code in ["0.0%", r"DD\.MM\.YY", "[$-407]mmmm", "[h]", r#""x"0%"#] {
@@ -183,10 +189,7 @@ mod tests {
             (61_234.0, r###"0#" "##" "##"###, Some("06 12 34")),
             (12.0, "0.##", None),
             (12.0, "0/00", None),
-            (1250.0, "(00)", None),
-            (1250.0, "-00", None),
-            (1250.0, r#"0"."00"#, None),
-            (5.0, r#"0"000""#, None),
+            (12.0, r#""INV-"0"#, Some("INV-12")),
             (0.19, "[<1]0%;0", Some("19%")),
             (0.19, "[>=1]General;0%", Some("19%")),
             (1.0, "[>=1]General;0%", None),
@@ -198,7 +201,7 @@ mod tests {
             (21_341_234.0, r"[<=99999]00000;00000\-0000", Some("02134-1234")),
         ];
         for (number, code, shown) in cases {
-            assert_eq!(show_number(&Cell::number(number), code).as_deref(), shown, "{number} as {code}");
+            assert_eq!(show_text(&Cell::number(number), code).as_deref(), shown, "{number} as {code}");
         }
     }
 
@@ -221,17 +224,17 @@ mod tests {
 
     #[test]
     fn a_code_keeps_its_zeros_and_dashes() {
-        assert_eq!(show_number(&Cell::number(21_341_234), r"00000\-0000").as_deref(), Some("02134-1234"));
-        assert_eq!(show_number(&Cell::number(123), "00000").as_deref(), Some("00123"));
-        assert_eq!(show_number(&Cell::number(123), "0"), None);
+        assert_eq!(show_text(&Cell::number(21_341_234), r"00000\-0000").as_deref(), Some("02134-1234"));
+        assert_eq!(show_text(&Cell::number(123), "00000").as_deref(), Some("00123"));
+        assert_eq!(show_text(&Cell::number(123), "0"), None);
     }
 
     #[test]
     fn only_a_percent_sign_that_scales_is_a_part_of_the_value() {
         let cell = Cell::number(0.19);
-        assert_eq!(show_number(&cell, "0.0%").as_deref(), Some("19%"));
+        assert_eq!(show_text(&cell, "0.0%").as_deref(), Some("19%"));
         for code in ["0.00_%", r"0.00\%", r#"0.00"%""#] {
-            assert_eq!(show_number(&cell, code), None, "{code}");
+            assert_eq!(show_text(&cell, code), None, "{code}");
         }
     }
 }

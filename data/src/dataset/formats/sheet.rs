@@ -2,11 +2,11 @@
 //! Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
-use super::number_format::show_cell;
+use super::number_format::{ShownCell, show_cell};
 use super::{Header, Opened, Projection, Row, Sink, TYPED, TableReader, guarded};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
-use crate::dataset::name::quoted;
+use crate::dataset::name::{folded, quoted};
 use crate::error::DataError;
 use crate::schema::{MERGED, strip_mark};
 use calamine::{DataRef, Dimensions, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
@@ -31,6 +31,14 @@ type Rows = BTreeMap<u32, Vec<Cell>>;
 type Positions = HashSet<(u32, u32)>;
 type Workbook = Xlsx<BufReader<File>>;
 
+/// How a workbook is read.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SheetRequest {
+    /// The columns of amounts. Their cells give the stored number, whatever text a format puts around it.
+    pub number_columns: Vec<String>,
+}
+
 /// The sheet of a workbook that has its table.
 #[derive(Default)]
 struct FoundSheet {
@@ -39,13 +47,13 @@ struct FoundSheet {
     /// The length of the longest row.
     width: usize,
     /// What the cells show whose format is a part of their value, by row and column.
-    shown: BTreeMap<(u32, usize), String>,
+    shown: BTreeMap<(u32, usize), ShownCell>,
 }
 
 /// A row with its cells as they are shown.
-fn show_row(number: u32, cells: &[Cell], shown: &BTreeMap<(u32, usize), String>) -> Vec<Cell> {
+fn show_row(number: u32, cells: &[Cell], shown: &BTreeMap<(u32, usize), ShownCell>) -> Vec<Cell> {
     let show = |(column, cell): (usize, &Cell)| match shown.get(&(number, column)) {
-        Some(text) => Cell::Text(text.clone()),
+        Some(shown) => Cell::Text(shown.text.clone()),
         None if *cell == Cell::NaN => Cell::Text(NO_VALUE.into()),
         None => cell.clone(),
     };
@@ -56,7 +64,7 @@ struct Sheet {
     path: PathBuf,
     names: Names,
     rows: Vec<(u32, Vec<Cell>)>,
-    shown: BTreeMap<(u32, usize), String>,
+    shown: BTreeMap<(u32, usize), ShownCell>,
 }
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
@@ -82,7 +90,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 /// # Errors
 /// The file is no workbook, or too large.
 pub fn workbook_as_csv(path: &Path) -> Result<String, DataError> {
-    convert_sheet(path, strip_mark).map(|sheet| sheet.csv)
+    convert_sheet(path, SheetRequest::default(), strip_mark).map(|sheet| sheet.csv)
 }
 
 /// The sheet of a workbook that has its table.
@@ -95,13 +103,22 @@ pub struct Worksheet {
 /// # Errors
 /// As for [`workbook_as_csv`].
 pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
-    convert_sheet(path, |text| text)
+    SheetRequest::default().read(path)
 }
 
-fn convert_sheet(path: &Path, convert_cell: fn(&str) -> &str) -> Result<Worksheet, DataError> {
+impl SheetRequest {
+    /// # Errors
+    /// As for [`workbook_as_csv`].
+    pub fn read(self, path: &Path) -> Result<Worksheet, DataError> {
+        convert_sheet(path, self, |text| text)
+    }
+}
+
+fn convert_sheet(path: &Path, sheet: SheetRequest, convert_cell: fn(&str) -> &str) -> Result<Worksheet, DataError> {
+    let options = OpenOptions { sheet, ..OpenOptions::default() };
     guarded(path, "an Excel workbook", || {
         check_archive(path, &mut Vec::new())?;
-        let FoundSheet { name, rows, shown, .. } = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
+        let FoundSheet { name, rows, shown, .. } = first_sheet(path, &options, &mut Vec::new())?;
         let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
         let last = rows.keys().next_back().copied().unwrap_or(0);
         for number in 0..=last.min(MAX_ROWS) {
@@ -158,6 +175,7 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
         found.mark_uncomputed(&mut book, blanks, &mut left)?;
         let (titles, known_columns) = grid::header(found.rows.values(), options).unwrap_or_default();
         let header = found.rows.keys().nth(titles).copied().unwrap_or_default();
+        found.restore_numbers(header, &options.sheet.number_columns);
         for range in book.merge_cells_by_sheet_name(&sheet.name)?.iter().filter(|range| range.start.0 > header) {
             found.mark_covered(range, &mut left)?;
         }
@@ -181,9 +199,9 @@ impl FoundSheet {
             let (row, column) = found.get_position();
             let value = cell(found.get_value());
             let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
-            if let Some(text) = format.and_then(|format| show_cell(found.get_value(), &value, format)) {
-                spend(left, (size_of::<Cell>() + text.len()) as u64)?;
-                self.shown.insert((row, column as usize), text);
+            if let Some(shown) = format.and_then(|format| show_cell(found.get_value(), &value, format)) {
+                spend(left, (size_of::<Cell>() + shown.text.len()) as u64)?;
+                self.shown.insert((row, column as usize), shown);
             }
             if *found.get_value() == DataRef::Empty && blanks.len() < MAX_ROWS as usize {
                 blanks.insert((row, column));
@@ -196,6 +214,13 @@ impl FoundSheet {
             }
         }
         Ok(blanks)
+    }
+
+    fn restore_numbers(&mut self, header: u32, number_columns: &[String]) {
+        let names = Names::from_row(self.rows.get(&header).map_or(&[], Vec::as_slice));
+        let is_listed = |name: &String| number_columns.iter().any(|listed| folded(listed) == folded(name));
+        let has_numbers = Vec::from_iter(names.0.iter().map(is_listed));
+        self.shown.retain(|(_, column), shown| !shown.is_code || has_numbers.get(*column) != Some(&true));
     }
 
     /// A library such as openpyxl stores a formula without its value, which must not pass for a blank.
@@ -238,7 +263,7 @@ impl FoundSheet {
         let Some(cells) = self.rows.get_mut(&row).filter(|_| column < self.width) else { return Ok(()) };
         spend(left, (size_of::<Cell>() + mark.len()) as u64)?;
         if *reach_cell(cells, column, left)? == Cell::Null {
-            self.shown.insert((row, column), mark.to_owned());
+            self.shown.insert((row, column), ShownCell { text: mark.to_owned(), is_code: false });
         }
         Ok(())
     }

@@ -161,3 +161,23 @@ fn a_cell_that_hides_a_part_or_is_covered_neither_votes_nor_corrects() {
         assert!(lines[1]["error"].as_str().unwrap().contains(advice), "{}", lines[1]);
     }
 }
+
+#[test]
+fn the_text_of_a_number_format_belongs_to_a_code_but_not_to_an_amount() {
+    let codes = [r#"00"000""#, r#"00"."00" EUR""#, r#"\-00" EUR""#, r#""Rs-"0"#];
+    let as_texts = ["1250000", "12.50 EUR", "-1250 EUR", "Rs-1250"].map(Value::from);
+    for (kind, expected) in [("number", [1250.0; 4].map(Value::from)), ("string", as_texts)] {
+        let folder = label_field("value", kind, &["7"; 4].map(Value::from), "out.xlsx");
+        save_again(&folder, |workbook| {
+            let sheet = workbook.worksheet_from_index(0).unwrap();
+            for (row, code) in (1..).zip(codes) {
+                sheet.write_number_with_format(row, 3, 1250, &Format::new().set_num_format(code)).unwrap();
+            }
+        });
+        assert_eq!(export_field(&folder, "out.xlsx", "value"), expected);
+
+        fs::rename(folder.at("out.xlsx"), folder.at("voter.xlsx")).unwrap();
+        folder.run("label --data photos --schema schema.json --voter voter.xlsx --to voted.jsonl").unwrap();
+        assert_eq!(Vec::from_iter(folder.lines("voted.jsonl").iter().map(|line| line["value"].clone())), expected);
+    }
+}

@@ -9,7 +9,7 @@ mod xml;
 use super::delimited::{Changes, Delimited};
 use super::{Column, Line};
 use cells::{CellWriter, parse_column};
-use quorum_data::dataset::read_worksheet;
+use quorum_data::dataset::SheetRequest;
 use quorum_data::schema::ColumnType;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -42,7 +42,9 @@ impl Workbook {
         labels: &str,
         lines: &mut Vec<Line>,
     ) -> io::Result<Self> {
-        let sheet = read_worksheet(path).map_err(io::Error::other)?;
+        let amounts = known.iter().filter(|column| column.column_type.is_number());
+        let request = SheetRequest { number_columns: amounts.map(|column| column.name.clone()).collect() };
+        let sheet = request.read(path).map_err(io::Error::other)?;
         let cells = Delimited::read(sheet.csv.as_bytes(), known, labels, lines)?;
         Ok(Self { bytes, sheet: sheet.name, cells })
     }
