@@ -40,14 +40,14 @@ def quorum(folder, *arguments):
     return done.stderr + done.stdout
 
 
-def label(folder, name):
+def label(folder, name, fields=FIELDS):
     (folder / "photos").mkdir()
     lines = []
     for n in range(6):
         Image.new("RGB", (8 + n, 8)).save(folder / f"photos/{n}.png")
-        lines.append({"image": f"{n}.png"} | {field: values[n] for field, (_, values) in FIELDS.items()})
+        lines.append({"image": f"{n}.png"} | {field: values[n] for field, (_, values) in fields.items()})
     (folder / "a.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
-    (folder / "schema.json").write_text(json.dumps({"properties": {field: kind for field, (kind, _) in FIELDS.items()}}))
+    (folder / "schema.json").write_text(json.dumps({"properties": {field: kind for field, (kind, _) in fields.items()}}))
     quorum(folder, "label", "photos", "--schema", "schema.json", "--voter", "a.jsonl", "--to", name)
     return folder / name
 
@@ -74,7 +74,10 @@ def save_with_pandas(file, **options):
     if file.suffix == ".csv":
         pandas.read_csv(file).to_csv(file, **options)
     else:
-        pandas.read_excel(file).to_excel(file, index=False)
+        sheets = pandas.read_excel(file, sheet_name=None)
+        with pandas.ExcelWriter(file) as workbook:
+            for name, sheet in sheets.items():
+                sheet.to_excel(workbook, sheet_name=name, index=False)
 
 
 SAVERS = {
@@ -87,10 +90,10 @@ SAVERS = {
 }
 
 
-def export(file):
+def export(file, fields=FIELDS):
     said = quorum(file.parent, "export", file.name, "--to", "export.jsonl")
     lines = [json.loads(line) for line in (file.parent / "export.jsonl").read_text().splitlines()]
-    return {field: [line[field] for line in lines] for field in FIELDS}, said
+    return {field: [line[field] for line in lines] for field in fields}, said
 
 
 @pytest.mark.parametrize("saver", SAVERS)
@@ -113,3 +116,16 @@ def test_one_edit_in_a_saved_file_is_one_correction(tmp_path, saver):
     labels, said = export(file)
     assert labels["total"][2] == -49.2
     assert "read 1 correction " in said
+
+
+@pytest.mark.parametrize("saver", SAVERS)
+@pytest.mark.parametrize(("name", "saved"), [("out.csv", "out.lines.csv"), ("out.xlsx", "out.xlsx")])
+def test_an_untouched_list_gives_no_correction(tmp_path, name, saved, saver):
+    items = [{field: values[n] for field, (_, values) in FIELDS.items()} for n in range(6)]
+    lists = [items[:n] for n in [0, 1, 2, 4, 6, 6]]
+    kind = {"type": "array", "items": {"properties": {field: kind for field, (kind, _) in FIELDS.items()}}}
+    file = label(tmp_path, name, {"lines": (kind, lists)})
+    SAVERS[saver](tmp_path / saved)
+    labels, said = export(file, ["lines"])
+    assert labels["lines"] == lists, said
+    assert "correction" not in said

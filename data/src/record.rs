@@ -50,6 +50,12 @@ impl ImageBytes {
         self.page().is_some_and(|page| page.page_count.is_some())
     }
 
+    /// The document that it was drawn from, and its number there.
+    #[doc(hidden)]
+    pub fn locate_page(&self) -> Option<(&Self, u32)> {
+        self.page().map(|page| (&page.document, page.number))
+    }
+
     /// Whether a renderer made it, so that [`Self::hash`] is not that of its bytes.
     #[doc(hidden)]
     pub fn is_drawn(&self) -> bool {

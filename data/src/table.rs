@@ -1,8 +1,10 @@
 //! Plain tables as parquet: columns of numbers and texts, written portion by portion so that a long one is never held
 //! whole.
 
+mod nested;
+
 use crate::error::DataError;
-use crate::schema::ColumnType;
+use crate::schema::{ColumnShape, ColumnType};
 use parquet::basic::{Compression, LogicalType, Repetition, Type as PhysicalType, ZstdLevel};
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::ParquetError;
@@ -22,6 +24,15 @@ pub enum Cells {
     Real(Vec<Option<f64>>),
     Text(Vec<Option<String>>),
     Truth(Vec<Option<bool>>),
+    /// Objects or lists.
+    #[doc(hidden)]
+    Nested(ColumnShape, Vec<Value>),
+}
+
+/// For each value of a column inside another, the levels of the path that leads to it.
+struct Levels {
+    definitions: Vec<i16>,
+    repetitions: Vec<i16>,
 }
 
 impl Cells {
@@ -32,8 +43,10 @@ impl Cells {
             Value::String(text) => Some(text.clone()),
             other => Some(other.to_string()),
         };
+        // pandas makes floats of whole numbers.
+        let whole = |value: &Value| value.as_i64().or_else(|| value.as_f64()?.to_string().parse().ok());
         match column_type {
-            ColumnType::Whole => Self::Whole(values.map(Value::as_i64).collect()),
+            ColumnType::Whole => Self::Whole(values.map(whole).collect()),
             ColumnType::Real => Self::Real(values.map(Value::as_f64).collect()),
             ColumnType::Truth => Self::Truth(values.map(Value::as_bool).collect()),
             ColumnType::Text => Self::Text(values.map(text).collect()),
@@ -50,6 +63,7 @@ impl Cells {
             Self::Real(_) => PhysicalType::DOUBLE,
             Self::Text(_) => PhysicalType::BYTE_ARRAY,
             Self::Truth(_) => PhysicalType::BOOLEAN,
+            Self::Nested(shape, _) => return nested::declare(shape, name),
         };
         let logical = matches!(self, Self::Text(_)).then_some(LogicalType::String);
         let builder = Type::primitive_type_builder(name, physical).with_repetition(Repetition::OPTIONAL);
@@ -61,11 +75,20 @@ impl Cells {
     /// # Errors
     /// That column has another type, or cannot be written.
     pub fn write_to<W: Write + Send>(&self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<(), ParquetError> {
+        self.write_at(None, group)
+    }
+
+    fn write_at<W: Write + Send>(
+        &self,
+        outer: Option<&Levels>,
+        group: &mut SerializedRowGroupWriter<'_, W>,
+    ) -> Result<(), ParquetError> {
         match self {
-            Self::Whole(values) => column::<Int64Type, _, _>(group, values, |v| *v),
-            Self::Real(values) => column::<DoubleType, _, _>(group, values, |v| *v),
-            Self::Text(values) => column::<ByteArrayType, _, _>(group, values, |v| ByteArray::from(&**v)),
-            Self::Truth(values) => column::<BoolType, _, _>(group, values, |v| *v),
+            Self::Nested(shape, rows) => nested::write(shape, rows, group),
+            Self::Whole(values) => column::<Int64Type, _, _>(group, outer, values, |v| *v),
+            Self::Real(values) => column::<DoubleType, _, _>(group, outer, values, |v| *v),
+            Self::Text(values) => column::<ByteArrayType, _, _>(group, outer, values, |v| ByteArray::from(&**v)),
+            Self::Truth(values) => column::<BoolType, _, _>(group, outer, values, |v| *v),
         }
     }
 }
@@ -124,13 +147,15 @@ fn failed(path: &Path, error: &ParquetError) -> DataError {
 
 fn column<T: DataType, V, W: Write + Send>(
     group: &mut SerializedRowGroupWriter<'_, W>,
+    outer: Option<&Levels>,
     values: &[Option<V>],
     of: impl Fn(&V) -> T::T,
 ) -> Result<(), ParquetError> {
     let there: Vec<T::T> = values.iter().flatten().map(of).collect();
-    let levels: Vec<i16> = values.iter().map(|v| i16::from(v.is_some())).collect();
+    let level_at = |at: usize| outer.map_or(0, |outer| outer.definitions[at]) + i16::from(values[at].is_some());
+    let levels = Vec::from_iter((0..values.len()).map(level_at));
     let mut column = group.next_column()?.ok_or_else(|| ParquetError::General("it has fewer columns".into()))?;
-    column.typed::<T>().write_batch(&there, Some(&levels), None)?;
+    column.typed::<T>().write_batch(&there, Some(&levels), outer.map(|outer| &outer.repetitions[..]))?;
     column.close()
 }
 

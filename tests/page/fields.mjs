@@ -1,48 +1,60 @@
-// Reviews the fields of `label --schema` in headless Chromium.
+// Reviews the manual's invoice by keyboard in headless Chromium, at the widths of a laptop and of a phone.
 // From the repository's root: node fields.mjs DIR [SHOTS_DIR]
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';
 
 const [dir, shots] = process.argv.slice(2);
-const read = (file) => readFileSync(file, 'utf8').trim().split('\n').map((line) => JSON.parse(line));
-
-mkdirSync(`${dir}/photos`);
-read('tests/fixtures/answers/options.jsonl').slice(0, 2).forEach((row, at) => {
-  writeFileSync(`${dir}/photos/${at}.png`, Buffer.from(row.image.replace(/^data:.*?,/, ''), 'base64'));
-});
-const properties = { shop: { type: 'string' }, date: { type: ['string', 'null'], format: 'date' }, total: { type: 'number' } };
-writeFileSync(`${dir}/schema.json`, JSON.stringify({ properties }));
-writeFileSync(`${dir}/ocr.csv`, 'image,shop,date,total,total_confidence\n0.png,<b>Acme</b>,25/12/18,9.00,0.4\n1.png,Bolt,26/12/18,12.50,0.6\n');
-const options = [`--data=${dir}/photos`, `--schema=${dir}/schema.json`, `--voter=${dir}/ocr.csv`, `--to=${dir}/labels.jsonl`];
-execFileSync(COORDINATOR, ['label', ...options], { stdio: 'pipe' });
+const inputs = ['docs/invoice/invoices', '--schema=docs/invoice/invoice.json', ...[...'abc'].map((name) => `--voter=docs/invoice/${name}.jsonl`)];
 
 await inBrowser(shots, async (page, complaints, shot) => {
-  const labelled = (n) => page.getByText(`${n} of 6 fields checked`).waitFor();
-  const review = await serve('review', `${dir}/labels.jsonl`, '--random=0');
-  await page.goto(review.url);
-  await labelled(0);
-  check((await page.locator('#fields b').allTextContents()).join() === 'total,shop,date', 'the most doubtful field comes first');
-  check(await page.locator('#fields span *').count() === 0, 'markup stays text');
-  await shot('fields-first');
+  const { keyboard } = page;
+  const press = async (...keys) => { for (const key of keys) await keyboard.press(key); };
+  const focused = () => page.locator(':focus').inputValue();
+  const isInside = (inner, outer) => page.evaluate((selectors) => {
+    const [a, b] = selectors.map((selector) => document.querySelector(selector).getBoundingClientRect());
+    return a.top >= b.top && a.bottom <= b.bottom && a.left >= b.left && a.right <= b.right + 1;
+  }, [inner, outer]);
 
-  await page.locator('#fields button', { hasText: 'date' }).click();
-  await page.locator('#question', { hasText: 'What is the date?' }).waitFor();
-  await page.keyboard.press('Delete');
-  await labelled(1);
-  await page.locator('#question', { hasText: 'What is the total?' }).waitFor();
-  check(await page.locator('#fields .yours span').textContent() === 'absent', 'another field can be marked absent');
+  for (const [name, width, height] of [['laptop', 1280, 720], ['phone', 390, 780]]) {
+    const labels = `${dir}/${name}.jsonl`;
+    execFileSync(COORDINATOR, ['label', ...inputs, `--to=${labels}`], { stdio: 'pipe' });
+    await page.setViewportSize({ width, height });
+    await page.goto((await serve('review', labels)).url);
+    await page.locator('mark').waitFor();
+    await shot(`form-${name}`);
+    check((await page.locator('#fields b').allTextContents()).join() === 'number,date,vendor.name,vendor.vat_id,items,total', 'the fields are in the schema’s order');
+    check(await focused() === '168.4' && await isInside(':focus', '#fields'), 'the first dispute has the focus');
+    check(await isInside('mark', '#images'), 'its value is shown on the page');
+    check(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth) && await isInside('#confirm-form', 'main'), `the form fits a ${name}`);
 
-  await page.keyboard.press('/');
-  await page.keyboard.type('12');
-  await page.keyboard.press('Enter');
-  await labelled(2);
-  check(complaints.length === 0, 'the console has no complaint');
-  await page.setViewportSize({ width: 420, height: 800 });
-  check(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'the fields fit a narrow window');
-  await shot('fields-narrow');
-  await page.locator('#finish').click();
-  await page.getByText('The review is saved').waitFor();
-  const [first] = read(`${dir}/labels.jsonl`);
-  check(first.total === 12 && first.date === null, 'a typed value is saved as it is, although another begins alike');
+    await press('ArrowDown');
+    check(await focused() === '163.4', 'an arrow takes the next reading');
+    await press('Tab', 'Space', 'Alt+ArrowDown', 'Space', 'Control+Enter');
+    await keyboard.type('<b>Pen</b>');
+    await press('Tab', 'Tab');
+    await keyboard.type('2 or 3');
+    await press('Tab', 'Enter');
+    await page.locator('#error').waitFor();
+    check(await focused() === '2 or 3', 'a refused cell gets the focus');
+    await keyboard.type('2.50');
+
+    await page.locator('.list p select').focus();
+    await press('c');
+    check(await page.locator('.list tbody tr').count() === 3, 'one voter’s list can be taken');
+    await press('Home');
+    check(await page.locator('.list tbody tr').count() === 6, 'going back to the vote keeps its edits');
+    await press('Alt+ArrowUp');
+    await page.locator('.sheet:nth-child(2) mark').waitFor();
+    check(await focused() === '1514.7' && await isInside('mark', '#images'), 'the total is shown on the second page');
+    await shot(`form-${name}-edited`);
+
+    await press('Enter');
+    await page.getByText('6 of 6 fields checked, 1 corrected').waitFor();
+    await page.locator('#finish').press('Enter');
+    await page.getByText('The review is saved').waitFor();
+    const { items } = JSON.parse(readFileSync(labels, 'utf8'));
+    check(items.map((item) => item.amount).join() === '98,163.4,386.25,2.5,876', 'rows are edited, removed, restored and added');
+  }
+  check(complaints.length === 0, `the console has no complaint: ${complaints}`);
 });

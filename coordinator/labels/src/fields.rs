@@ -36,6 +36,9 @@ pub(super) fn read_answer(
     text: &str,
 ) -> Result<Reading, String> {
     let field = &question.field;
+    if field.items().is_some() {
+        return read_list(question, text);
+    }
     let label = read_label(inputs, record, question, text)?;
     if label == ABSENT && !field.is_nullable {
         return Err("it found no value, and the schema does not allow null".to_owned());
@@ -43,6 +46,14 @@ pub(super) fn read_answer(
     let spelling = if field.has_formats() && label != ABSENT { text.to_owned() } else { label.clone() };
     let key = if label == ABSENT { label } else { question.key(&label) };
     Ok(Reading { key, spelling })
+}
+
+/// A list stays as it was written too.
+fn read_list(question: &FieldQuestion, text: &str) -> Result<Reading, String> {
+    let spelling = if text == ABSENT && question.field.is_nullable { question.absent_label() } else { text };
+    let explain = |why: String| format!("`{}` does not vote: {}", printable(text, 40), printable(&why, 300));
+    question.field.check_list(spelling).map_err(explain)?;
+    Ok(Reading { key: spelling.to_owned(), spelling: spelling.to_owned() })
 }
 
 fn read_label(inputs: &RunInputs, record: &Record, question: &FieldQuestion, text: &str) -> Result<String, String> {

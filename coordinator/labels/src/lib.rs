@@ -18,6 +18,8 @@ mod grading;
 pub mod inputs;
 pub mod interval;
 pub mod known;
+#[doc(hidden)]
+pub mod lists;
 mod objects;
 pub mod outcome;
 pub mod pool;

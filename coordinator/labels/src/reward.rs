@@ -58,7 +58,10 @@ fn compute_rewards(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec
     let mut coin = Stream::named("random reward", &[config.run.seed, due.step, due.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
     let pool = Pool { record: due.vote, votes, rule: &config.vote, label: due.label, responses: due.responses };
-    let mut shaped = rewards(config.rollout.reward, &pool, uniform);
+    subtract_length_penalties(config, due, rewards(config.rollout.reward, &pool, uniform))
+}
+
+pub(crate) fn subtract_length_penalties(config: &RunConfig, due: &Due<'_>, mut shaped: Vec<f32>) -> Vec<f32> {
     if config.rollout.overlong_buffer == 0 {
         return shaped;
     }

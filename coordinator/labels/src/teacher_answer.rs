@@ -31,6 +31,10 @@ pub struct TeacherAnswer {
     /// In a run with known labels, the row's final label. `pool` then holds what the label would be without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<FinalLabel>,
+    /// For a list: the share of the vote that each cell of the voters' list has, by item and column.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub item_shares: Vec<Vec<f32>>,
 }
 
 /// A row's label, given the known labels.
@@ -90,7 +94,16 @@ pub struct Response {
 impl TeacherAnswer {
     /// A teacher answer with only a vote.
     pub fn from_vote(vote: VoteRecord) -> Self {
-        Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None, known: None }
+        Self {
+            vote,
+            response: None,
+            scores: None,
+            features: None,
+            ballots: Vec::new(),
+            pool: None,
+            known: None,
+            item_shares: Vec::new(),
+        }
     }
 
     /// The pseudo-label with its evidence, if the pool stage chose one.
@@ -131,6 +144,18 @@ impl TeacherAnswer {
     /// Whether a person labelled this row.
     pub fn is_by_person(&self) -> bool {
         self.known.as_ref().is_some_and(|label| label.by_person)
+    }
+
+    /// [`Self::item_shares`], unless a person's list has replaced the voters'.
+    #[doc(hidden)]
+    pub fn list_standing_shares(&self) -> &[Vec<f32>] {
+        if self.is_by_person() { &[] } else { &self.item_shares }
+    }
+
+    /// Whether its list has a cell that is null only because it has no label.
+    #[doc(hidden)]
+    pub fn has_gap(&self) -> bool {
+        self.list_standing_shares().iter().any(|item| item.contains(&0.0))
     }
 
     /// The likeliest answers and their confidence, without any known label.

@@ -1,8 +1,8 @@
 //! The columns of a table of results, whatever its format.
 
-use quorum_data::schema::ColumnType;
+use quorum_data::schema::{ColumnShape, ColumnType};
 use quorum_data::table::Cells;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 type TextOf<'a, R> = Box<dyn Fn(&R) -> Option<String> + 'a>;
 
@@ -15,6 +15,15 @@ pub enum Column<'a, R> {
     Json(fn(&R) -> Option<Value>),
     /// A field of a schema.
     Typed(ColumnType, Box<dyn Fn(&R) -> Value + 'a>),
+    /// An object or a list of a schema.
+    #[doc(hidden)]
+    Nested(ColumnShape, Box<dyn Fn(&R) -> Value + 'a>),
+}
+
+impl<'a> Column<'a, Map<String, Value>> {
+    pub(crate) fn from_key(key: &'a str, column_type: ColumnType) -> Self {
+        Self::Typed(column_type, Box::new(move |line| line.get(key).cloned().unwrap_or_default()))
+    }
 }
 
 impl<'a, R> Column<'a, R> {
@@ -22,8 +31,17 @@ impl<'a, R> Column<'a, R> {
         Self::Text(Box::new(extract))
     }
 
+    pub(crate) fn column_type(&self) -> ColumnType {
+        match self {
+            Self::Whole(_) => ColumnType::Whole,
+            Self::Real(_) => ColumnType::Real,
+            Self::Text(_) | Self::Json(_) | Self::Nested(..) => ColumnType::Text,
+            Self::Typed(column_type, _) => *column_type,
+        }
+    }
+
     pub(crate) fn is_text(&self) -> bool {
-        matches!(self, Self::Text(_) | Self::Json(_) | Self::Typed(ColumnType::Text, _))
+        self.column_type() == ColumnType::Text
     }
 
     pub(crate) fn value(&self, row: &R) -> Value {
@@ -32,7 +50,7 @@ impl<'a, R> Column<'a, R> {
             Self::Real(extract) => extract(row).into(),
             Self::Text(extract) => extract(row).into(),
             Self::Json(extract) => extract(row).into(),
-            Self::Typed(_, extract) => extract(row),
+            Self::Typed(_, extract) | Self::Nested(_, extract) => extract(row),
         }
     }
 
@@ -42,6 +60,7 @@ impl<'a, R> Column<'a, R> {
             Self::Real(extract) => Cells::Real(rows.iter().map(extract).collect()),
             Self::Text(extract) => Cells::Text(rows.iter().map(extract).collect()),
             Self::Json(extract) => Cells::Text(rows.iter().map(|row| Some(extract(row)?.to_string())).collect()),
+            Self::Nested(shape, extract) => Cells::Nested(shape.clone(), rows.iter().map(extract).collect()),
             Self::Typed(column_type, extract) => {
                 Cells::from_json(*column_type, Vec::from_iter(rows.iter().map(extract)).iter())
             }

@@ -4,6 +4,8 @@
 pub mod class_folders;
 mod column;
 mod deprecated;
+#[doc(hidden)]
+pub mod documents;
 mod inputs;
 pub mod label_studio;
 pub mod print;

@@ -15,7 +15,7 @@ use std::path::Path;
 const ROW_GROUP: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Format {
+pub(crate) enum Format {
     Jsonl,
     Csv,
     Parquet,
@@ -23,8 +23,8 @@ enum Format {
 }
 
 pub struct TableFile {
-    output: Output,
-    format: Format,
+    pub(crate) output: Output,
+    pub(crate) format: Format,
 }
 
 impl TableFile {
@@ -53,7 +53,11 @@ impl TableFile {
                     rows.iter().map(|row| columns.iter().map(|(_, column)| text_of(column.value(row))).collect());
                 Ok(write_csv(File::create(draft)?, std::iter::once(names).chain(rows))?)
             }
-            Format::Xlsx => workbook::write(draft, rows, columns),
+            Format::Xlsx => {
+                let mut sheets = workbook::Sheets::default();
+                sheets.add("Sheet1", rows, columns)?;
+                sheets.save(draft)
+            }
             Format::Jsonl => {
                 let mut out = BufWriter::new(File::create(draft)?);
                 rows.iter().try_for_each(|row| writeln!(out, "{}", to_object(row, columns)))?;

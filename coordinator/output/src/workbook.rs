@@ -1,18 +1,29 @@
-//! Writes a table as an Excel workbook.
+//! Writes tables as the sheets of an Excel workbook.
 
 use crate::column::{Column, text_of};
 use anyhow::Context;
 use quorum_store::record::escape::as_workbook_number;
-use rust_xlsxwriter::{Format, Workbook};
+use rust_xlsxwriter::{Format, Workbook, Worksheet};
 use serde_json::Value;
 use std::path::Path;
 
 /// In characters.
 const COLUMN_WIDTH: f64 = 18.0;
 
-pub(crate) fn write<R>(path: &Path, rows: &[R], columns: &[(&str, Column<R>)]) -> anyhow::Result<()> {
-    let mut workbook = Workbook::new();
-    let sheet = workbook.add_worksheet();
+#[derive(Default)]
+pub(crate) struct Sheets(Workbook);
+
+impl Sheets {
+    pub fn add<R>(&mut self, name: &str, rows: &[R], columns: &[(&str, Column<R>)]) -> anyhow::Result<()> {
+        fill_sheet(self.0.add_worksheet().set_name(name)?, rows, columns)
+    }
+
+    pub fn save(mut self, path: &Path) -> anyhow::Result<()> {
+        Ok(self.0.save(path)?)
+    }
+}
+
+fn fill_sheet<R>(sheet: &mut Worksheet, rows: &[R], columns: &[(&str, Column<R>)]) -> anyhow::Result<()> {
     let bold = Format::new().set_bold();
     // In a cell of this format, Excel leaves a correction such as `007` or `4-6` as it was typed.
     let as_text = Format::new().set_num_format("@");
@@ -37,5 +48,5 @@ pub(crate) fn write<R>(path: &Path, rows: &[R], columns: &[(&str, Column<R>)]) -
     }
     sheet.set_freeze_panes(1, 0)?;
     sheet.autofilter(0, 0, rows.len().try_into()?, columns.len().saturating_sub(1).try_into()?)?;
-    Ok(workbook.save(path)?)
+    Ok(())
 }

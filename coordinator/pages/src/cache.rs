@@ -1,11 +1,12 @@
 //! A document's folder in the cache: its number of pages, and each page's image or the reason why it has none.
 
+use crate::words::Word;
 use image::codecs::jpeg::JpegEncoder;
 use image::codecs::png::{CompressionType, FilterType, PngEncoder};
 use image::{DynamicImage, ImageReader};
 use quorum_core::config::CacheSection;
 use quorum_core::durable;
-use quorum_data::pages::{PageFile, PageRequest};
+use quorum_data::pages::PageFile;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -25,11 +26,11 @@ pub(crate) struct DocumentCache {
 }
 
 impl DocumentCache {
-    pub fn locate(request: &PageRequest) -> io::Result<Self> {
+    pub fn locate(hash: &str, max_pixels: u64) -> io::Result<Self> {
         let root = CacheSection::default().root().ok_or_else(|| io::Error::other("there is no home directory"))?;
         // The limit decides which pages are refused.
-        let renderer = format!("{RENDERER_VERSION}-{}", request.max_pixels);
-        Ok(Self { dir: std::path::absolute(root)?.join("pages").join(renderer).join(request.hash) })
+        let renderer = format!("{RENDERER_VERSION}-{max_pixels}");
+        Ok(Self { dir: std::path::absolute(root)?.join("pages").join(renderer).join(hash) })
     }
 
     /// Documents may be confidential, so only their user can read the folder.
@@ -71,6 +72,14 @@ impl DocumentCache {
             Ok(image) => durable::write(&self.locate_file(page, "image"), &encode(image).map_err(io::Error::other)?),
             Err(reason) => durable::write(&self.locate_file(page, "refused"), reason.as_bytes()),
         }
+    }
+
+    pub fn read_words(&self, page: u32) -> Option<Vec<Word>> {
+        serde_json::from_slice(&fs::read(self.locate_file(page, "words")).ok()?).ok()
+    }
+
+    pub fn write_words(&self, page: u32, words: &[Word]) -> io::Result<()> {
+        durable::write(&self.locate_file(page, "words"), &serde_json::to_vec(words)?)
     }
 
     fn locate_file(&self, page: u32, ending: &str) -> PathBuf {

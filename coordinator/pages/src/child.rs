@@ -39,7 +39,9 @@ fn draw_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
     job.cache.write_count(page_count)?;
     // The parent reports a selection that does not fit.
     for page in job.select_pages(page_count).unwrap_or_default() {
-        if job.cache.read_page(page).is_none() {
+        if job.wants_words {
+            job.cache.write_words(page, &document.list_words(page as usize - 1))?;
+        } else if job.cache.read_page(page).is_none() {
             renew_limits();
             job.cache.write_page(page, &document.draw(page as usize - 1, job.max_pixels))?;
         }

@@ -17,6 +17,8 @@ pub(crate) struct Job {
     pub selection: PageSelection,
     pub max_pages: u32,
     pub max_pixels: u64,
+    /// Whether the pages are read for their words, instead of being drawn.
+    pub wants_words: bool,
 }
 
 impl Job {

@@ -13,9 +13,14 @@ mod job;
 mod parent;
 mod pdf;
 mod tiff;
+mod words;
 
 #[doc(hidden)]
 pub use child::draw_if_asked;
+#[doc(hidden)]
+pub use parent::read_words;
+#[doc(hidden)]
+pub use words::{Word, locate_value};
 
 /// Lets this process read documents. Its `main` must begin with [`draw_if_asked`].
 #[doc(hidden)]
@@ -29,6 +34,10 @@ trait Document {
 
     /// Draws the page with this index, from 0, or says why it cannot be drawn whole.
     fn draw(&mut self, index: usize, max_pixels: u64) -> Result<image::DynamicImage, String>;
+
+    fn list_words(&self, _index: usize) -> Vec<Word> {
+        Vec::new()
+    }
 }
 
 fn check_pixels(width: u32, height: u32, max: u64) -> Result<(), String> {

@@ -3,9 +3,11 @@
 use crate::cache::{DocumentCache, OPENING};
 use crate::heic;
 use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB};
+use crate::words::Word;
 use quorum_cluster::os::dies_with_us;
 use quorum_cluster::process::Child;
-use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, PageRequest};
+use quorum_data::ImageBytes;
+use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, PageRequest, PageSelection};
 use std::io::{self, Seek, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
@@ -28,10 +30,11 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
         return Err(heic::NOT_BUILT.to_owned());
     }
     let job = Job {
-        cache: DocumentCache::locate(request).map_err(explain_io)?,
+        cache: DocumentCache::locate(request.hash, request.max_pixels).map_err(explain_io)?,
         selection: request.selection.clone(),
         max_pages: request.max_pages,
         max_pixels: request.max_pixels,
+        wants_words: false,
     };
     if let Lookup::Found(document) = look_up(&job)? {
         return Ok(document);
@@ -41,6 +44,22 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
         Lookup::Found(document) => Ok(document),
         Lookup::Lacks(page) => Err(record_failure(&job, page, status)),
     }
+}
+
+/// The words of a PDF's page. They are only a help, so there are none if anything fails.
+pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
+    let Some((document, page)) = image.locate_page() else { return Vec::new() };
+    let Ok(cache) = DocumentCache::locate(&document.hash(), max_pixels) else { return Vec::new() };
+    if let Some(words) = cache.read_words(page) {
+        return words;
+    }
+    let job = Job { cache, selection: PageSelection::only(page), max_pages: 1, max_pixels, wants_words: true };
+    let Ok(bytes) = document.load() else { return Vec::new() };
+    if run_child(&job, &bytes).is_ok_and(|status| !status.success()) {
+        // A page that takes too long is not tried again.
+        _ = job.cache.write_words(page, &[]);
+    }
+    job.cache.read_words(page).unwrap_or_default()
 }
 
 fn explain_io(error: io::Error) -> String {

@@ -45,12 +45,19 @@ pub(crate) struct Answered {
     /// With a schema: whether the image's greedy response is a JSON object with a fitting value for every field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<bool>,
+    /// For a list, the F1 that counts in the place of each of the [`BASE_METRICS`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub f1: BTreeMap<String, f64>,
 }
 
 impl Answered {
     /// Identifies the question within its evaluation.
     fn key(&self) -> (u64, Option<&str>) {
         (self.row, self.field.as_deref())
+    }
+
+    fn find_f1(&self, metric: &str) -> Option<f64> {
+        self.f1.get(metric).copied()
     }
 
     fn score(&self, metric: Metric) -> f64 {
@@ -65,11 +72,11 @@ type MetricFn = fn(&Answered) -> f64;
 pub(crate) type NamedMetric = (&'static str, MetricFn);
 
 pub(crate) const BASE_METRICS: [NamedMetric; 5] = [
-    ("greedy", |a| f64::from(a.greedy)),
-    ("mean", |a| f64::from(a.correct) / f64::from(a.samples.max(1))),
-    ("mean_cool", |a| f64::from(a.correct_cool) / f64::from(a.samples.max(1))),
-    ("vote", |a| f64::from(a.vote)),
-    ("pass", |a| f64::from(a.correct > 0)),
+    ("greedy", |a| a.find_f1("greedy").unwrap_or(f64::from(a.greedy))),
+    ("mean", |a| a.find_f1("mean").unwrap_or(f64::from(a.correct) / f64::from(a.samples.max(1)))),
+    ("mean_cool", |a| a.find_f1("mean_cool").unwrap_or(f64::from(a.correct_cool) / f64::from(a.samples.max(1)))),
+    ("vote", |a| a.find_f1("vote").unwrap_or(f64::from(a.vote))),
+    ("pass", |a| a.find_f1("pass").unwrap_or(f64::from(a.correct > 0))),
 ];
 
 /// The additional metric when a judge is used.
@@ -278,6 +285,7 @@ mod tests {
             metrics: BTreeMap::new(),
             field: None,
             valid: None,
+            f1: BTreeMap::new(),
         }
     }
 

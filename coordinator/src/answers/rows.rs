@@ -88,8 +88,9 @@ pub(crate) fn answer_columns(rows: &[Row], with_votes: bool) -> Vec<(&'static st
 pub(crate) fn field_columns<'a>(schema: &'a Schema, with_votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
     let mut columns: Vec<(&str, Column<Row>)> = answer_columns(&[], with_votes);
     // A field takes the place of a column with its name.
-    let is_field =
-        |name: &str| schema.fields.iter().any(|field| field.name == name) || name == "id" && schema.has_field(name);
+    let is_field = |name: &str| {
+        schema.fields.iter().any(|field| field.top_key() == name) || name == "id" && schema.has_field(name)
+    };
     columns.retain(|(name, _)| !["question", "answer"].contains(name) && !is_field(name));
 
     let typed = schema.fields.iter().map(|field| {

@@ -14,7 +14,7 @@ use quorum_cluster::logging;
 use quorum_core::TaskKind;
 use quorum_core::text::count;
 use quorum_data::schema::Schema;
-use quorum_output::table::TableFile;
+use quorum_output::documents::DocumentTable;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
@@ -49,16 +49,16 @@ pub(super) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
 
     // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
-    let output = TableFile::new(&options.to, &queried.inputs(&config).data(folder))?;
+    let schema = Schema::from_section(&config.data);
+    let output = DocumentTable::new(&options.to, &queried.inputs(&config).data(folder), schema.clone())?;
     let config = run.fetch_inputs(config, false)?;
 
     let work = options.to.with_added_extension("work");
     let lock = work_dir::claim(&work, "answer", |_| false)?;
-    let schema = Schema::from_section(&config.data);
     let with_votes = options.samples > 0;
     let write = |rows: &[Row]| match &schema {
-        Some(schema) => output.write(rows, &rows::field_columns(schema, with_votes)),
-        None => output.write(rows, &rows::answer_columns(rows, with_votes)),
+        Some(schema) => output.write(rows, rows::field_columns(schema, with_votes), None),
+        None => output.write(rows, rows::answer_columns(rows, with_votes), None),
     };
     let rows = queried.prepare_weights(config, &work).and_then(|(_, config)| {
         let subruns = Subruns::new(run, options.workers);
@@ -74,7 +74,11 @@ pub(super) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
         None if run.short_answers => None,
         None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
     };
-    print_summary(&rows?, &options.to, advice)
+    print_summary(&rows?, &options.to, advice)?;
+    if let Some(places) = output.describe_lists() {
+        print(&places);
+    }
+    Ok(())
 }
 
 /// A run that only checked its choices would stand in the way of a corrected list.

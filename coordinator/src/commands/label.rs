@@ -134,7 +134,7 @@ impl LabelJob {
         let mut config = build_config(&run, options, &work)?;
         set_run_dir(&std::path::absolute(run_beside(&options.to))?, &mut config)?;
         let protected = list_protected_inputs(&run, &config);
-        let output = Destination::new(&options.to, &protected, options.links)?;
+        let output = Destination::new(&options.to, &protected, &config.data, options.links)?;
 
         let mut config = run.fetch_inputs(config, false)?;
         let voters = Voters::open(&config, &run)?;
@@ -180,7 +180,7 @@ impl LabelJob {
 
         let mut summary = summarize_labelling(&labels.labelled);
         summary.push(self.output.describe(inputs, &table, &options.to));
-        let labels = options.json.then(|| table.to_objects());
+        let labels = options.json.then(|| table.to_nested_objects());
         Ok(LabelReport { rows: table.count(), unlabelled: table.count_unlabelled(), labels, summary })
     }
 }

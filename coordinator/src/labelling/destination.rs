@@ -3,25 +3,27 @@
 use super::rows::LabelTable;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
+use quorum_core::config::DataSection;
 use quorum_core::text::count;
 use quorum_data::Dataset;
+use quorum_data::schema::Schema;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::NONE_OF_THESE;
 use quorum_output::Inputs;
 use quorum_output::class_folders::ClassFolders;
+use quorum_output::documents::DocumentTable;
 use quorum_output::label_studio::LabelStudioTasks;
-use quorum_output::table::TableFile;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(crate) enum Destination {
-    Table(TableFile),
+    Table(DocumentTable),
     LabelStudio(LabelStudioTasks),
     Folders(ClassFolders),
 }
 
 impl Destination {
-    pub fn new(path: &Path, inputs: &Inputs, links: bool) -> anyhow::Result<Self> {
+    pub fn new(path: &Path, inputs: &Inputs, data: &DataSection, links: bool) -> anyhow::Result<Self> {
         let ends_with_slash = path.as_os_str().as_encoded_bytes().ends_with(b"/");
         let extension = if ends_with_slash { None } else { path.extension() };
         let Some(extension) = extension else {
@@ -31,7 +33,7 @@ impl Destination {
         if extension.eq_ignore_ascii_case("json") {
             return LabelStudioTasks::new(path, inputs).map(Self::LabelStudio).context("--to");
         }
-        TableFile::new(path, inputs).map(Self::Table)
+        DocumentTable::new(path, inputs, Schema::from_section(data)).map(Self::Table)
     }
 
     /// Refuses data that it cannot hold, before any model answers.
@@ -73,7 +75,9 @@ impl Destination {
             Self::LabelStudio(_) => count(inputs.train().input_rows().records().len() as u64, "Label Studio task"),
             Self::Folders(_) => count(table.labels().count() as u64, "image"),
         };
-        format!("wrote {written} to {}, {}", path.display(), table.credit())
+        let lists = if let Self::Table(file) = self { file.describe_lists() } else { None };
+        let lists = lists.map(|places| format!("; {places}")).unwrap_or_default();
+        format!("wrote {written} to {}, {}{lists}", path.display(), table.credit())
     }
 }
 

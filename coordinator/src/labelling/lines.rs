@@ -19,6 +19,9 @@ pub(super) struct LabelledCell {
     ballots: Vec<Ballot>,
     /// The winner of the vote, if it is a number or a date that can be read in two ways.
     ambiguous: Option<String>,
+    pub item_shares: Vec<Vec<f32>>,
+    /// Whether it is a list with a cell that has no label.
+    pub has_gap: bool,
 }
 
 impl LabelledCell {
@@ -27,6 +30,8 @@ impl LabelledCell {
             cells: Cells::new(&answer, &inputs.config.data),
             runner_up: answer.runner_up().map(str::to_owned),
             ambiguous: answer.answer().filter(|label| is_ambiguous(label)).map(str::to_owned),
+            item_shares: answer.list_standing_shares().to_vec(),
+            has_gap: answer.has_gap(),
             ballots: answer.ballots,
         }
     }
@@ -106,7 +111,7 @@ impl<'a> LineFormat<'a> {
     fn explain_gaps(&self, schema: &Schema, cells: &[LabelledCell]) -> Option<String> {
         let mut reasons = Vec::new();
         for (field, cells) in schema.by_field(cells) {
-            let Some(gap) = cells.iter().find(|cell| cell.cells.label.is_none()) else { continue };
+            let Some(gap) = cells.iter().find(|cell| cell.cells.label.is_none() || cell.has_gap) else { continue };
             if let Some(reason) = gap.ambiguous.clone().or_else(|| self.join_errors(gap)) {
                 reasons.push(format!("{}: {reason}", field.name));
             }

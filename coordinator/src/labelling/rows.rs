@@ -4,12 +4,13 @@ use super::lines::{LabelledCell, LineFormat};
 use crate::answers::rows::list_input_rows;
 use anyhow::Context;
 use quorum_data::Dataset;
-use quorum_data::schema::InputRow;
+use quorum_data::schema::{InputRow, ItemMarks, SchemaField};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
 use quorum_labels::teacher_answer::TeacherAnswer;
-use quorum_output::table::{Column, TableFile, to_object};
+use quorum_output::documents::DocumentTable;
+use quorum_output::table::{Column, to_object};
 use quorum_preflight::prepare::labels_file::{Cells, Revisions};
 use quorum_preflight::prepare::stored_run::RowKey;
 use serde_json::Value;
@@ -18,6 +19,13 @@ use std::collections::HashMap;
 /// A line's values, in the order of the columns.
 type LineValues = Vec<Value>;
 
+/// What a line's list has beside its value.
+struct ListCell {
+    /// Its index in [`LabelTable::cells`].
+    index: usize,
+    shares: Vec<Vec<f32>>,
+}
+
 pub(crate) struct LabelTable<'a> {
     data: &'a Dataset,
     format: LineFormat<'a>,
@@ -25,6 +33,8 @@ pub(crate) struct LabelTable<'a> {
     lines: Vec<LineValues>,
     /// One for each usable record. With a schema, a line has several.
     cells: Vec<Cells>,
+    /// By the index of the line and the name of the field.
+    lists: HashMap<(usize, String), ListCell>,
     unlabelled: u64,
 }
 
@@ -46,7 +56,14 @@ impl<'a> LabelTable<'a> {
     ) -> anyhow::Result<Self> {
         let data = inputs.train();
         let format = LineFormat::new(inputs, fusion.context("there are no voters")?, wants_runner_ups);
-        let mut table = Self { data, format, lines: Vec::new(), cells: Vec::with_capacity(data.len()), unlabelled: 0 };
+        let mut table = Self {
+            data,
+            format,
+            lines: Vec::new(),
+            cells: Vec::with_capacity(data.len()),
+            lists: HashMap::new(),
+            unlabelled: 0,
+        };
         for mut input in list_input_rows(data.input_rows()).into_values() {
             let records = data.cells_in(InputRow(input.row));
             let mut cells = Vec::new();
@@ -58,9 +75,17 @@ impl<'a> LabelTable<'a> {
                 cells.push(answer.map(|answer| LabelledCell::new(answer, inputs)).unwrap_or_default());
             }
             // A row that cannot be read has no cells, and counts once.
-            let unlabelled = cells.iter().filter(|cell| cell.cells.label.is_none()).count();
+            let unlabelled = cells.iter().filter(|cell| cell.cells.label.is_none() || cell.has_gap).count();
             table.unlabelled += if cells.is_empty() { 1 } else { unlabelled as u64 };
             let image_hash = records.first().and_then(|record| record.image_hash());
+            let questions = records.iter().filter_map(|record| record.field.as_ref());
+            for list in questions.filter(|question| question.field.items().is_some()) {
+                let shares = std::mem::take(&mut cells[list.index].item_shares);
+                table.lists.insert(
+                    (table.lines.len(), list.name()),
+                    ListCell { index: table.cells.len() + list.index, shares },
+                );
+            }
             table.lines.push(table.format.make_line(input, image_hash, &cells));
             table.cells.extend(cells.into_iter().map(|cell| cell.cells));
         }
@@ -99,11 +124,25 @@ impl<'a> LabelTable<'a> {
         rows.filter_map(|(record, cells)| Some((record.row, cells.label.as_deref()?)))
     }
 
-    pub fn write(&self, output: &TableFile) -> anyhow::Result<()> {
-        output.write(&self.lines, &self.build_columns())
+    pub fn write(&self, output: &DocumentTable) -> anyhow::Result<()> {
+        let find_marks = |line: usize, field: &SchemaField| {
+            let list = &self.lists[&(line, field.name.clone())];
+            let cells = &self.cells[list.index];
+            ItemMarks { source: cells.source(self.credit()), confidence: cells.confidence, shares: &list.shares }
+        };
+        output.write(&self.lines, self.build_columns(), Some(&find_marks))
     }
 
-    /// The lines of the file as JSON objects.
+    /// The lines as JSON Lines have them, in the schema's shape.
+    pub fn to_nested_objects(&self) -> Vec<Value> {
+        let nest = |line: Value| match (self.data.schema(), line) {
+            (Some(schema), Value::Object(line)) => schema.nest(line).into(),
+            (_, line) => line,
+        };
+        self.to_objects().into_iter().map(nest).collect()
+    }
+
+    /// The lines of the file as JSON objects, with a key for each column.
     pub fn to_objects(&self) -> Vec<Value> {
         let columns = self.build_columns();
         self.lines.iter().map(|line| to_object(line, &columns)).collect()

@@ -6,7 +6,7 @@ use quorum_cluster::logging::notify;
 use quorum_labels::known::KnownLabel;
 use quorum_labels::pool::Labelled;
 use quorum_output::Inputs;
-use quorum_output::table::TableFile;
+use quorum_output::documents::DocumentTable;
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions};
 use std::path::Path;
@@ -55,7 +55,8 @@ pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing>
 }
 
 fn write_missing_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
-    let output = TableFile::new(path, &Inputs::from_config(&opened.inputs.config))?;
+    let schema = opened.inputs.train().schema().cloned();
+    let output = DocumentTable::new(path, &Inputs::from_config(&opened.inputs.config), schema)?;
     let labels = read_current_labels(opened)?.labels;
     let labelled = relabel_and_warn(opened, &labels)?;
     let mut revisions = Revisions::load(&opened.run)?;

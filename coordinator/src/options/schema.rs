@@ -33,6 +33,10 @@ impl SchemaFile {
         let field_tokens = self.schema.max_field_tokens();
         let response_tokens = if writes_objects { self.schema.max_object_tokens() } else { field_tokens };
         settings.push(format!("rollout.max_new_tokens={response_tokens}"));
+        if self.schema.has_lists() {
+            // A list may go on over all pages.
+            settings.push("rollout.max_prompt_tokens=0".to_owned());
+        }
 
         if has_voters {
             settings.push("teacher.scores=true".to_owned());

@@ -65,9 +65,10 @@ function createGrid({ request, send, openPage, openItem }) {
   async function loadImages(page, buttons) {
     for (const [at, button] of buttons.entries()) {
       if (shown !== page || $('tools').hidden) return;
-      const { images, question, name, error } = await request({ action: 'row', item: page.tiles[at].item });
+      const { item, question, name } = page.tiles[at];
+      const { url, error } = await request({ action: 'page', item, index: 0 });
       button.title = button.lastChild.textContent = name;
-      button.firstChild.append(images.length ? await image(images[0]) : error ?? question);
+      button.firstChild.append(url ? await image(url) : error ?? question);
       page.tiles[at].isLoaded = !error;
       showSelection();
     }

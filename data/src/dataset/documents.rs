@@ -76,6 +76,7 @@ impl<'a> Document<'a> {
         check_size(*size, self.options).map_err(|reason| refuse(&reason))?;
         let origin = Page {
             document: self.file.clone(),
+            number: page.number,
             page_count: (!self.is_photograph).then_some(self.page_count),
             stands_alone,
         };

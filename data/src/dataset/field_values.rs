@@ -3,10 +3,14 @@
 
 use super::SheetRequest;
 use super::fields::{Values, read_typed_values, read_values};
+use super::kinds::{Kind, kind_of};
 use super::label_studio::ANNOTATION_ID;
+use super::list_values::read_lists;
 use super::name::{folded, quoted};
 use crate::error::DataError;
-use crate::schema::{ColumnFormat, Reading, Schema, SchemaField, WrittenCell, plain_text, restore_identifier};
+use crate::schema::{
+    ColumnFormat, DocumentKey, ListTable, Reading, Schema, SchemaField, WrittenCell, plain_text, restore_identifier,
+};
 use serde_json::Value;
 use std::path::Path;
 
@@ -72,16 +76,70 @@ impl FieldValues {
         let fields = schema.fields.iter().map(|field| field.name.clone());
         let names = Vec::from_iter(fields.chain(schema.fields.iter().map(|field| field.confidence_column())));
         let names = Vec::from_iter(names.iter().map(String::as_str).chain(LINE_COLUMNS));
-        let amounts = schema.fields.iter().filter(|field| field.column_type().is_number());
-        let sheet = SheetRequest { number_columns: amounts.map(|field| field.name.clone()).collect() };
+        let sheet = SheetRequest::for_documents(schema);
         let table = if is_whole { read_typed_values(path, &names, sheet)? } else { read_values(path, &names)? };
         let mut values = Self { schema: schema.clone(), table, is_whole, notes: Vec::new() };
         if is_whole {
+            values.add_nested_fields(path)?;
+            values.add_lists(path)?;
             for (at, field) in schema.fields.iter().enumerate() {
                 values.restore_types(at, field);
             }
         }
         Ok(values)
+    }
+
+    /// Fills in the nested fields that the table has inside their objects, and not under their dotted names.
+    fn add_nested_fields(&mut self, path: &Path) -> Result<(), DataError> {
+        let nested = Vec::from_iter(self.schema.fields.iter().enumerate().filter(|(_, f)| f.top_key() != f.name));
+        let mut keys = Vec::from_iter(nested.iter().map(|(_, field)| field.top_key()));
+        keys.dedup();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let objects = read_typed_values(path, &keys, SheetRequest::for_documents(&self.schema))?;
+        for (at, field) in nested {
+            let place = keys.iter().position(|key| *key == field.top_key());
+            let Some(place) = place.filter(|&place| objects.found[place]) else { continue };
+            for (row, objects) in self.table.rows.iter_mut().zip(&objects.rows).filter(|(row, _)| row[at].is_null()) {
+                let parsed = objects[place].as_str().and_then(super::fields::parse_literal);
+                row[at] = field.find_below(parsed.as_ref().unwrap_or(&objects[place]));
+                self.table.found[at] |= !row[at].is_null();
+            }
+            self.table.found[at] |= objects.rows.iter().all(|objects| objects[place].is_null());
+        }
+        Ok(())
+    }
+
+    /// Fills in the lists that have tables of their own. Their columns here only count the items.
+    fn add_lists(&mut self, path: &Path) -> Result<(), DataError> {
+        if !self.schema.has_lists() || !matches!(kind_of(path), Some(Kind::Csv | Kind::Sheet)) {
+            return Ok(());
+        }
+        let keys = read_typed_values(path, &["row", "image"], SheetRequest::for_documents(&self.schema))?;
+        let documents = Vec::from_iter(keys.rows.iter().map(|row| DocumentKey::from_cells(&row[0], &row[1])));
+        let places = (0..self.schema.fields.len()).filter(|&at| self.schema.fields[at].items().is_some());
+        for (at, table) in places.zip(self.schema.list_tables()) {
+            let is_count = |cell: &Value| ListTable::read_number(cell).is_some();
+            let Some(found) = read_lists(path, &table, &documents, self.is_own())? else {
+                if self.is_own() && self.table.rows.iter().any(|row| is_count(&row[at])) {
+                    return Err(DataError::Format {
+                        path: path.into(),
+                        format: "a table",
+                        reason: table.describe_loss(path),
+                    });
+                }
+                continue;
+            };
+            for (row, items) in self.table.rows.iter_mut().zip(found.lists) {
+                if is_count(&row[at]) || row[at].is_null() && !items.is_empty() {
+                    row[at] = items.into();
+                }
+            }
+            self.table.found[at] = true;
+            self.notes.extend(found.warning);
+        }
+        Ok(())
     }
 
     /// Undoes what a file without types does to a field's values.
@@ -155,7 +213,11 @@ impl FieldValues {
 
     /// Its columns that are about no field, apart from those that say something about a whole line.
     pub fn list_other_columns(&self) -> Vec<&str> {
-        let fields = self.schema.fields.iter().flat_map(|field| [field.name.clone(), field.confidence_column()]);
+        let fields = self
+            .schema
+            .fields
+            .iter()
+            .flat_map(|field| [field.name.clone(), field.top_key().to_owned(), field.confidence_column()]);
         let known = Vec::from_iter(fields.chain(LINE_COLUMNS.map(str::to_owned)).map(|name| folded(&name)));
         self.columns()
             .iter()

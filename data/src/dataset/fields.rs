@@ -130,6 +130,11 @@ fn read_values_as(path: &Path, names: &[&str], role: &'static str, sheet: SheetR
     Ok(Values { found, columns: scanned.columns, rows, lines: scanned.lines })
 }
 
+/// The object or list that a cell has as text, in JSON or as Python prints it.
+pub(super) fn parse_literal(text: &str) -> Option<Value> {
+    super::literal::parse(text).map(|cell| to_value(&cell, Kind::Jsonl))
+}
+
 fn to_value(cell: &Cell, kind: Kind) -> Value {
     match cell {
         Cell::Text(text) if text.trim().is_empty() => Value::Null,

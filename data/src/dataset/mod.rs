@@ -30,6 +30,7 @@ mod kinds;
 mod label_studio;
 mod labels;
 mod letters;
+mod list_values;
 mod literal;
 mod markup;
 mod name;

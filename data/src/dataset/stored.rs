@@ -32,6 +32,8 @@ pub struct StoredImage {
 /// Where a drawn page comes from.
 pub(crate) struct Page {
     pub document: ImageBytes,
+    /// From 1.
+    pub number: u32,
     /// The document's number of pages; `None` for a photograph.
     pub page_count: Option<u32>,
     /// Whether its row is about this page, and not about the document.

@@ -1,22 +1,28 @@
-//! A flat JSON Schema (`data.schema`): the fields to read from each image, and their types.
+//! A JSON Schema (`data.schema`): the fields to read from each image, and their types.
 //!
 //! Each field is one question, or one for each tag. A data set has a row, called a *cell*, for each image and question.
 //! A cell's label is text in a canonical form, which [`FieldQuestion::read`] gives and [`SchemaField::to_json`] types.
+//! The fields of a nested object have dotted names, and a list is one field.
 
 mod cell;
 mod kinds;
 mod lenient;
 mod limits;
+mod list;
 mod object;
 mod parse;
 mod read;
 mod reply;
+mod shape;
 #[cfg(test)]
 mod tests;
 
 pub use cell::{CellNumber, InputRow};
 pub use kinds::{NO_TAGS, text_key};
 pub(crate) use kinds::{plain_text, restore_identifier};
+pub use list::{
+    DocumentKey, EMPTY_LIST, Item, ItemMarks, ItemSchema, ListTable, MOST_ITEMS, WrittenItem, WrittenValue,
+};
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};
 pub use read::marks::strip_mark;
@@ -24,13 +30,15 @@ pub(crate) use read::marks::{MERGED, PARTLY_HIDDEN};
 pub(crate) use read::number::write_label as write_number_label;
 pub use read::{ColumnFormat, ColumnNote, Reading, WrittenCell, is_ambiguous};
 pub use reply::ReplyFields;
+pub use shape::ColumnShape;
 
 use kinds::Behaviour;
 use limits::ValueLimits;
 use quorum_core::config::DataSection;
 use quorum_core::rules::DataRules;
 use read::locale::Locale;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use shape::Member;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The label of a field that the image does not have.
@@ -47,11 +55,14 @@ pub struct Schema {
     pub questions: Vec<Arc<FieldQuestion>>,
     /// Which of its keywords are not followed.
     pub(crate) notes: Vec<String>,
+    members: Arc<[Member]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaField {
     pub name: String,
+    /// The keys that its name is made of. There is at least one.
+    path: Vec<String>,
     /// Its description, or else a question made of its name.
     pub question: String,
     pub kind: FieldKind,
@@ -78,6 +89,8 @@ pub enum FieldKind {
     Tags(Vec<String>),
     /// A date with a time of day.
     DateTime,
+    /// Any number of values or objects, in order.
+    List(ItemSchema),
 }
 
 /// The type of a field's column in a table.
@@ -123,8 +136,8 @@ impl From<&DataSection> for SchemaSource {
 }
 
 impl Schema {
-    fn new(fields: Vec<SchemaField>, notes: Vec<String>) -> Self {
-        let fields = Vec::from_iter(fields.into_iter().map(Arc::new));
+    fn new(members: Vec<Member>, notes: Vec<String>) -> Self {
+        let fields = Vec::from_iter(members.iter().flat_map(Member::list_fields).cloned());
         let cells_per_row = fields.iter().map(|field| field.count_questions() as u64).sum();
         let mut questions = Vec::new();
         for field in &fields {
@@ -134,7 +147,7 @@ impl Schema {
                 questions.push(Arc::new(question));
             }
         }
-        Self { fields, questions, notes }
+        Self { fields, questions, notes, members: members.into() }
     }
 
     /// The schema of these settings, if they have a valid one.
@@ -145,7 +158,7 @@ impl Schema {
     /// Reads a schema by the newest rules.
     ///
     /// # Errors
-    /// The text is no flat JSON Schema. The message names the field and the fix.
+    /// The text is no JSON Schema that Quorum reads. The message names the field and the fix.
     pub fn parse(text: &str) -> Result<Self, String> {
         parse::parse(text, DataSection::default().behaviours(), None)
     }
@@ -188,7 +201,14 @@ impl Schema {
     /// Whether a field takes the name of a table's column, which may be in any case.
     #[doc(hidden)]
     pub fn has_field(&self, column: &str) -> bool {
-        self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(column))
+        self.fields
+            .iter()
+            .any(|field| [&field.name, field.top_key()].iter().any(|name| name.eq_ignore_ascii_case(column)))
+    }
+
+    #[doc(hidden)]
+    pub fn has_lists(&self) -> bool {
+        self.fields.iter().any(|field| field.items().is_some())
     }
 
     /// False under the older rules that a stored run may have.
@@ -209,9 +229,7 @@ impl Schema {
 
     /// The schema in the strict form that chat endpoints take: no references, and every field required.
     pub fn to_strict_json(&self) -> Value {
-        let properties: Map<_, _> = self.fields.iter().map(|field| (field.name.clone(), field.to_property())).collect();
-        let required = Vec::from_iter(properties.keys().cloned());
-        json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false})
+        shape::to_strict_object(&self.members)
     }
 }
 
@@ -225,6 +243,12 @@ impl SchemaField {
     #[doc(hidden)]
     pub fn is_free_text(&self) -> bool {
         self.behaviour.is_free_text()
+    }
+
+    /// What its items are, if it is a list other than one of tags.
+    #[doc(hidden)]
+    pub fn items(&self) -> Option<&ItemSchema> {
+        if let FieldKind::List(items) = &self.kind { Some(items) } else { None }
     }
 
     /// The tags of a list; none for any other field.
@@ -263,7 +287,12 @@ impl SchemaField {
 
     fn to_property(&self) -> Value {
         let property = self.behaviour.to_property();
-        if self.is_nullable { json!({"anyOf": [property, {"type": "null"}]}) } else { property }
+        // An absent list is an empty one.
+        if self.is_nullable && self.items().is_none() {
+            json!({"anyOf": [property, {"type": "null"}]})
+        } else {
+            property
+        }
     }
 
     /// Splits a value from a table or a reply into a text for each of the field's questions. Null gives [`ABSENT`].
@@ -294,6 +323,9 @@ impl SchemaField {
     /// As for [`Self::split`].
     #[doc(hidden)]
     pub fn split_unchecked(&self, value: &Value) -> Result<Vec<String>, String> {
+        if self.items().is_some() {
+            return self.behaviour.split(value);
+        }
         self.behaviour.split(&reply::unwrap_value(value, !self.tags().is_empty()))
     }
 

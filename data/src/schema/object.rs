@@ -1,12 +1,16 @@
 //! The JSON object of all fields: the prompt that asks a model for it, and its text. Pure.
 
 use super::kinds::{PUNCTUATION_TOKENS, SCALAR_TOKENS, TEXT_TOKENS};
+use super::shape::{Content, Member, describe_members};
 use super::{ABSENT, ColumnFormat, FieldQuestion, Schema, SchemaField, is_ambiguous};
 use serde_json::{Map, Value};
 use std::ops::Range;
 
 /// The braces, a code fence and the stop token.
 const FRAME_TOKENS: usize = 8;
+/// The most that lists raise the limit of an object to, and that of a single field.
+const TOKENS_WITH_LISTS: usize = 8192;
+const LIST_TOKENS: usize = 2048;
 
 /// A canonical label for each of a schema's questions, or `None` where there is none.
 pub type CellLabels = Vec<Option<String>>;
@@ -23,12 +27,8 @@ impl Schema {
     /// What follows the request to read the fields. Changing it changes trained models' prompts and the keys of stored
     /// replies.
     pub fn describe_fields(&self) -> String {
-        let mut text = "\nReply with one JSON object that has these keys, and with nothing else:".to_owned();
-        for field in &self.fields {
-            let or_null = if field.is_nullable { ", or null if the image does not show it" } else { "" };
-            text += &format!("\n\"{}\": {} ({}{or_null})", field.name, field.question, field.describe_type());
-        }
-        text
+        let keys = describe_members(&self.members);
+        format!("\nReply with one JSON object that has these keys, and with nothing else:{keys}")
     }
 
     /// What a model that writes the whole object is asked.
@@ -38,13 +38,18 @@ impl Schema {
 
     /// A response limit that leaves room for the object with any tokenizer, as long as its texts are short.
     pub fn max_object_tokens(&self) -> usize {
-        let field_tokens = |field: &SchemaField| field.name.len() + PUNCTUATION_TOKENS + field.behaviour.max_tokens();
-        FRAME_TOKENS + self.fields.iter().map(|field| field_tokens(field)).sum::<usize>()
+        let field_tokens = |field: &SchemaField| {
+            field.name.len() + PUNCTUATION_TOKENS * field.path.len() + field.behaviour.max_tokens()
+        };
+        let tokens = FRAME_TOKENS + self.fields.iter().map(|field| field_tokens(field)).sum::<usize>();
+        if self.has_lists() { tokens.min(TOKENS_WITH_LISTS) } else { tokens }
     }
 
     /// The response limit of a model that answers one field at a time.
     pub fn max_field_tokens(&self) -> usize {
-        if self.has_open_fields() { TEXT_TOKENS } else { SCALAR_TOKENS }
+        let single = if self.has_open_fields() { TEXT_TOKENS } else { SCALAR_TOKENS };
+        let lists = self.fields.iter().filter_map(|field| field.items());
+        lists.map(|items| items.max_tokens().min(LIST_TOKENS)).fold(single, usize::max)
     }
 
     /// The labels that an object gives. A value that does not fit its field, or can be read in two ways, gives none.
@@ -99,19 +104,39 @@ impl Schema {
 
     /// Writes all fields in the schema's order, with the spaces that models write. A missing value is null.
     pub fn write_object(&self, values: &[Option<Value>]) -> ObjectText {
-        let mut text = "{".to_owned();
-        let mut ranges = Vec::new();
-        for (field, value) in self.fields.iter().zip(values) {
-            let separator = if ranges.is_empty() { "" } else { ", " };
-            text += &format!("{separator}{}: ", Value::from(field.name.as_str()));
-            let start = text.len();
-            text += &match value.as_ref().unwrap_or(&Value::Null) {
-                Value::Array(tags) => format!("[{}]", Vec::from_iter(tags.iter().map(Value::to_string)).join(", ")),
-                value => value.to_string(),
-            };
-            ranges.push(start..text.len());
+        let mut object = ObjectText { text: String::new(), values: Vec::new() };
+        object.write_members(&self.members, values);
+        object
+    }
+}
+
+impl ObjectText {
+    /// `values` are those of all fields of the schema.
+    fn write_members(&mut self, members: &[Member], values: &[Option<Value>]) {
+        self.text.push('{');
+        for (at, member) in members.iter().enumerate() {
+            let separator = if at == 0 { "" } else { ", " };
+            self.text += &format!("{separator}{}: ", Value::from(member.key.as_str()));
+            if let Content::Object { members, .. } = &member.content {
+                self.write_members(members, values);
+                continue;
+            }
+            let start = self.text.len();
+            let value = values.get(self.values.len()).and_then(Option::as_ref);
+            self.text += &write_with_spaces(value.unwrap_or(&Value::Null));
+            self.values.push(start..self.text.len());
         }
-        ObjectText { text: text + "}", values: ranges }
+        self.text.push('}');
+    }
+}
+
+fn write_with_spaces(value: &Value) -> String {
+    let write_entry =
+        |(key, value): (&String, _)| format!("{}: {}", Value::from(key.as_str()), write_with_spaces(value));
+    match value {
+        Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(write_with_spaces)).join(", ")),
+        Value::Object(entries) => format!("{{{}}}", Vec::from_iter(entries.iter().map(write_entry)).join(", ")),
+        _ => value.to_string(),
     }
 }
 

@@ -65,14 +65,14 @@ fn a_pydantic_schema_gives_its_fields_in_order() {
 }
 
 #[test]
-fn what_is_not_flat_is_refused_by_name() {
+fn what_cannot_be_read_is_refused_by_name() {
     let text = json!({"type": "string"});
-    let many: Map<_, _> = (0..65).map(|n| (format!("f{n}"), text.clone())).collect();
+    let many: serde_json::Map<_, _> = (0..65).map(|n| (format!("f{n}"), text.clone())).collect();
     let defs = json!({"Line": {"type": "object", "properties": {"a": text}}, "Loop": {"$ref": "#/$defs/Loop"}});
     for (properties, expected) in [
-        (json!({"shop": {"$ref": "#/$defs/Line"}}), "`shop` is a nested object"),
-        (json!({"lines": {"type": "array", "items": {"$ref": "#/$defs/Line"}}}), "`lines` is a list of objects"),
-        (json!({"words": {"type": "array", "items": text}}), "list the possible tags"),
+        (json!({"source": {"$ref": "#/$defs/Line"}}), "the object `source` has the name"),
+        (json!({"shop": {"type": "object"}}), "`shop` has an object without `properties`"),
+        (json!({"words": {"type": "array"}}), "`words` is a list whose `items` needs one of the types"),
         (json!({"a": {"$ref": "#/$defs/Loop"}}), "refers to itself"),
         (json!({"a": {"$ref": "other.json"}}), "not in the file"),
         (json!({"a": {"anyOf": [text, {"type": "boolean"}]}}), "several types"),

@@ -108,6 +108,9 @@ fn convert(question: &FieldQuestion, label: &str) -> Result<String, String> {
     if let Some(label) = question.take_as_written(label) {
         return Ok(label);
     }
+    if let Some(column) = question.field.items().and_then(|items| items.find_new_column(label)) {
+        return Err(format!("its items have no `{column}`"));
+    }
     let why = match question.interpret(label, ColumnFormat::default()) {
         Reading::Value(label) => return Ok(label),
         Reading::Failed(why) => why,

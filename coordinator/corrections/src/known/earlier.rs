@@ -28,8 +28,11 @@ pub(super) fn collect(inputs: &RunInputs, known: &Gathered) -> Result<Vec<Earlie
         return Ok(Vec::new());
     }
     let records = inputs.train().records();
-    let mut questions: HashMap<_, _> = records.iter().map(|r| (without_images(&r.question), &r.question)).collect();
-    questions.extend(known.wordings.iter().filter_map(|wording| Some((wording.clone(), &records.first()?.question))));
+    let mut questions: HashMap<_, _> =
+        records.iter().map(|r| (without_images(&r.question), r.shared_question())).collect();
+    questions.extend(
+        known.wordings.iter().filter_map(|wording| Some((wording.clone(), records.first()?.shared_question()))),
+    );
     let voters = LazyCell::new(|| present_voters(&inputs.config));
     let mut rows = BTreeMap::<String, EarlierRow>::new();
     for run in known.runs.iter().map(|reviewed| &reviewed.run) {
@@ -37,7 +40,7 @@ pub(super) fn collect(inputs: &RunInputs, known: &Gathered) -> Result<Vec<Earlie
         let sees_alike = image_settings(&run.config) == image_settings(&inputs.config);
         for mut row in absent_rows(run, known)? {
             if let Some(question) = questions.get(&without_images(&row.question)) {
-                row.question.clone_from(question);
+                row.question = question.to_string();
             }
             let ballot = |seat: &Option<usize>| {
                 let old = seat.and_then(|index| row.ballots.get(index)).cloned().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use super::field_edits::{CellChange, ComparedCell, find_changes};
 use super::lineage::Descent;
+use super::list_edits::{ComparedList, find_list_changes};
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
 use crate::decisions::last_decisions;
@@ -14,12 +15,12 @@ use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::schema::{FieldQuestion, strip_mark};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{
-    AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, refuse_as_ambiguous, strip_new_marker,
-};
+use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, strip_new_marker};
 use quorum_store::rundir::reviewed;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+
+const REWRITTEN: &str = "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`";
 
 /// What a person has changed since a review last read the file.
 #[derive(Default)]
@@ -57,7 +58,7 @@ impl LabelsFile {
         let saved = Some(saved_at(&self.path));
         let mut edits = Edits::default();
         let mut answers = HashMap::new();
-        let mut field_changes = self.find_field_changes();
+        let mut field_changes = self.find_field_changes(&mut edits.notes).map_err(PrepareError::Unfit)?;
         for line in self.lines() {
             let at = |why: String| {
                 let number = self.table.line_number(line.index);
@@ -68,17 +69,12 @@ impl LabelsFile {
                 Some(change) => change,
                 None => self.find_change(&line, inputs, &vocabulary).map_err(at)?,
             };
-            let text = match (change, question) {
-                (CellChange::Typed(text), _) => text,
-                (CellChange::Unclear(text), Some(question)) => {
-                    return Err(at(refuse_as_ambiguous(question, &text).to_string()));
-                }
-                (CellChange::WithoutCentury(text), _) => {
-                    return Err(at(format!(
-                        "the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"
-                    )));
-                }
-                (CellChange::None, _) => continue,
+            if let Some(question) = question {
+                change.check(question).map_err(at)?;
+            }
+            let text = match change {
+                CellChange::Typed(text) => text,
+                CellChange::None => continue,
                 _ => {
                     edits.rewritten.push(line.index);
                     continue;
@@ -108,7 +104,8 @@ impl LabelsFile {
                 last => edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label }),
             }
         }
-        edits.notes = self.notes(&edits);
+        edits.notes.extend(self.notes(&edits));
+        edits.notes.extend(self.table.warn_of_stray_items());
         Ok(edits)
     }
 
@@ -147,7 +144,7 @@ impl LabelsFile {
     }
 
     /// With a schema, the change in each line. A field's whole column shows how its cells are to be read.
-    fn find_field_changes(&self) -> HashMap<usize, CellChange> {
+    fn find_field_changes(&self, notes: &mut Vec<String>) -> Result<HashMap<usize, CellChange>, String> {
         let mut columns = HashMap::<usize, Vec<TracedLine>>::new();
         for line in self.lines() {
             if let Some(question) = self.table.question(line.index) {
@@ -157,11 +154,33 @@ impl LabelsFile {
         let mut changes = HashMap::new();
         for lines in columns.values() {
             let Some(question) = self.table.question(lines[0].index) else { continue };
-            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
-            let found = find_changes(question, &Vec::from_iter(cells), self.table.has_types());
+            let found = self.find_column_changes(question, lines, notes)?;
             changes.extend(lines.iter().map(|line| line.index).zip(found));
         }
-        changes
+        Ok(changes)
+    }
+
+    fn find_column_changes(
+        &self,
+        question: &FieldQuestion,
+        lines: &[TracedLine],
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<CellChange>, String> {
+        let saved: Option<Vec<_>> = lines.iter().map(|line| self.table.list_items(line.index)).collect();
+        let Some((schema, saved)) = question.field.items().zip(saved) else {
+            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
+            return Ok(find_changes(question, &Vec::from_iter(cells), self.table.has_types()));
+        };
+        let written = lines.iter().map(|line| line.history.written.label.as_deref());
+        let lists = Vec::from_iter(written.zip(saved).map(|(label, items)| ComparedList::new(schema, label, items)));
+        let name = format!("the list `{}` of {}", question.name(), shell::path(&self.path));
+        let found =
+            find_list_changes(schema, &lists, self.table.has_types()).map_err(|why| format!("{name}, {why}"))?;
+        if let Some(first) = found.rewritten.first() {
+            let cells = count(found.rewritten.len() as u64, "cell");
+            notes.push(format!("warning: {name} has {cells}, first on {first}, {REWRITTEN}"));
+        }
+        Ok(found.changes)
     }
 
     /// Without a schema, the change in a line.
@@ -225,7 +244,7 @@ impl LabelsFile {
             is_outdated.then(|| format!("{file} is an older copy, so only the cells that were changed in it count")),
             (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
             edits.respellings.describe(),
-            about(&edits.rewritten, "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`"),
+            about(&edits.rewritten, REWRITTEN),
             about(&edits.overruled, "that a later decision of the review replaces"),
             about(&strays, "for no usable row of its run"),
             about(

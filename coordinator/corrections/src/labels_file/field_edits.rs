@@ -6,7 +6,7 @@ use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
 use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like, strip_mark};
-use quorum_labels::known::strip_new_marker;
+use quorum_labels::known::{refuse_as_ambiguous, strip_new_marker};
 use std::collections::{HashMap, HashSet};
 
 /// Excel keeps an earlier date as text, so that stays intact whatever happens to the others.
@@ -39,6 +39,19 @@ pub(super) enum CellChange {
     Unclear(String),
     /// A person changed a date whose century may have been lost when the file was saved.
     WithoutCentury(String),
+}
+
+impl CellChange {
+    /// Refuses a change whose value is unclear.
+    pub fn check(&self, question: &FieldQuestion) -> Result<(), String> {
+        match self {
+            Self::Unclear(text) => Err(refuse_as_ambiguous(question, text).to_string()),
+            Self::WithoutCentury(text) => {
+                Err(format!("the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The changes in one column. A file that `has_types` keeps numbers as numbers.
@@ -221,6 +234,12 @@ impl<'a> ComparedColumn<'a> {
     fn compare(&self, cell: &ChangedCell) -> CellChange {
         if strip_new_marker(cell.text).is_some() {
             return CellChange::Typed(cell.text.to_owned());
+        }
+        if self.question.field.items().is_some() {
+            // A list in one cell is JSON, which no spreadsheet rewrites.
+            let read = || self.to_label(self.question.interpret(cell.text, ColumnFormat::default()), cell);
+            let label = self.question.take_as_written(cell.text).unwrap_or_else(read);
+            return if cell.compared.written == Some(&label) { CellChange::None } else { CellChange::Typed(label) };
         }
         let field = &self.neutral.field;
         let was_number = field.read_own_number(&cell.old_text).is_some();

@@ -1,6 +1,7 @@
 //! Traces each line of a labels' file to the row and the revision that it was written for. It needs no images.
 
 use super::field_edits::{ComparedCell, may_be_unchanged};
+use super::list_edits::ComparedList;
 use super::revisions::Revisions;
 use super::rewritten::may_become;
 use crate::labels_table::Table;
@@ -85,9 +86,9 @@ fn is_credit(source: &str) -> bool {
 
 /// Compares a line with each revision that has one of its `rows`.
 fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) -> Result<Vec<Comparison>, String> {
-    let label = table.get(line, "label").unwrap_or_default();
-    let source = table.get(line, "source");
-    let confidence = table.get(line, "confidence");
+    let list_source = table.find_list_source(line);
+    let confidence = table.get(line, "confidence").filter(|_| list_source.is_none());
+    let source = list_source.or_else(|| table.get(line, "source"));
     let is_foreign = |source: &str| is_credit(source) && !revisions.all.iter().any(|r| may_become(&r.credit, source));
     if !rows.is_empty() && source.as_deref().is_some_and(is_foreign) {
         return Err(format!("line {} was written by another run", table.line_number(line)));
@@ -101,14 +102,21 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
             descent: Descent { revision, row },
             has_marks: source.as_ref().is_none_or(|source| may_become(own_source, source))
                 && confidence.as_ref().is_none_or(|confidence| has_confidence(cells, confidence)),
-            has_label: match table.question(line) {
-                Some(question) => may_be_unchanged(question, &ComparedCell::new(table, line, cells)),
-                None => may_become(cells.label.as_deref().unwrap_or_default(), &label),
-            },
+            has_label: has_label(table, line, cells),
             by_person: cells.by_person,
         });
     }
     Ok(comparisons)
+}
+
+fn has_label(table: &Table, line: usize, written: &Cells) -> bool {
+    let Some(question) = table.question(line) else {
+        return may_become(written.label.as_deref().unwrap_or_default(), &table.get(line, "label").unwrap_or_default());
+    };
+    match question.field.items().zip(table.list_items(line)) {
+        Some((schema, saved)) => ComparedList::new(schema, written.label.as_deref(), saved).may_be_unchanged(schema),
+        None => may_be_unchanged(question, &ComparedCell::new(table, line, written)),
+    }
 }
 
 /// Whether a cell may be the written confidence, rounded. One that is no share says nothing.

@@ -3,6 +3,7 @@
 mod edits;
 mod field_edits;
 mod lineage;
+mod list_edits;
 mod revisions;
 mod rewritten;
 mod update;

@@ -27,11 +27,11 @@ pub fn field_columns(schema: &Schema) -> Vec<Column> {
     columns
 }
 
-/// The name of the column with a field's runner-up. A list of tags has none, and a field may have taken the name.
+/// The name of the column with a field's runner-up. A list has none, and a field may have taken the name.
 #[doc(hidden)]
 pub fn name_runner_up_column(schema: &Schema, field: &SchemaField) -> Option<String> {
     let name = format!("{}_runner_up", field.name);
-    (field.tags().is_empty() && !schema.has_field(&name)).then_some(name)
+    (field.tags().is_empty() && field.items().is_none() && !schema.has_field(&name)).then_some(name)
 }
 
 /// The columns of all runner-ups, which follow [`field_columns`] if a file has them.
@@ -104,7 +104,8 @@ pub(super) struct ByField {
 }
 
 impl ByField {
-    pub fn new(schema: Schema, lines: Vec<Line>) -> io::Result<Self> {
+    pub fn new(schema: Schema, mut lines: Vec<Line>) -> io::Result<Self> {
+        lines.iter_mut().for_each(|line| schema.flatten(line));
         for field in &schema.fields {
             // Without this check, all of its cells would count as cleared.
             if !lines.iter().any(|line| line.contains_key(&field.name)) {
@@ -126,6 +127,10 @@ impl ByField {
         cell / self.schema.questions.len()
     }
 
+    pub fn line(&self, index: usize) -> &Line {
+        &self.lines[index]
+    }
+
     pub fn question_of(&self, cell: usize) -> &Arc<FieldQuestion> {
         &self.schema.questions[cell % self.schema.questions.len()]
     }
@@ -140,6 +145,7 @@ impl ByField {
             if now != then {
                 line.extend(join(&self.schema, now).into_iter().filter(|(column, _)| columns.contains(column)));
             }
+            self.schema.unflatten(line);
         }
         lines
     }

@@ -56,6 +56,21 @@ impl Delimited {
         self.known.iter().filter_map(|known| Some((known, column(&self.rows[self.header], &known.name)?))).collect()
     }
 
+    /// Whether a line has anything in a column that is not known.
+    pub fn has_other_cells(&self, line: usize) -> bool {
+        let columns = self.columns();
+        let mut cells = self.rows.get(self.header + 1 + line).into_iter().flatten().enumerate();
+        cells.any(|(at, cell)| !cell.is_empty() && columns.iter().all(|(_, known)| *known != at))
+    }
+
+    /// The same file with the lines of these indices. One that it lacks is blank.
+    pub fn rearrange(&self, order: &[usize]) -> Self {
+        let (top, lines) = self.rows.split_at(self.header + 1);
+        let blank = vec![String::new(); top[self.header].len()];
+        let rows = top.iter().chain(order.iter().map(|&line| lines.get(line).unwrap_or(&blank)));
+        Self { rows: rows.cloned().collect(), known: self.known.clone(), ..*self }
+    }
+
     /// The cells in which `lines` differ from the file.
     pub fn find_changes(&self, lines: &[Line]) -> Changes {
         let columns = self.columns();

@@ -3,17 +3,21 @@
 pub(super) mod by_field;
 pub(super) mod cells;
 mod delimited;
+pub(super) mod lists;
 mod parquet_file;
+mod saved_file;
 mod workbook;
 
 use by_field::ByField;
 use delimited::Delimited;
+use lists::{SavedItem, SavedList};
 use parquet_file::ParquetFile;
-use quorum_data::schema::{ColumnType, FieldQuestion, Schema};
+use quorum_data::dataset::SheetRequest;
+use quorum_data::schema::{ColumnType, DocumentKey, FieldQuestion, ItemMarks, ListTable, Schema};
+use saved_file::SavedFile;
 use serde_json::{Map, Value};
-use std::fs;
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use workbook::Workbook;
 
@@ -47,14 +51,15 @@ enum Format {
 }
 
 pub(crate) struct Table {
-    path: PathBuf,
-    /// Of the bytes that were read.
-    digest: blake3::Hash,
+    file: SavedFile,
     format: Format,
     /// They have at least those of [`COLUMNS`] that the file has.
     lines: Vec<Line>,
     /// With a schema, each of `lines` is one cell of a line of the file.
     by_field: Option<ByField>,
+    /// The lists of a workbook or a CSV file, and the files of the latter. Their own cells only count the items.
+    lists: Vec<SavedList>,
+    list_files: Vec<SavedFile>,
 }
 
 impl Table {
@@ -62,25 +67,86 @@ impl Table {
         let list_columns = |schema| [by_field::field_columns(schema), by_field::runner_up_columns(schema)].concat();
         let columns = schema.as_ref().map_or_else(plain_columns, list_columns);
         let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
-        let bytes = fs::read(path)?;
-        let digest = blake3::hash(&bytes);
+        let (file, bytes) = SavedFile::read(path)?;
         let mut lines = Vec::new();
         let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
             Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels, &mut lines)?),
-            Some("parquet") => Format::Parquet(ParquetFile::read(bytes, columns, &mut lines)?),
-            Some("xlsx") => Format::Xlsx(Workbook::read(path, bytes, columns, labels, &mut lines)?),
+            Some("parquet") => {
+                let nested = schema.as_ref().map(Schema::list_nested_columns).unwrap_or_default();
+                Format::Parquet(ParquetFile::read(bytes, &columns, &nested, &mut lines)?)
+            }
+            Some("xlsx") => {
+                let request = schema.as_ref().map(SheetRequest::for_documents).unwrap_or_default();
+                let sheet = request.read(path).map_err(io::Error::other)?;
+                let cells = Delimited::read(sheet.csv.as_bytes(), columns, labels, &mut lines)?;
+                Format::Xlsx(Workbook { bytes, sheet: sheet.name, cells })
+            }
             _ => {
                 let text = bytes.strip_prefix(delimited::BOM).unwrap_or(&bytes);
                 lines = serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<_, _>>()?;
                 Format::Jsonl
             }
         };
-        let by_field = schema.map(|schema| ByField::new(schema, std::mem::take(&mut lines))).transpose()?;
-        let lines = by_field.as_ref().map_or(lines, |by_field| by_field.cells.clone());
-        if !lines.iter().any(|line| line.contains_key("label")) {
+        let mut table = Self { file, format, lines, by_field: None, lists: Vec::new(), list_files: Vec::new() };
+        if let Some(schema) = schema {
+            schema.list_tables().into_iter().try_for_each(|list| table.read_list(path, list))?;
+            let by_field = ByField::new(schema, std::mem::take(&mut table.lines))?;
+            table.lines.clone_from(&by_field.cells);
+            table.by_field = Some(by_field);
+        }
+        if !table.lines.iter().any(|line| line.contains_key("label")) {
             return Err(io::Error::other("it has no rows with a column `label`"));
         }
-        Ok(Self { path: path.into(), digest, format, lines, by_field })
+        Ok(table)
+    }
+
+    fn read_list(&mut self, path: &Path, list: ListTable) -> io::Result<()> {
+        let csv = match &self.format {
+            Format::Jsonl | Format::Parquet(_) => return Ok(()),
+            Format::Csv(_) if !list.locate_beside(path).exists() => None,
+            Format::Csv(_) => {
+                let (file, bytes) = SavedFile::read(&list.locate_beside(path))?;
+                self.list_files.push(file);
+                Some(bytes)
+            }
+            Format::Xlsx(_) => {
+                let sheet = SheetRequest::for_list(&list).read(path).map_err(io::Error::other)?;
+                (!sheet.name.is_empty()).then(|| sheet.csv.into_bytes())
+            }
+        };
+        let csv = csv.ok_or_else(|| io::Error::other(list.describe_loss(path)))?;
+        self.lists.push(SavedList::read(list, &csv, &self.lines)?);
+        Ok(())
+    }
+
+    /// If a line is a list with a table of its own: the indices of that table and of the line's document.
+    fn locate_list(&self, line: usize) -> Option<(usize, usize)> {
+        let by_field = self.by_field.as_ref()?;
+        let list = self.lists.iter().position(|list| list.table.field.name == by_field.question_of(line).field.name)?;
+        Some((list, by_field.line_of(line)))
+    }
+
+    /// The items of such a line.
+    pub fn list_items(&self, line: usize) -> Option<Vec<SavedItem>> {
+        self.locate_list(line).map(|(list, document)| self.lists[list].list_items(document))
+    }
+
+    /// The `source` of its items, if they are in a file of their own, which may be an older copy.
+    pub fn find_list_source(&self, line: usize) -> Option<String> {
+        let (list, document) = self.locate_list(line).filter(|_| !self.list_files.is_empty())?;
+        self.lists[list].find_source(document)
+    }
+
+    /// Replaces its items. Any other line stays as it is.
+    pub fn set_items(&mut self, line: usize, label: Option<&str>, marks: ItemMarks) {
+        let Some(((list, document), by_field)) = self.locate_list(line).zip(self.by_field.as_ref()) else { return };
+        let key = DocumentKey { image: self.get(line, "image"), ..lists::read_key(by_field.line(document)) };
+        let items = self.lists[list].table.items.read_label(label.unwrap_or_default());
+        self.lists[list].set_items(document, &key, &items, marks);
+    }
+
+    pub fn warn_of_stray_items(&self) -> impl Iterator<Item = String> {
+        self.lists.iter().filter_map(SavedList::warn_of_strays)
     }
 
     pub fn len(&self) -> usize {
@@ -131,28 +197,29 @@ impl Table {
 
     /// Replaces the file atomically and durably, unless somebody has saved it since it was read.
     pub fn save(&self) -> io::Result<()> {
-        let joined = self.by_field.as_ref().map(|by_field| by_field.with_changes(&self.lines));
+        let mut joined = self.by_field.as_ref().map(|by_field| by_field.with_changes(&self.lines));
+        for list in &self.lists {
+            let cells = joined.iter_mut().flatten().filter_map(|line| line.get_mut(&list.table.field.name));
+            for cell in cells.filter(|cell| cell.is_array()) {
+                *cell = cell.as_array().map(Vec::len).into();
+            }
+        }
         let lines = joined.as_ref().unwrap_or(&self.lines);
         let bytes = match &self.format {
             Format::Csv(file) => file.encode(lines)?,
             Format::Parquet(file) => file.encode(lines)?,
-            Format::Xlsx(file) => file.encode(lines)?,
+            Format::Xlsx(file) => file.encode(lines, &self.lists)?,
             Format::Jsonl => {
                 let lines = lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
                 lines.collect::<io::Result<String>>()?.into_bytes()
             }
         };
-        let target = self.path.canonicalize()?;
-        quorum_core::durable::write_with(&target, |draft| {
-            draft.set_permissions(target.metadata()?.permissions())?;
-            draft.write_all(&bytes)?;
-            // The slow part comes first, so that the check is as late as it can be.
-            draft.sync_all()?;
-            if blake3::hash(&fs::read(&target)?) != self.digest {
-                return Err(io::Error::other("another program has just saved it; try again"));
-            }
-            Ok(())
-        })
+        // The lists come first. After a kill in between, they only repeat what has been decided.
+        for (list, file) in self.lists.iter().zip(&self.list_files) {
+            let arranged = list.arrange(true);
+            file.replace(&arranged.file.encode(&arranged.lines)?)?;
+        }
+        self.file.replace(&bytes)
     }
 }
 

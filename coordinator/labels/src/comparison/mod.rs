@@ -33,6 +33,19 @@ pub fn draw(differing: usize, judgements: usize, seed: u64) -> Vec<usize> {
     order
 }
 
+/// The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
+fn find_critical_value(look: u32) -> f64 {
+    (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt()
+}
+
+/// As [`Tally::gain_at`], from the start model's and the candidate's score on every row. `None` if there are no rows.
+#[doc(hidden)]
+pub fn estimate_scored_gain(scores: &[[f64; 2]], look: u32) -> Option<Gain> {
+    let gain = Gain::from_differences(&Vec::from_iter(scores.iter().map(|[start, candidate]| candidate - start)))?;
+    let widen = |end: f64| (gain.change + (end - gain.change) * find_critical_value(look) / Z).clamp(-1.0, 1.0);
+    Some(Gain { interval: gain.interval.map(widen), ..gain })
+}
+
 /// Which of the two answers to a row are right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgement {
@@ -104,9 +117,7 @@ impl Tally {
         let sample_variance = share * share * spread / (judged + 4.0) * (1.0 + STUDENT * unjudged / judged.max(1.0));
         let share_variance = mean * mean * share * (1.0 - share) / (rows + 4.0);
 
-        // The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
-        let z = (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt();
-        let margin = z * (sample_variance + share_variance).sqrt();
+        let margin = find_critical_value(look) * (sample_variance + share_variance).sqrt();
 
         // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to
         // all rows.

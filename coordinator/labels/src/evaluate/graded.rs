@@ -38,6 +38,18 @@ pub struct Graded {
     /// With a schema: the samples that are a JSON object with a fitting value for every field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<u32>,
+    /// For a list. Accuracies count these in the place of `correct` and `vote_correct`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub f1: Option<ListScores>,
+}
+
+/// The F1 of each sample's list, and that of their vote.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ListScores {
+    pub samples: Vec<f64>,
+    pub vote: f64,
 }
 
 /// The graded answers to one field of an image.
@@ -79,12 +91,15 @@ impl Graded {
 
     /// Fraction of correct samples; with a schema, its mean over the fields.
     pub(super) fn share(&self) -> f64 {
-        self.mean_over_fields(|graded| ratio(graded.count_right(), graded.correct.len()))
+        self.mean_over_fields(|graded| match &graded.f1 {
+            Some(f1) => average(&f1.samples),
+            None => ratio(graded.count_right(), graded.correct.len()),
+        })
     }
 
     /// 1 if the vote is right; with a schema, the share of the fields whose vote is.
     pub(super) fn vote_share(&self) -> f64 {
-        self.mean_over_fields(|graded| f64::from(graded.vote_correct))
+        self.mean_over_fields(|graded| graded.f1.as_ref().map_or(graded.vote_correct.into(), |f1| f1.vote))
     }
 
     fn mean_over_fields(&self, score: impl Fn(&Self) -> f64) -> f64 {
@@ -119,6 +134,7 @@ impl Graded {
             features: None,
             fields: Vec::new(),
             valid: None,
+            f1: None,
         }
     }
 }

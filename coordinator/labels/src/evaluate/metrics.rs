@@ -53,7 +53,7 @@ pub struct Gain {
 
 impl Gain {
     /// The mean of paired differences; `None` if there are none.
-    pub(super) fn from_differences(differences: &[f64]) -> Option<Self> {
+    pub(crate) fn from_differences(differences: &[f64]) -> Option<Self> {
         if differences.is_empty() {
             return None;
         }

@@ -5,7 +5,7 @@ mod metrics;
 
 pub use crate::deprecated::evaluate::*;
 pub(crate) use graded::evaluation_rule;
-pub use graded::{FieldGrade, Graded};
+pub use graded::{FieldGrade, Graded, ListScores};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
 
 use crate::interval::{SCORE, interval};
@@ -86,6 +86,15 @@ impl QuestionResults {
         if let Some(field) = field {
             line["field"] = field.into();
             line["valid"] = (self.valid() == Some(1.0)).into();
+        }
+        if let Some(f1) = sampled.and_then(|graded| graded.f1.as_ref()) {
+            line["f1"] = serde_json::json!({
+                "greedy": greedy.map_or(0.0, Graded::share),
+                "mean": average(&f1.samples),
+                "mean_cool": grade(TaskKind::EvalCool).map_or(0.0, Graded::share),
+                "vote": f1.vote,
+                "pass": f1.samples.iter().copied().fold(0.0, f64::max),
+            });
         }
         with_aliases(line)
     }

@@ -19,6 +19,8 @@ pub enum Origin {
     Random,
     /// The person picked it.
     Picked,
+    /// The review showed its document for the sake of another field.
+    Alongside,
 }
 
 /// A person's decision on one row. A later one replaces it.

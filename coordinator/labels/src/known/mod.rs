@@ -22,6 +22,7 @@ pub use label::*;
 pub use review::{ChangedLabel, Guess, MOST_SKIPPED, Review, SpotChecks};
 pub use summary::{EarlierLabels, Summary};
 pub use written::{
-    AnswersInUse, Respellings, UnclearLabel, is_mark, is_same_spelling, refuse_as_ambiguous, strip_new_marker,
+    AnswersInUse, Respellings, UnclearLabel, is_mark, is_same_spelling, read_item_cell, refuse_as_ambiguous,
+    strip_new_marker,
 };
 pub(crate) use written::{ListedNames, find_listed_form};

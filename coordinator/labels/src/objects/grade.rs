@@ -1,13 +1,14 @@
 //! Grades the objects that a model wrote for an image, field by field.
 
 use super::vote::vote_by_field;
-use crate::evaluate::{FieldGrade, Graded, evaluation_rule};
+use crate::evaluate::{FieldGrade, Graded, ListScores, evaluation_rule};
+use crate::lists::measure_f1;
 use quorum_data::schema::{CellLabels, FieldQuestion, Schema, SchemaField};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// `label` is the object of the fields that have a label. A list of tags is right if every tag is. The vote of an
-/// evaluation needs no quorum and no band; a tie is wrong.
+/// `label` is the object of the fields that have a label. A list of tags is right if every tag is, and any
+/// other list is also scored by its F1. The vote of an evaluation needs no quorum and no band; a tie is wrong.
 pub(super) fn grade(schema: &Schema, samples: &[CellLabels], label: Option<&str>) -> Graded {
     let truth = schema.read_labels(label.unwrap_or_default());
     let vote = vote_by_field(schema, samples, &evaluation_rule());
@@ -18,7 +19,13 @@ pub(super) fn grade(schema: &Schema, samples: &[CellLabels], label: Option<&str>
     for (field, questions) in schema.by_field(&schema.questions) {
         let Some(right) = list_keys(questions, &truth) else { continue };
         let is_right = |labels: &CellLabels| list_keys(questions, labels).as_ref() == Some(&right);
+        let at = questions[0].index;
+        let f1 = field.items().zip(truth[at].as_deref()).map(|(items, truth)| {
+            let score = |labels: &CellLabels| measure_f1(items, labels[at].as_deref(), truth);
+            ListScores { samples: samples.iter().map(score).collect(), vote: score(&voted) }
+        });
         let graded = Graded {
+            f1,
             correct: samples.iter().map(is_right).collect(),
             answers: samples.iter().map(|labels| show_value(field, questions, labels)).collect(),
             vote: show_value(field, questions, &voted),

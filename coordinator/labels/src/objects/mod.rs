@@ -2,6 +2,7 @@
 //! into cells, which are voted, rewarded and graded one by one. Pure.
 
 mod grade;
+mod lists;
 mod teach;
 #[cfg(test)]
 mod tests;
@@ -67,12 +68,16 @@ pub(crate) fn settle(
 /// left out. If all are, there are no rewards, which drops the group.
 fn reward_by_field(config: &RunConfig, schema: &Schema, due: &Due) -> Vec<f32> {
     let mut by_field = Vec::new();
-    for (_, questions) in schema.by_field(&schema.questions) {
+    for (field, questions) in schema.by_field(&schema.questions) {
         let mut by_cell = Vec::new();
         for name in questions.iter().map(|question| question.name()) {
             let Some(vote) = due.vote.fields.get(&name) else { continue };
             let taught = due.taught.and_then(|taught| taught.fields.get(&name));
-            by_cell.push(group_rewards(config, &Due { vote, taught, ..*due }));
+            let due = Due { vote, taught, ..*due };
+            by_cell.push(match field.items() {
+                Some(items) if config.rollout.reward.rule().by_vote => lists::reward_list(config, items, &due),
+                _ => group_rewards(config, &due),
+            });
         }
         by_field.push(average_each(&by_cell));
     }

@@ -76,7 +76,7 @@ impl RunInputs {
             let mut cell = whole.fields.remove(&question.name())?;
             if cell.outcome.has_winner() {
                 cell.agreement = answer.confidence();
-                if answer.is_trained_on() {
+                if answer.is_trained_on() && !answer.has_gap() {
                     cell.outcome = Outcome::Used;
                 } else {
                     cell.outcome = Outcome::BelowThreshold;

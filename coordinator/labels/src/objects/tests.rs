@@ -128,3 +128,19 @@ fn only_the_tokens_of_doubtful_fields_are_masked() {
         assert_eq!(learned(&vote), r#"{"shop":"total":"marks":["stamp","tear"]}"#, "{family}");
     }
 }
+
+#[test]
+fn a_list_is_rewarded_by_its_f1_with_a_majority_that_no_response_has() {
+    let schema = Schema::parse(r#"{"properties": {"n": {"type": "array", "items": {"type": "integer"}}}}"#).unwrap();
+    let config = RunConfig::default();
+    let reward = |lists: &[&str]| {
+        let answers = Vec::from_iter(lists.iter().map(|list| Some(format!("{{\"n\": {list}}}"))));
+        let vote = vote_by_field(&schema, &read_answers(&schema, &answers), &config.vote);
+        let responses = blanks(&config, TaskKind::Train, lists.len() as u32);
+        let due = Due { step: 0, row: 0, responses: &responses, vote: &vote, taught: None, label: None };
+        reward_by_field(&config, &schema, &due)
+    };
+    assert_eq!(reward(&["[1]", "[2, 3]", "[1, 2, 3, 4, 5]", "[1, 2, 3"]), [0.5, 0.8, 0.75, 0.0]);
+    assert!(reward(&["[]", "[1]", "[2]"]).is_empty());
+    assert_eq!(reward(&["[]", "[]", "[2]"]), [1.0, 1.0, 0.0]);
+}

@@ -1,5 +1,6 @@
 //! The votes on the cells of a group of objects, and their summary.
 
+use super::lists::elect_list;
 use quorum_core::vote::{Cluster, Outcome, VoteRecord, VoteRule, vote};
 use quorum_data::schema::{CellLabels, Schema};
 use std::cmp::Reverse;
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &VoteRule) -> VoteRecord {
     let vote_on_cell = |at: usize| {
         let labels = Vec::from_iter(samples.iter().map(|labels| labels[at].clone()));
-        vote_by_key(&labels, |label| schema.questions[at].key(label), rule)
+        let question = &schema.questions[at];
+        elect_list(question, vote_by_key(&labels, |label| question.key(label), rule), rule)
     };
     let objects = Vec::from_iter(samples.iter().map(|labels| schema.to_object(labels)));
     let whole = vote_by_key(&objects, str::to_owned, rule);

@@ -4,10 +4,11 @@ use super::readings::{fuse_readings, put_medoid_first};
 use super::ties::{discount_unconfirmed, draw_lots, find_habits, put_majority_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
+use crate::lists::VotedList;
 use crate::table::{Pool, Row, Table};
 use quorum_core::config::PoolSection;
 use quorum_core::fusion::voter::Voter;
-use quorum_core::fusion::{Ballot, Fuser};
+use quorum_core::fusion::{Ballot, Evidence, Fuser};
 use quorum_data::without_images;
 
 /// Number of disagreeing rows that a summary lists per question.
@@ -45,8 +46,51 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     let open_field = pool.open_field();
     // Values that are read from each image are no classes, which one voter could lump together.
     let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
-    let fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
-    let habits = if rules.favours_majority() { find_habits(&ballots, &fuser, fixed) } else { Vec::new() };
+    let mut fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
+    if pool.values.lists.is_some() {
+        fuse_lists(pool, &mut fuser);
+    } else {
+        fuse_rows(pool, &fuser, fixed, rules);
+    }
+    let name = |answer: usize| pool.answers.name(answer);
+    let suspects = Vec::from_iter(fuser.suspects.iter().map(|suspect| suspect.with_names(name)));
+    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules.keeps_spellings());
+
+    let disputed = pool.rows.iter().filter(|row| row.is_disputed());
+    Weighed {
+        question: pool.asks_one_question().then(|| without_images(&pool.rows[0].record.question)),
+        field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
+        tag: pool.rows[0].record.field.as_ref().and_then(|question| question.tag.clone()),
+        rows: pool.rows.len(),
+        compared: pool.rows.iter().filter(|row| row.ballots.iter().filter_map(Ballot::answer).count() > 1).count(),
+        has_lone_voter: pool.has_lone_voter(),
+        weighing: fuser.weighing,
+        examples: disputed.take(EXAMPLES).map(make_example).collect(),
+        known_weights: None,
+        suspects,
+    }
+}
+
+/// Of the `fuser`, only its counts apply to lists.
+fn fuse_lists(pool: &mut Pool, fuser: &mut Fuser) {
+    let Some(reader) = &pool.values.lists else { return };
+    fuser.weighing.weights.clone_from(&reader.weights);
+    fuser.weighing.evidence = Evidence::None;
+    fuser.weighing.doubt = None;
+    for row in &mut pool.rows {
+        let Some(voted) = VotedList::new(&reader.schema, &row.lists) else { continue };
+        let label = voted.write_label();
+        let answer = pool.answers.number(&label);
+        row.own = vec![(answer, voted.measure_confidence())];
+        row.spellings = vec![(answer, label)];
+        row.item_shares = voted.list_shares();
+    }
+}
+
+fn fuse_rows(pool: &mut Pool, fuser: &Fuser, fixed: &[Option<f32>], rules: &PoolSection) {
+    let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
+    let open_field = pool.open_field();
+    let habits = if rules.favours_majority() { find_habits(&ballots, fuser, fixed) } else { Vec::new() };
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
     let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
@@ -70,22 +114,6 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
         if let Some(tie) = tie {
             put_majority_first(row, &fuser.weighing.weights, tie);
         }
-    }
-    let suspects = Vec::from_iter(fuser.suspects.iter().map(|suspect| suspect.with_names(name)));
-    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules.keeps_spellings());
-
-    let disputed = pool.rows.iter().filter(|row| row.is_disputed());
-    Weighed {
-        question: pool.asks_one_question().then(|| without_images(&pool.rows[0].record.question)),
-        field: pool.rows[0].record.field.as_ref().map(|question| question.name()),
-        tag: pool.rows[0].record.field.as_ref().and_then(|question| question.tag.clone()),
-        rows: pool.rows.len(),
-        compared: pool.rows.iter().filter(|row| row.ballots.iter().filter_map(Ballot::answer).count() > 1).count(),
-        has_lone_voter: pool.has_lone_voter(),
-        weighing: fuser.weighing,
-        examples: disputed.take(EXAMPLES).map(make_example).collect(),
-        known_weights: None,
-        suspects,
     }
 }
 

@@ -91,6 +91,7 @@ impl Writer<'_> {
             ballots: self.shorten_ballots(row),
             pool: Some(pooled),
             known: row.known.as_ref().map(|known| known.label.clone()),
+            item_shares: row.item_shares.clone(),
         })
     }
 
@@ -159,8 +160,14 @@ impl Writer<'_> {
             } else {
                 numbered.answers.first().map(|&(answer, p)| (self.name(row, answer).to_owned(), p))
             };
-            let misfit =
-                if numbered.answers.is_empty() { self.pool.values.explain_misfit(voter, stored) } else { None };
+            let values = &self.pool.values;
+            let misfit = match &values.lists {
+                Some(reader) => {
+                    row.lists.iter().find(|list| list.voter == voter).and_then(|list| reader.explain_gap(list))
+                }
+                None if numbered.answers.is_empty() => values.explain_misfit(voter, stored),
+                None => None,
+            };
             ballots.push(Ballot {
                 answers: Vec::from_iter(first),
                 error: stored.error.clone().or(misfit),

@@ -15,7 +15,7 @@ pub(crate) enum Sameness {
     /// a listed `B`.
     Exact,
     Graded(Grader),
-    /// For the text fields of a schema.
+    /// For the texts and lists of a schema.
     Text(Arc<FieldQuestion>),
 }
 

@@ -8,6 +8,7 @@ mod values;
 pub(crate) use answers::{Answers, NO_ANSWER};
 
 use crate::inputs::{NoSuchTask, RunInputs};
+use crate::lists::{CastList, ListReader};
 use crate::question_key::QuestionKey;
 use crate::teacher_answer::{FinalLabel, TeacherAnswer};
 use answers::Sameness;
@@ -65,6 +66,9 @@ pub(crate) struct Row<'a> {
     /// Whether they applied to it.
     pub is_pooled: bool,
     pub known: Option<RevisedLabel>,
+    /// If it is a list: those that the voters gave, and the share of each cell of the voted one.
+    pub lists: Vec<CastList>,
+    pub item_shares: Vec<Vec<f32>>,
 }
 
 /// A row's label, given the known labels.
@@ -86,8 +90,9 @@ impl<'a> Table<'a> {
         let by_question = group_by_question(inputs, answered)?;
 
         // The letters of a row's own options mean nothing to a row with other options.
-        let asked_earlier: HashSet<&String> = inputs.earlier_rows.iter().map(|row| &row.question).collect();
-        let was_asked = |record: &Record| record.choices.is_empty() && asked_earlier.contains(&record.question);
+        let asked_earlier: HashSet<&str> = inputs.earlier_rows.iter().map(|row| row.question.as_str()).collect();
+        let was_asked =
+            |record: &Record| record.choices.is_empty() && asked_earlier.contains(&*record.shared_question());
         let recurs =
             |rows: &Vec<Row>| rows.len() >= MIN_ROWS || rows[0].record.field.is_some() || was_asked(rows[0].record);
         let (mut recurring, rare): (Vec<_>, Vec<_>) = by_question.into_iter().partition(recurs);
@@ -111,7 +116,8 @@ impl<'a> Table<'a> {
     /// How the answers to these rows are compared.
     fn choose_sameness(&self, rows: &[Row], one_question: bool) -> Sameness {
         if let Some(question) = &rows[0].record.field {
-            return if question.field.is_free_text() { Sameness::Text(question.clone()) } else { Sameness::Exact };
+            let has_spellings = question.field.is_free_text() || question.field.items().is_some();
+            return if has_spellings { Sameness::Text(question.clone()) } else { Sameness::Exact };
         }
         let distinct = if one_question { &rows[..1] } else { rows };
         let all_have_choices = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());
@@ -124,9 +130,13 @@ impl<'a> Table<'a> {
 
     fn add_pool(&mut self, mut rows: Vec<Row<'a>>, one_question: bool) {
         let mut answers = Answers::new(self.choose_sameness(&rows, one_question));
-        let values = ValueReader::new(&rows);
+        let values = ValueReader::new(&rows, self.config);
         let mut support = BTreeMap::<&str, f64>::new();
         for row in &mut rows {
+            if let Some(reader) = &values.lists {
+                row.read_lists(reader, &mut answers);
+                continue;
+            }
             row.number_answers(self.inputs, &values, &mut answers);
             for (spelling, probability) in row.stored.ballots.iter().flat_map(|ballot| &ballot.answers) {
                 *support.entry(spelling).or_default() += f64::from(*probability);
@@ -181,7 +191,7 @@ impl<'a> Pool<'a> {
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
-            if keeps_spellings && !self.answers.is_exact() {
+            if keeps_spellings && !self.answers.is_exact() && self.values.lists.is_none() {
                 row.choose_spellings(weights, &self.answers);
             }
         }
@@ -248,6 +258,19 @@ impl<'a> Row<'a> {
             label_free: Vec::new(),
             is_pooled: false,
             known: None,
+            lists: Vec::new(),
+            item_shares: Vec::new(),
+        }
+    }
+
+    /// The whole lists are numbered only to count how often the voters agree.
+    fn read_lists(&mut self, reader: &ListReader, answers: &mut Answers) {
+        for (voter, ballot) in self.stored.ballots.iter().enumerate() {
+            let lists = reader.read(voter, ballot);
+            let labels = lists.iter().map(|list| answers.number(&list.write_label(&reader.schema)));
+            let probabilities = ballot.answers.iter().map(|(_, probability)| *probability);
+            self.ballots.push(Ballot { answers: labels.zip(probabilities).collect(), features: None });
+            self.lists.extend(lists);
         }
     }
 

@@ -23,11 +23,15 @@ impl Table<'_> {
             for row in &mut pool.rows {
                 let Some(label) = pooled.get(&row.record.row) else { continue };
                 row.is_pooled = label.pseudo_label().is_some();
+                row.item_shares.clone_from(&label.item_shares);
                 for (name, confidence) in label.label_free() {
                     let answer = match row.spellings.iter().find(|(_, spelling)| spelling == name) {
                         Some(&(answer, _)) => answer,
                         None => pool.answers.number(name),
                     };
+                    if !row.lists.is_empty() {
+                        row.spellings.push((answer, name.to_owned()));
+                    }
                     row.label_free.push((answer, confidence));
                 }
             }

@@ -1,28 +1,37 @@
 //! Reads the numbers and dates of one field by value, each voter's in the format of its own column.
 
 use super::Row;
+use crate::lists::ListReader;
 use crate::teacher_answer::Ballot;
 use quorum_cluster::foreign::printable;
+use quorum_core::RunConfig;
+use quorum_core::fusion::voter::Voter;
 use quorum_data::schema::{ColumnFormat, ColumnNote, FieldQuestion, Reading, WrittenCell, is_ambiguous};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 type Labels<'a> = Cow<'a, [(String, f32)]>;
 
-/// Reads the answers of a pool of numbers or dates. It leaves those of any other pool as they are.
+/// Reads the answers of a pool of numbers, dates or lists. It leaves those of any other pool as they are.
 #[derive(Default)]
 pub(crate) struct ValueReader {
     question: Option<Arc<FieldQuestion>>,
     /// One for each voter.
     formats: Vec<ColumnFormat>,
+    pub lists: Option<ListReader>,
 }
 
 impl ValueReader {
-    pub fn new(rows: &[Row]) -> Self {
+    pub fn new(rows: &[Row], config: &RunConfig) -> Self {
+        if let Some(schema) = rows[0].record.field.as_ref().and_then(|question| question.field.items()) {
+            let ballots = Vec::from_iter(rows.iter().map(|row| &row.stored.ballots[..]));
+            let fixed = Vec::from_iter(Voter::all(config).iter().flatten().map(|voter| voter.weight));
+            return Self { lists: Some(ListReader::new(schema, &ballots, &fixed)), ..Self::default() };
+        }
         let question = rows[0].record.field.clone().filter(|question| question.field.has_formats());
         let Some(question) = question else { return Self::default() };
         let columns = Vec::from_iter((0..rows[0].stored.ballots.len()).map(|voter| list_cells(rows, voter)));
-        Self { formats: ColumnFormat::infer_each(&question.field, &columns), question: Some(question) }
+        Self { formats: ColumnFormat::infer_each(&question.field, &columns), question: Some(question), lists: None }
     }
 
     fn format(&self, voter: usize) -> ColumnFormat {
@@ -63,22 +72,34 @@ impl ValueReader {
 
     /// What was assumed in reading these rows. Voters for which it is the same share a sentence.
     pub fn describe_assumptions(&self, rows: &[Row], voters: &[String]) -> Vec<String> {
-        let Some(question) = self.question.as_ref().filter(|question| question.field.reads_whole_values()) else {
+        let Some(question) = rows[0].record.field.as_ref().filter(|question| question.field.reads_whole_values())
+        else {
             return Vec::new();
         };
-        let mut notes: Vec<(ColumnNote, Vec<&str>)> = Vec::new();
-        for (voter, name) in voters.iter().enumerate() {
+        if let Some(lists) = &self.lists {
+            let name = |column: &FieldQuestion| format!("{}.{}", question.name(), column.name());
+            let columns = lists.schema.columns().iter().zip(&lists.notes);
+            return columns.flat_map(|(column, notes)| merge_notes(&name(column), voters, notes)).collect();
+        }
+        let describe = |voter: usize| {
             let texts = list_cells(rows, voter).into_iter().flatten().map(|cell| cell.text);
-            for note in question.field.describe_assumptions(texts, self.format(voter)) {
-                match notes.iter_mut().find(|(known, _)| *known == note) {
-                    Some((_, names)) => names.push(name),
-                    None => notes.push((note, vec![name])),
-                }
+            question.field.describe_assumptions(texts, self.format(voter))
+        };
+        merge_notes(&question.name(), voters, &Vec::from_iter((0..self.formats.len()).map(describe)))
+    }
+}
+
+fn merge_notes(field: &str, voters: &[String], by_voter: &[Vec<ColumnNote>]) -> Vec<String> {
+    let mut merged: Vec<(&ColumnNote, Vec<&str>)> = Vec::new();
+    for (name, notes) in voters.iter().zip(by_voter) {
+        for note in notes {
+            match merged.iter_mut().find(|(known, _)| *known == note) {
+                Some((_, names)) => names.push(name),
+                None => merged.push((note, vec![name])),
             }
         }
-        let subject = |names: &[&str]| format!("`{}` of {}", question.name(), names.join(", "));
-        notes.iter().map(|(note, names)| note.to_line(&subject(names))).collect()
     }
+    merged.iter().map(|(note, names)| note.to_line(&format!("`{field}` of {}", names.join(", ")))).collect()
 }
 
 /// A voter's likeliest answer to each row.

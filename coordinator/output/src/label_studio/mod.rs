@@ -29,6 +29,12 @@ impl LabelStudioTasks {
 
     /// Refuses data that the interface cannot show.
     pub fn check(&self, data: &Dataset) -> anyhow::Result<()> {
+        if let Some(list) = data.schema().and_then(|schema| schema.list_tables().pop()) {
+            anyhow::bail!(
+                "Label Studio's form cannot hold the list `{}`; write a table, and correct it with quorum review",
+                list.field.name
+            );
+        }
         require_one_image(data, "Label Studio's tasks", <[ImageBytes]>::len)
     }
 

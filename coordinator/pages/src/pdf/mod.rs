@@ -4,10 +4,11 @@
 mod damage;
 mod fonts;
 mod forms;
+mod text;
 
-use crate::{Document, check_pixels};
+use crate::{Document, Word, check_pixels};
 use fonts::Substitutes;
-use hayro::hayro_interpret::{InterpreterSettings, InterpreterWarning};
+use hayro::hayro_interpret::{InterpreterCache, InterpreterSettings, InterpreterWarning};
 use hayro::hayro_syntax::object::Dict;
 use hayro::hayro_syntax::{DecryptionError, LoadPdfError, Pdf};
 use hayro::vello_cpu::color::palette::css::WHITE;
@@ -104,6 +105,10 @@ impl Document for PdfPages<'_> {
         let scale = choose_scale(width.min(height), width.max(height))?;
         check_pixels((width * scale) as u32, (height * scale) as u32, max_pixels)?;
         self.draw_whole(index, scale).map_err(|fault| format!("{fault}; {REDRAW}"))
+    }
+
+    fn list_words(&self, index: usize) -> Vec<Word> {
+        text::list_words(&self.file.pages()[index], &InterpreterCache::default())
     }
 }
 

@@ -3,7 +3,6 @@
 use crate::answers::rows::Row;
 use quorum_data::Record;
 use quorum_data::schema::Schema;
-use quorum_labels::comparison::Judgement;
 use quorum_labels::outcome::ONLY_FORMAT;
 use serde::Serialize;
 use std::collections::HashSet;
@@ -13,8 +12,9 @@ use std::collections::HashSet;
 pub(super) struct FieldCells {
     pub name: String,
     pub cells: usize,
-    /// Label-based judgements of those that have a label.
-    pub labelled: Vec<Judgement>,
+    /// Both models' scores on those that have a label.
+    pub labelled: Vec<[f64; 2]>,
+    pub is_list: bool,
 }
 
 /// How many responses are a JSON object with a fitting value for every field.

@@ -8,7 +8,7 @@ use crate::answers::results::Mean;
 use crate::answers::rows::Row;
 use quorum_data::schema::{InputRow, Schema};
 use quorum_data::{Dataset, Record};
-use quorum_labels::comparison::Tally;
+use quorum_labels::comparison::{Tally, estimate_scored_gain};
 use quorum_labels::evaluate::Gain;
 use quorum_labels::inputs::RunInputs;
 use serde::Serialize;
@@ -42,7 +42,11 @@ impl Comparison {
     ) -> anyhow::Result<Self> {
         self.valid = Some(ValidObjects::count(schema, start_rows, candidate_rows));
         for field in &schema.fields {
-            self.fields.push(FieldCells { name: field.name.clone(), ..FieldCells::default() });
+            self.fields.push(FieldCells {
+                name: field.name.clone(),
+                is_list: field.items().is_some(),
+                ..FieldCells::default()
+            });
         }
         let [start, candidate] = [start_rows, candidate_rows].map(|images| {
             let mut rows = split_into_cells(schema, images);
@@ -83,6 +87,7 @@ fn conclude_field(comparison: &Comparison, sample: &Sample, field: &FieldCells) 
     let judgements = sampled.filter_map(|pair| sample.judgement(pair));
     let tally = Tally::from_sample(field.cells, differing, judgements);
     let [start_accuracy, candidate_accuracy] = estimate_accuracies(&field.labelled, &sample.judge);
+    let scored = estimate_scored_gain(&field.labelled, 1).filter(|_| comparison.scores_lists(&sample.judge));
     FieldResult {
         name: field.name.clone(),
         rows: tally.rows,
@@ -90,7 +95,7 @@ fn conclude_field(comparison: &Comparison, sample: &Sample, field: &FieldCells) 
         judged: tally.judged,
         wins: tally.wins,
         losses: tally.losses,
-        gain: tally.gain_at(1),
+        gain: scored.unwrap_or(tally.gain_at(1)),
         start_accuracy,
         candidate_accuracy,
     }

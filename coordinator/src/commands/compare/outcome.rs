@@ -21,7 +21,7 @@ pub(super) fn describe_unfinished(judged: u64, sample_size: usize) -> Outcome {
 /// `look` counts this judge's results on these models, from 1. Each further one widens the interval.
 pub(super) fn describe_finished(comparison: &Comparison, judge: &JudgeKind, tally: Tally, look: u32) -> Outcome {
     let compares_pseudo_labels = comparison.checkpoint.is_none();
-    let gain = tally.gain_at(look);
+    let gain = comparison.estimate_gain(judge, tally, look);
     let questions = count(tally.rows, if compares_pseudo_labels { "training question" } else { "held-out question" });
     let headline = match &comparison.checkpoint {
         Some(weights) => {
@@ -64,6 +64,9 @@ fn list_evidence(comparison: &Comparison, judge: &JudgeKind, tally: Tally, look:
     }
     if let Some(valid) = &comparison.valid {
         evidence.push(valid.describe());
+    }
+    if comparison.scores_lists(judge) {
+        evidence.push("a list counts by the F1 of its cells, and the better one wins".to_owned());
     }
     if look > 1 {
         evidence.push(format!("the interval is widened, because this is look {look} at these models"));

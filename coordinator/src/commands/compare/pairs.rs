@@ -10,6 +10,7 @@ use quorum_core::text::count;
 use quorum_data::{Record, without_images};
 use quorum_labels::comparison::{Judgement, differ};
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::lists::measure_f1;
 use quorum_store::rundir::compared::Weights;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -113,8 +114,8 @@ pub(super) struct Comparison {
     pub skipped: usize,
     /// Number of rows that are left out because they repeat an earlier one.
     pub repeated: usize,
-    /// Label-based judgements of the rows that have a label.
-    pub labelled: Vec<Judgement>,
+    /// The start model's and the candidate's score on each row that has a label: 0 or 1, or the F1 of a list.
+    pub labelled: Vec<[f64; 2]>,
     /// The rows that differ, in order.
     pub pairs: Vec<Pair>,
     /// With a schema, whose cells are then the rows.
@@ -162,7 +163,7 @@ impl Comparison {
 
     /// Counts a row that both sides responded to, and keeps it as a pair if their answers differ.
     fn add_row(&mut self, grader: &Grader, record: Record, answers: [Option<String>; 2]) {
-        let labelled = judge_by_label(grader, &record, &answers);
+        let labelled = score_by_label(grader, &record, &answers);
         self.rows += 1;
         self.labelled.extend(labelled);
         if let Some(field) = self.fields.iter_mut().find(|field| field_name(&record) == Some(&field.name)) {
@@ -176,7 +177,7 @@ impl Comparison {
             None => differ(grader, start, candidate),
         };
         if differs {
-            self.pairs.push(Pair::new(record, answers, labelled));
+            self.pairs.push(Pair::new(record, answers, labelled.map(judge_by_scores)));
         }
     }
 
@@ -205,8 +206,11 @@ fn index_answers(rows: &[Row]) -> HashMap<u64, &Option<String>> {
 }
 
 /// Returns `None` if the row has no label.
-fn judge_by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<Judgement> {
+fn score_by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<[f64; 2]> {
     let written = record.answer.as_deref()?;
+    if let Some(items) = record.field.as_ref().and_then(|question| question.field.items()) {
+        return Some(answers.each_ref().map(|answer| measure_f1(items, answer.as_deref(), written)));
+    }
     let label = grader.label(written);
     let is_right = |answer: &str| {
         if let Some(question) = &record.field {
@@ -215,8 +219,12 @@ fn judge_by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2
         let Some(label) = &label else { return false };
         grader.read(answer).is_some_and(|answer| label.accepts_answer(&answer))
     };
-    let [start_right, candidate_right] = answers.each_ref().map(|answer| answer.as_deref().is_some_and(is_right));
-    Some(Judgement { start_right, candidate_right })
+    Some(answers.each_ref().map(|answer| answer.as_deref().is_some_and(is_right).into()))
+}
+
+/// Of two lists that are partly right, the better one wins.
+fn judge_by_scores([start, candidate]: [f64; 2]) -> Judgement {
+    Judgement { start_right: start == 1.0 || start > candidate, candidate_right: candidate == 1.0 || candidate > start }
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
     Ok(ComparisonResult {
         outcome: outcome.with_forgetting(forgetting.as_ref()),
         forgetting,
-        gain: look.map(|look| tally.gain_at(look)),
+        gain: look.map(|look| comparison.estimate_gain(&sample.judge, tally, look)),
         wins: is_finished.then_some(tally.wins),
         losses: is_finished.then_some(tally.losses),
         rows: comparison.rows,

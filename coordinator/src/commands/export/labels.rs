@@ -20,7 +20,8 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
         run_beside(to).display()
     );
     let mut stored_run = stored::reopen_labels(dir, data)?;
-    let destination = Destination::new(to, &Inputs::from_config(&stored_run.inputs.config).run(dir), links)?;
+    let config = &stored_run.inputs.config;
+    let destination = Destination::new(to, &Inputs::from_config(config).run(dir), &config.data, links)?;
     destination.check(stored_run.inputs.train())?;
 
     let mut notes = stored_run.changes();

@@ -1,6 +1,7 @@
 //! The review page's grid, which shows the rows that have the same answer side by side.
 
-use super::state::{ReviewState, compare_by_doubt};
+use super::state::{ReviewState, compare_by_doubt, name_row};
+use quorum_core::text::count;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::Guess;
 use serde_json::{Value, json};
@@ -26,6 +27,13 @@ pub(super) struct AnswerGroup<'a> {
 
 fn group_key(guess: &Guess) -> AnswerGroupKey {
     (guess.pool, guess.answer_id)
+}
+
+/// A list is too long for a menu.
+fn summarize_list(record: &Record, label: &str) -> Option<String> {
+    let items = record.field.as_ref()?.field.items()?.read_label(label);
+    let first = items.first().map(|item| format!(", from {:.40}", item.join(" "))).unwrap_or_default();
+    Some(format!("{}{first}", count(items.len() as u64, "item")))
 }
 
 impl ReviewState {
@@ -76,7 +84,9 @@ impl ReviewState {
                 None => without_images(&record.question),
             });
             let text = record.filter(|record| record.field.is_some()).zip(example.answer);
-            let text = text.map(|(record, answer)| self.display_answer(record, answer));
+            let text = text.map(|(record, answer)| {
+                summarize_list(record, answer).unwrap_or_else(|| self.display_answer(record, answer))
+            });
             described.push(json!({
                 "group": key,
                 "answer": example.answer,
@@ -90,7 +100,14 @@ impl ReviewState {
     }
 
     fn describe_tile(&self, guess: &Guess) -> Value {
-        let item = self.inputs.training_record(guess.row).map(Record::content);
-        json!({"item": item, "confidence": guess.confidence, "by_person": guess.by_person, "changed": guess.changed})
+        let record = self.inputs.training_record(guess.row);
+        json!({
+            "item": record.map(Record::content),
+            "name": record.map(name_row),
+            "question": record.map(|record| without_images(&record.question)),
+            "confidence": guess.confidence,
+            "by_person": guess.by_person,
+            "changed": guess.changed,
+        })
     }
 }

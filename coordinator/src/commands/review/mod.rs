@@ -2,6 +2,7 @@
 //! [`quorum_labels::known`].
 
 mod changes;
+mod form;
 mod grid;
 mod page;
 mod row;

@@ -1,18 +1,29 @@
 //! The requests that the review page sends, and the state that it gets back.
 
+use super::form::FormAnswer;
 use super::grid::{AnswerGroupKey, TILES_PER_PAGE};
 use super::state::ReviewState;
 use crate::forms::page::Session;
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
 use quorum_labels::known::{KnownLabel, Origin};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::HashMap;
+
+#[derive(Deserialize)]
+pub(super) struct ReviewRequest {
+    #[serde(flatten)]
+    action: ReviewAction,
+    /// With a schema, the state then has the next `document` in the place of the next `row`.
+    #[serde(default)]
+    as_form: bool,
+}
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-pub(super) enum ReviewAction {
+enum ReviewAction {
     /// Gives one row an answer.
     Label {
         item: String,
@@ -33,11 +44,34 @@ pub(super) enum ReviewAction {
     Skip {
         item: String,
     },
+    /// Gives a document's fields their answers, by their items, and skips the others.
+    Confirm {
+        item: String,
+        answers: HashMap<String, FormAnswer>,
+        #[serde(default)]
+        picked: bool,
+    },
     Undo,
     Finish,
     /// Asks for a row to show. This action and those below change nothing.
     Row {
         item: String,
+    },
+    State,
+    /// Asks for the form of the document that has this cell.
+    Document {
+        item: String,
+    },
+    /// Asks for one of a row's images.
+    Page {
+        item: String,
+        index: usize,
+    },
+    /// Asks where a value is printed.
+    Locate {
+        item: String,
+        column: usize,
+        text: String,
     },
     /// Asks whether a new answer may be a slip.
     Check {
@@ -56,13 +90,18 @@ pub(super) enum ReviewAction {
 }
 
 impl Session for ReviewState {
-    type Action = ReviewAction;
+    type Action = ReviewRequest;
     const COMMAND: &str = "review";
     const DECISION: &str = "decision";
     const API: &str = "/api/review";
     const FILES: &[(&str, &str)] = &[
         ("/", include_str!("../../../web/review/index.html")),
         ("/review.js", include_str!("../../../web/review/review.js")),
+        ("/form.js", include_str!("../../../web/review/form.js")),
+        ("/cell.js", include_str!("../../../web/review/cell.js")),
+        ("/list.js", include_str!("../../../web/review/list.js")),
+        ("/pages.js", include_str!("../../../web/review/pages.js")),
+        ("/form.css", include_str!("../../../web/review/form.css")),
         ("/grid.js", include_str!("../../../web/review/grid.js")),
         ("/zoom.js", include_str!("../../../web/review/zoom.js")),
         ("/review.css", include_str!("../../../web/review/review.css")),
@@ -72,35 +111,49 @@ impl Session for ReviewState {
         self.is_finished
     }
 
-    fn act(&mut self, action: Option<ReviewAction>) -> anyhow::Result<Value> {
-        match action {
-            Some(action) if !self.is_finished => self.apply(action),
-            _ => Ok(self.describe_state()),
+    fn act(&mut self, request: Option<ReviewRequest>) -> anyhow::Result<Value> {
+        match request {
+            Some(request) if !self.is_finished => {
+                self.apply(request.action, request.as_form && self.inputs.train().schema().is_some())
+            }
+            _ => Ok(self.describe_state(false)),
         }
     }
 }
 
 impl ReviewState {
     /// Answers a query, or makes a change and returns the new state.
-    fn apply(&mut self, action: ReviewAction) -> anyhow::Result<Value> {
+    fn apply(&mut self, action: ReviewAction, as_form: bool) -> anyhow::Result<Value> {
         match action {
             ReviewAction::Check { item, answer } => return Ok(self.check_answer(self.require_record(&item)?, &answer)),
             ReviewAction::Row { item } => return Ok(self.describe_row(self.require_record(&item)?)),
             ReviewAction::Answers { item } => return Ok(json!(self.list_completions(self.require_record(&item)?))),
             ReviewAction::Grid { group, page } => return Ok(self.describe_grid(group, page)),
+            ReviewAction::Document { item } => return Ok(self.describe_document(self.require_record(&item)?)),
+            ReviewAction::Page { item, index } => return Ok(Self::describe_page(self.require_record(&item)?, index)),
+            ReviewAction::Locate { item, column, text } => {
+                return Ok(self.locate(self.require_record(&item)?, column, &text));
+            }
+            ReviewAction::State => {}
 
+            ReviewAction::Confirm { item, answers, picked } => {
+                if let Some(refusal) = self.confirm_document(&item, &answers, picked)? {
+                    return Ok(json!({"refused": refusal}));
+                }
+            }
             ReviewAction::Label { item, answer, picked, confirmed } => self.label(&item, answer, picked, confirmed)?,
             ReviewAction::LabelMany { items, answer } => self.label_many(&items, answer)?,
             ReviewAction::Skip { item } => self.skip(&item)?,
             ReviewAction::Undo => self.undo()?,
             ReviewAction::Finish => self.finish()?,
         }
-        Ok(self.describe_state())
+        Ok(self.describe_state(as_form))
     }
 
-    fn describe_state(&self) -> Value {
+    fn describe_state(&self, as_form: bool) -> Value {
         let estimate = self.review.estimate();
-        let next_row = if self.is_finished { None } else { self.next_row() };
+        let next_row = if self.is_finished || as_form { None } else { self.next_row() };
+        let next_document = if self.is_finished || !as_form { None } else { self.next_document() };
         json!({
             "decisions": self.decisions.len(),
             "progress": self.describe_progress(),
@@ -111,16 +164,14 @@ impl ReviewState {
             "last": self.describe_last(),
             "changed": self.describe_latest_changes(),
             "spot_checks": self.describe_spot_checks(),
-            "advice": self.advise(estimate),
+            "advice": self.advise(estimate, if as_form { "document" } else { self.noun() }),
             "random": self.random_share,
             "row": next_row.map(|(record, _)| self.describe_row(record)),
+            "is_form": as_form,
+            "document": next_document.map(|(record, _)| self.describe_document(record)),
             "next_step": self.is_finished.then(|| self.on_disk.describe_next_step()),
             "written": self.on_disk.written_file(),
         })
-    }
-
-    fn require_record(&self, item: &str) -> anyhow::Result<&Record> {
-        self.find_record(item).context("this run has no such row; reload the page")
     }
 
     /// The next row, if it is `item`. Otherwise the action is stale: it comes from a second tab or a repeated request.

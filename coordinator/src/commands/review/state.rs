@@ -82,12 +82,17 @@ impl ReviewState {
         Ok(())
     }
 
-    /// The decisions of the person's last step.
-    pub fn last_step(&self) -> &[KnownLabel] {
+    /// The decisions of each of the person's steps, the newest first.
+    pub fn list_steps(&self) -> impl Iterator<Item = &[KnownLabel]> {
         let are_together = |a: &KnownLabel, b: &KnownLabel| {
-            a.decided == b.decided && a.decided.is_some_and(|time| self.batches.contains(&time))
+            let is_form = [a.origin, b.origin].contains(&Origin::Alongside);
+            a.decided == b.decided && (is_form || a.decided.is_some_and(|time| self.batches.contains(&time)))
         };
-        self.decisions.chunk_by(are_together).next_back().unwrap_or_default()
+        self.decisions.chunk_by(are_together).rev()
+    }
+
+    pub fn last_step(&self) -> &[KnownLabel] {
+        self.list_steps().next().unwrap_or_default()
     }
 
     /// Takes back the last step, among the rows that the person can see.
@@ -127,6 +132,16 @@ impl ReviewState {
         let key = self.rows.by_item(item)?;
         let row = self.review.row_of(&key.item)?;
         self.inputs.training_record(row)
+    }
+
+    pub fn require_record(&self, item: &str) -> anyhow::Result<&Record> {
+        self.find_record(item).context("this run has no such row; reload the page")
+    }
+
+    /// The cell for whose sake the next document is shown.
+    pub fn next_document(&self) -> Option<(&Record, Origin)> {
+        let (row, origin) = self.review.find_next_document(self.random_share)?;
+        Some((self.inputs.training_record(row)?, origin))
     }
 
     /// The row to show next.

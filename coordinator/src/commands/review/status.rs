@@ -1,8 +1,8 @@
 //! The sentences that tell a person how the review is going, and whether to go on.
 
-use super::state::{ReviewState, name_cell};
+use super::state::{ReviewState, name_cell, name_row};
 use quorum_core::text::count;
-use quorum_labels::known::{Estimate, NONE_OF_THESE, Origin};
+use quorum_labels::known::{Estimate, KnownLabel, NONE_OF_THESE, Origin};
 use quorum_preflight::prepare::known::new_answers;
 
 /// Number of the latest doubtful rows whose corrections are counted.
@@ -70,6 +70,10 @@ impl ReviewState {
         let step = self.last_step();
         let last = step.last()?;
         let record = self.find_record(&last.item)?;
+        let is_list = record.field.as_ref().is_some_and(|question| question.field.items().is_some());
+        if is_list || step.iter().any(|label| label.field != last.field) {
+            return Some(describe_form(step, &name_row(record)));
+        }
         let subject = if step.len() > 1 { count(step.len() as u64, self.noun()) } else { name_cell(record) };
         if last.skipped {
             return Some(format!("Skipped {subject}"));
@@ -86,11 +90,13 @@ impl ReviewState {
     }
 
     fn count_latest(&self, origin: Origin) -> RecentDecisions {
-        let decided = self.decisions.iter().rev().filter(|label| label.origin == origin && !label.skipped);
-        let latest: Vec<_> = decided.take(LATEST).collect();
+        let is_counted = |step: &&[KnownLabel]| {
+            step.iter().any(|label| label.origin == origin) && step.iter().any(|label| !label.skipped)
+        };
+        let latest: Vec<_> = self.list_steps().filter(is_counted).take(LATEST).collect();
         RecentDecisions {
             seen: latest.len(),
-            corrected: latest.iter().filter(|label| label.answer != label.shown).count(),
+            corrected: latest.iter().filter(|step| count_corrections(step) > 0).count(),
         }
     }
 
@@ -100,7 +106,7 @@ impl ReviewState {
         (seen > 1).then(|| format!("you corrected {corrected} of the last {seen} doubtful rows"))
     }
 
-    pub(super) fn advise(&self, estimate: Option<Estimate>) -> String {
+    pub(super) fn advise(&self, estimate: Option<Estimate>, noun: &str) -> String {
         if self.review.has_lone_voter() {
             return "One voter without scores has no doubt to show, so these are spot checks. Add a second voter to find \
                     its errors."
@@ -109,7 +115,7 @@ impl ReviewState {
         // With --random 1, no row is shown for being doubtful.
         let origin = if self.random_share < 1.0 { Origin::Doubtful } else { Origin::Random };
         let fewest_left = estimate.map_or(0, |estimate| estimate.interval[0]);
-        choose_advice(&self.count_latest(origin), fewest_left, self.noun())
+        choose_advice(&self.count_latest(origin), fewest_left, noun)
     }
 
     /// Closing lines for the terminal; none before the first decision.
@@ -131,6 +137,18 @@ impl ReviewState {
         }
         lines.push(self.on_disk.describe_next_step());
         lines
+    }
+}
+
+fn count_corrections(step: &[KnownLabel]) -> u64 {
+    step.iter().filter(|label| !label.skipped && label.answer != label.shown).count() as u64
+}
+
+fn describe_form(step: &[KnownLabel], document: &str) -> String {
+    match count_corrections(step) {
+        0 if step.iter().all(|label| label.skipped) => format!("Skipped {document}"),
+        0 => format!("Confirmed {document}"),
+        corrections => format!("Corrected {} of {document}", count(corrections, "field")),
     }
 }
 

@@ -4,6 +4,7 @@ use super::images::SentImage;
 use super::object;
 use quorum_chat::ChatRequest;
 use quorum_core::RunConfig;
+use quorum_data::schema::Schema;
 use quorum_data::{IMAGE_PLACEHOLDER, Limits, Record};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::inputs::RunInputs;
@@ -21,7 +22,9 @@ const BYTES_PER_TOKEN: usize = 3;
 
 /// The output token limit, unless `teacher.extra_body` sets one.
 pub(super) fn default_token_limit(config: &RunConfig) -> u64 {
-    config.rollout.max_new_tokens.max(LEAST_TOKENS).into()
+    let with_lists = Schema::from_section(&config.data).filter(Schema::has_lists);
+    let for_lists = with_lists.map_or(0, |schema| schema.max_object_tokens() as u64);
+    for_lists.max(config.rollout.max_new_tokens.max(LEAST_TOKENS).into())
 }
 
 /// The question about one row of the input. With a schema, it asks for all fields.

@@ -8,7 +8,7 @@ use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::{folded, quoted};
 use crate::error::DataError;
-use crate::schema::{MERGED, strip_mark};
+use crate::schema::{ListTable, MERGED, Schema, strip_mark};
 use calamine::{DataRef, Dimensions, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
 use std::collections::{BTreeMap, HashSet};
 use std::error::Error;
@@ -36,7 +36,11 @@ type Workbook = Xlsx<BufReader<File>>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SheetRequest {
     /// The columns of amounts. Their cells give the stored number, whatever text a format puts around it.
-    pub number_columns: Vec<String>,
+    number_columns: Vec<String>,
+    /// The only sheet to read. If the workbook lacks it, the table is empty.
+    name: Option<String>,
+    /// The sheets of lists, which are not the table of their documents.
+    lists: Vec<String>,
 }
 
 /// The sheet of a workbook that has its table.
@@ -107,6 +111,30 @@ pub fn read_worksheet(path: &Path) -> Result<Worksheet, DataError> {
 }
 
 impl SheetRequest {
+    /// For the sheet with a line for each document.
+    pub fn for_documents(schema: &Schema) -> Self {
+        let amounts = schema.fields.iter().filter(|field| field.column_type().is_number());
+        Self {
+            number_columns: amounts.map(|field| field.name.clone()).collect(),
+            name: None,
+            lists: schema.list_tables().into_iter().map(|table| table.name).collect(),
+        }
+    }
+
+    pub fn for_list(table: &ListTable) -> Self {
+        let amounts = table.list_columns(false).into_iter().filter(|(_, column_type)| column_type.is_number());
+        let number_columns = amounts.map(|(name, _)| name.to_owned()).collect();
+        Self { number_columns, name: Some(table.name.clone()), lists: Vec::new() }
+    }
+
+    fn admits(&self, sheet: &calamine::Sheet) -> bool {
+        let is_named = |name: &String| name.to_lowercase() == sheet.name.to_lowercase();
+        match &self.name {
+            Some(name) => is_named(name),
+            None => sheet.visible == SheetVisible::Visible && !self.lists.iter().any(is_named),
+        }
+    }
+
     /// # Errors
     /// As for [`workbook_as_csv`].
     pub fn read(self, path: &Path) -> Result<Worksheet, DataError> {
@@ -166,7 +194,7 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
 fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<FoundSheet, Box<dyn Error>> {
     let mut book: Workbook = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
-    sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
+    sheets.retain(|sheet| options.sheet.admits(sheet) && sheet.typ == SheetType::WorkSheet);
     let mut best = FoundSheet::default();
     let mut left = MAX_BYTES;
     for sheet in &sheets {

@@ -5,6 +5,7 @@ use crate::schema::read::chars::{is_in, normalize};
 use crate::schema::read::{Context, Meanings};
 use crate::schema::{ColumnType, NO, YES};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 /// As people, spreadsheets and the readers of check boxes write them. A bare cross may mean either.
 const YES_WORDS: &str = "yes true y 1 1.0 1,0 on selected checked ticked marked [x] (x) ☑ ☒ ✓ ✔ ✅ ja oui sí si sì sim tak \
@@ -31,8 +32,8 @@ impl ValueKind for Boolean {
         format!("Is this true of the image: {words}?")
     }
 
-    fn instruction(&self) -> &'static str {
-        "\nAnswer yes or no."
+    fn instruction(&self) -> Cow<'static, str> {
+        "\nAnswer yes or no.".into()
     }
 
     fn to_property(&self) -> Value {
@@ -47,14 +48,14 @@ impl ValueKind for Boolean {
         &self.labels
     }
 
-    fn read(&self, text: &str, _: &Context) -> Result<Meanings, &'static str> {
+    fn read(&self, text: &str, _: &Context) -> Result<Meanings, Cow<'static, str>> {
         let word = normalize(text).trim_matches(['.', ':', '*']).to_lowercase().replace([' ', '_', '\u{fe0f}'], "");
         if is_in(YES_WORDS, &word) {
             Ok(Meanings::only(YES.to_owned()))
         } else if is_in(NO_WORDS, &word) {
             Ok(Meanings::only(NO.to_owned()))
         } else {
-            Err("")
+            Err("".into())
         }
     }
 

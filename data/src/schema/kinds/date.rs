@@ -4,6 +4,7 @@ use super::{SCALAR_TOKENS, TEXT_TOKENS, ValueKind};
 use crate::schema::read::date::{is_iso_date, read_date};
 use crate::schema::read::{Context, Meanings, Notation, pattern};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 pub(super) struct Date {
     pub has_time: bool,
@@ -27,12 +28,12 @@ impl ValueKind for Date {
         &[Notation::DayFirst, Notation::MonthFirst, Notation::YearFirst]
     }
 
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
         // Parquet keeps a local midnight as a time in UTC, which may be of the day before.
         if !self.has_time && text.ends_with(" +00:00") && !text.contains(" 00:00:00") {
-            return Err("it is stored as a time in UTC, whose local day may be another; store it as a date");
+            return Err("it is stored as a time in UTC, whose local day may be another; store it as a date".into());
         }
-        read_date(text, self.has_time, context)
+        Ok(read_date(text, self.has_time, context)?)
     }
 
     fn to_json(&self, labels: &[&str]) -> Option<Value> {

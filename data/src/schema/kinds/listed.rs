@@ -7,6 +7,7 @@ use crate::schema::read::{Context, Meanings};
 use crate::schema::{ABSENT, ColumnType};
 use quorum_core::spelling::names::natural;
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 pub(super) struct Listed {
@@ -64,8 +65,8 @@ impl ValueKind for Listed {
         format!("one of {}", Value::from(self.values.clone()))
     }
 
-    fn instruction(&self) -> &'static str {
-        ""
+    fn instruction(&self) -> Cow<'static, str> {
+        "".into()
     }
 
     fn to_property(&self) -> Value {
@@ -99,7 +100,7 @@ impl ValueKind for Listed {
         &self.names.all
     }
 
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
         let is_other_number = self.values[0].is_number() && !self.names.places[0].contains_key(text);
         let at = if is_other_number { self.find_number(text, context) } else { self.names.find(text) };
         let at = at.ok_or("")?;

@@ -3,6 +3,7 @@
 
 mod boolean;
 mod date;
+mod list;
 mod listed;
 mod number;
 mod tags;
@@ -15,6 +16,7 @@ pub use text::text_key;
 use super::read::{Context, Meanings, Notation, quote};
 use super::{ColumnType, FieldKind};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 use std::panic::RefUnwindSafe;
@@ -37,8 +39,8 @@ pub(super) trait ValueKind: Send + Sync + RefUnwindSafe {
     }
 
     /// What follows the question if a model answers one field at a time.
-    fn instruction(&self) -> &'static str {
-        "\nGive a very brief answer."
+    fn instruction(&self) -> Cow<'static, str> {
+        "\nGive a very brief answer.".into()
     }
 
     /// Its JSON Schema, without null.
@@ -84,7 +86,7 @@ pub(super) trait ValueKind: Send + Sync + RefUnwindSafe {
     }
 
     /// The labels that a cell's text may stand for. The error says why there is none, or is empty if that is plain.
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str>;
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>>;
 
     /// Refuses a label whose value could not be written as it is.
     fn check(&self, _label: &str) -> Result<(), &'static str> {
@@ -134,6 +136,7 @@ impl Behaviour {
             FieldKind::DateTime => Arc::new(date::Date { has_time: true }),
             FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
             FieldKind::Tags(names) => Arc::new(tags::Tags::new(names)),
+            FieldKind::List(items) => Arc::new(list::List(items.clone())),
         })
     }
 }

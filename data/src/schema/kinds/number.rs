@@ -5,6 +5,7 @@ use crate::schema::ColumnType;
 use crate::schema::read::number::{read_number, write_label};
 use crate::schema::read::{Context, Meanings, Notation};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 pub(super) struct Amount {
     pub is_whole: bool,
@@ -36,8 +37,8 @@ impl ValueKind for Amount {
         &[Notation::DecimalPoint, Notation::DecimalComma]
     }
 
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
-        read_number(text, context)
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
+        Ok(read_number(text, context)?)
     }
 
     fn check(&self, label: &str) -> Result<(), &'static str> {

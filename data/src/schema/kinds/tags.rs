@@ -6,6 +6,7 @@ use super::{PUNCTUATION_TOKENS, ValueKind, plain_text};
 use crate::schema::read::{Context, Meanings, Reading, quote, read_placeholder};
 use crate::schema::{ABSENT, NO, YES};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 /// What a person chooses if none of the tags applies.
 #[doc(hidden)]
@@ -47,8 +48,8 @@ impl ValueKind for Tags {
         format!("Which {words} apply to the image?")
     }
 
-    fn instruction(&self) -> &'static str {
-        " Answer yes or no."
+    fn instruction(&self) -> Cow<'static, str> {
+        " Answer yes or no.".into()
     }
 
     fn to_property(&self) -> Value {
@@ -91,7 +92,7 @@ impl ValueKind for Tags {
         Ok(labels)
     }
 
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
         self.cell.read(text, context)
     }
 

@@ -5,6 +5,7 @@ use crate::schema::ABSENT;
 use crate::schema::read::chars::{is_letter, is_symbol, normalize};
 use crate::schema::read::{Context, Meanings, pattern};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 /// Punctuation that counts wherever it stands.
 const SIGNS: &str = "#%‰٪@&*§′″";
@@ -45,14 +46,14 @@ impl ValueKind for Text {
         }
     }
 
-    fn read(&self, text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
         if pattern!(r"^[0-9][.,][0-9]+[eE]\+[12][0-9]$").is_match(text).unwrap_or(false) {
-            return Err("a tool has written it as a number, and may have lost digits");
+            return Err("a tool has written it as a number, and may have lost digits".into());
         }
         if text == context.field.question {
-            return Err("it repeats the question");
+            return Err("it repeats the question".into());
         }
-        if self.is_label(text) { Ok(Meanings::only(text.to_owned())) } else { Err("") }
+        if self.is_label(text) { Ok(Meanings::only(text.to_owned())) } else { Err("".into()) }
     }
 
     fn is_label(&self, text: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Finds a field's kind, question and limits in the variants of its schema.
 
 use super::Unused;
+use super::nested::Place;
 use super::variants::{DEFINITIONS_DESCRIPTION, Expander, Variant};
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::schema::kinds::{Behaviour, plain_text};
@@ -16,7 +17,6 @@ use std::sync::Arc;
 const MOST_VALUES: usize = 10_000;
 /// Of a description, and of a listed value. Each cell of the data has a copy.
 const LONGEST_TEXT: usize = 10_000;
-const FLATTEN: &str = "only flat schemas are read, so give each of its parts a field of its own";
 /// The keywords that decide a field's kind and question. Tags are unique in any case.
 const FOLLOWED: [&str; 5] = ["description", "enum", "const", "items", "uniqueItems"];
 
@@ -25,43 +25,56 @@ pub(super) struct FieldReader<'a> {
     pub rules: DataRules,
     pub locale: Option<Arc<Locale>>,
     pub unused: Unused,
+    pub notes: Vec<String>,
+    /// The number of lists so far, and their questions.
+    pub lists: usize,
+    pub list_questions: HashSet<String>,
 }
 
 /// A field's variants as one.
-struct Merged<'a> {
-    variant: Variant<'a>,
+pub(super) struct Merged<'a> {
+    pub variant: Variant<'a>,
     /// Those of `enum` and `const`, without null; `None` if it lists no values.
-    values: Option<Vec<&'a Value>>,
-    is_nullable: bool,
+    pub values: Option<Vec<&'a Value>>,
+    pub is_nullable: bool,
     /// Whether an alternative to a number was left out that has values or bounds of its own.
     has_lost_alternative: bool,
 }
 
 impl<'a> FieldReader<'a> {
-    pub fn read(&mut self, name: &str, schemas: &[&'a Value], is_optional: bool) -> Result<SchemaField, String> {
-        if name.trim().is_empty() || name.contains(char::is_control) {
-            return Err("needs a name of printable characters".into());
-        }
-        let merged = self.merge(schemas)?;
-        let kind = self.read_kind(name, &merged)?;
+    pub fn new(expander: Expander<'a>, rules: DataRules, locale: Option<Arc<Locale>>) -> Self {
+        let unused = Unused::new();
+        Self { expander, rules, locale, unused, notes: Vec::new(), lists: 0, list_questions: HashSet::new() }
+    }
+
+    /// Its question does not yet name the objects around it.
+    pub fn read(&mut self, key: &str, merged: &Merged<'a>, place: &Place) -> Result<SchemaField, String> {
+        let name = place.path.join(".");
+        let kind = self.read_kind(merged, place)?;
         let behaviour = Behaviour::new(&kind);
-        let description = merged.variant.get("description").and_then(Value::as_str).map(str::trim);
-        let question = match description.filter(|text| !text.is_empty()) {
+        let description = find_description(&merged.variant);
+        let mut question = match description {
             Some(description) => description.to_owned(),
-            None => behaviour.ask_by_name(&name.replace('_', " ")),
+            None => behaviour.ask_by_name(&key.replace('_', " ")),
         };
-        if question.contains(IMAGE_PLACEHOLDER) {
+        if let FieldKind::List(_) = kind
+            && let Some(of_item) = find_description(&self.merge_items(&merged.variant)?.variant)
+        {
+            question += &format!(" Each item: {of_item}");
+        }
+        if question.contains(IMAGE_PLACEHOLDER) || place.context.contains(IMAGE_PLACEHOLDER) {
             return Err(format!("has {IMAGE_PLACEHOLDER} in its description; remove it"));
         }
-        if self.rules.whole_values && name.len().max(question.len()) > LONGEST_TEXT {
+        if self.rules.whole_values && name.len().max(place.context.len() + question.len()) > LONGEST_TEXT {
             return Err(format!("has a name or description of more than {LONGEST_TEXT} bytes; shorten it"));
         }
         let mut field = SchemaField {
-            name: name.to_owned(),
+            name: name.clone(),
+            path: place.path.clone(),
             question,
             kind,
-            is_nullable: merged.is_nullable || is_optional,
-            is_optional,
+            is_nullable: merged.is_nullable || place.is_optional || place.is_in_nullable || place.is_in_list,
+            is_optional: place.is_optional,
             behaviour,
             limits: ValueLimits::default(),
             locale: self.locale.clone(),
@@ -79,7 +92,11 @@ impl<'a> FieldReader<'a> {
         Ok(field)
     }
 
-    fn merge(&mut self, schemas: &[&'a Value]) -> Result<Merged<'a>, String> {
+    fn merge_items(&mut self, list: &Variant<'a>) -> Result<Merged<'a>, String> {
+        self.merge(&Vec::from_iter(list.get("items"))).map_err(|why| format!("is a list whose `items` {why}"))
+    }
+
+    pub fn merge(&mut self, schemas: &[&'a Value]) -> Result<Merged<'a>, String> {
         let mut variants = self.expander.expand_all(schemas)?;
         let is_null = |variant: &Variant| variant.has_type("null") || variant.get("const") == Some(&Value::Null);
         let allows_null = |variant: &Variant| is_null(variant) || variant.get("nullable") == Some(&Value::Bool(true));
@@ -123,7 +140,7 @@ impl<'a> FieldReader<'a> {
         Ok(Merged { variant, values, is_nullable, has_lost_alternative })
     }
 
-    fn read_kind(&mut self, name: &str, merged: &Merged<'a>) -> Result<FieldKind, String> {
+    fn read_kind(&mut self, merged: &Merged<'a>, place: &Place) -> Result<FieldKind, String> {
         let variant = &merged.variant;
         if let Some(values) = &merged.values {
             return match values[..] {
@@ -142,25 +159,26 @@ impl<'a> FieldReader<'a> {
             Some("number") => Ok(FieldKind::Number),
             Some("integer") => Ok(FieldKind::Integer),
             Some("boolean") => Ok(FieldKind::Boolean),
-            Some("array") => self.read_tags(name, variant),
-            Some("object") => Err(format!("is a nested object; {FLATTEN}")),
-            _ if variant.get("properties").is_some() => Err(format!("is a nested object; {FLATTEN}")),
-            _ => Err("needs one of the types string, number, integer, boolean or array, or an `enum`".into()),
+            Some("array") => self.read_list(variant, place),
+            _ => Err("needs one of the types string, number, integer, boolean, object or array, or an `enum`".into()),
         }
     }
 
-    fn read_tags(&mut self, name: &str, list: &Variant<'a>) -> Result<FieldKind, String> {
-        let items = self.merge(&Vec::from_iter(list.get("items")))?;
-        if items.variant.get("properties").is_some() || items.variant.has_type("object") {
-            return Err(format!("is a list of objects; {FLATTEN}"));
-        }
-        let listed = items.values.ok_or("is a list without an `enum` of its items; list the possible tags")?;
+    /// Listed strings are tags, except inside an item, which has one cell for each field.
+    fn read_list(&mut self, list: &Variant<'a>, place: &Place) -> Result<FieldKind, String> {
+        let name = place.path.join(".");
+        let items = self.merge_items(list)?;
+        let are_tags = |listed: &&Vec<&Value>| !place.is_in_list && listed.iter().all(|value| value.is_string());
+        let Some(listed) = items.values.as_ref().filter(are_tags) else {
+            if list.get("uniqueItems") == Some(&Value::Bool(true)) {
+                self.note_unused("uniqueItems".to_owned(), &name);
+            }
+            return self.read_items(list, &items, place).map(FieldKind::List);
+        };
         for (keyword, _) in items.variant.list_other_keywords(&["enum", "const"]) {
-            self.note_unused(format!("items.{keyword}"), name);
+            self.note_unused(format!("items.{keyword}"), &name);
         }
-        let values = self.check_values(&listed, 1)?;
-        let tags: Option<Vec<String>> = values.iter().map(|tag| tag.as_str().map(str::to_owned)).collect();
-        tags.map(FieldKind::Tags).ok_or_else(|| "has tags that are not strings; write them as strings".into())
+        Ok(FieldKind::Tags(self.check_values(listed, 1)?.iter().map(plain_text).collect()))
     }
 
     fn check_values(&self, values: &[&Value], fewest: usize) -> Result<Vec<Value>, String> {
@@ -187,7 +205,7 @@ impl<'a> FieldReader<'a> {
     /// Gives the field its limits, and notes its other keywords.
     fn read_limits(&mut self, field: &mut SchemaField, variant: &Variant) {
         let values = match field.column_type() {
-            _ if !field.tags().is_empty() => Limited::Lists,
+            _ if !field.tags().is_empty() || field.items().is_some() => Limited::Lists,
             ColumnType::Real | ColumnType::Whole => Limited::Numbers,
             ColumnType::Text | ColumnType::Truth => Limited::Strings,
         };
@@ -213,9 +231,13 @@ impl<'a> FieldReader<'a> {
         }
     }
 
-    fn note_unused(&mut self, keyword: String, field: &str) {
+    pub fn note_unused(&mut self, keyword: String, field: &str) {
         self.unused.entry(keyword).or_default().push(field.to_owned());
     }
+}
+
+pub(super) fn find_description<'a>(variant: &Variant<'a>) -> Option<&'a str> {
+    variant.get("description")?.as_str().map(str::trim).filter(|text| !text.is_empty())
 }
 
 fn lists_values(variant: &Variant) -> bool {

@@ -2,11 +2,13 @@
 //! schema is refused.
 
 mod field;
+mod nested;
 mod variants;
 
 use super::Schema;
 use super::read::locale::Locale;
 use field::FieldReader;
+use nested::Place;
 use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -57,26 +59,16 @@ pub(super) fn parse(text: &str, rules: DataRules, locale: Option<Arc<Locale>>) -
         [first, ..] if !rules.whole_values => first,
         _ => return Err("it is one of several objects; give the schema of one object, with all fields".into()),
     };
-    let properties = list_properties(top, rules)?;
-    let required = list_required(top).filter(|_| rules.whole_values);
-    let mut reader = FieldReader { expander, rules, locale, unused: Unused::new() };
-    let mut fields = Vec::new();
-    for (name, schemas) in &properties {
-        let is_optional = required.as_ref().is_some_and(|required| !required.contains(name));
-        fields.push(reader.read(name, schemas, is_optional).map_err(|why| format!("the field `{name:.80}` {why}"))?);
-    }
-    let mut notes = Vec::new();
+    let mut reader = FieldReader::new(expander, rules, locale);
+    let members = reader.read_members(top, &Place::default())?;
+    let mut notes = reader.notes;
     if rules.whole_values {
-        let mut missing = required.iter().flatten().filter(|name| properties.iter().all(|(own, _)| own != *name));
-        if let Some(name) = missing.next() {
-            notes.push(format!("warning: the schema requires `{name:.80}`, but has no such field"));
-        }
         for (keyword, _) in top.list_other_keywords(&OBJECT_KEYWORDS) {
             reader.unused.entry(keyword.to_owned()).or_default().insert(0, "the whole object".to_owned());
         }
         notes.extend(describe_unused(&reader.unused));
     }
-    let schema = Schema::new(fields, notes);
+    let schema = Schema::new(members, notes);
     check(&schema)?;
     Ok(schema)
 }
@@ -152,5 +144,9 @@ fn check(schema: &Schema) -> Result<(), String> {
             return Err(format!("the fields `{other}` and `{name}` ask the same; give each its own description"));
         }
     }
-    Ok(())
+    let mut objects = schema.fields.iter().filter(|field| field.path.len() > 1).map(|field| field.top_key());
+    match objects.find(|key| columns.contains(&key.to_lowercase())) {
+        Some(key) => Err(format!("the object `{key}` has the name of another column of the labels; rename it")),
+        None => Ok(()),
+    }
 }

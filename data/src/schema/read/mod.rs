@@ -19,7 +19,7 @@ pub use column::{ColumnFormat, WrittenCell};
 pub use notes::ColumnNote;
 pub(super) use words::read_placeholder;
 
-use super::{ABSENT, FieldQuestion, NO, SchemaField, lenient};
+use super::{ABSENT, EMPTY_LIST, FieldQuestion, NO, SchemaField, lenient};
 use crate::fault::shortened;
 use locale::Locale;
 use serde_json::Value;
@@ -168,8 +168,8 @@ impl SchemaField {
         let text = if has_notations { text.trim_end_matches(AMBIGUOUS) } else { text };
         let context = Context { locale: self.locale.as_deref(), field: self };
         let is_too_long = has_notations && text.len() > LONGEST_NOTATION;
-        let meanings = if is_too_long { Err("") } else { self.behaviour.read(text.trim(), &context) };
-        meanings.map_err(|why| self.describe_misfit(why))
+        let meanings = if is_too_long { Err("".into()) } else { self.behaviour.read(text.trim(), &context) };
+        meanings.map_err(|why| self.describe_misfit(&why))
     }
 
     fn describe_misfit(&self, why: &str) -> String {
@@ -180,7 +180,8 @@ impl SchemaField {
 
     /// Checks a label of one of its cells against its type and its limits. The error says which it breaks.
     fn check_label(&self, label: &str) -> Result<(), String> {
-        if !self.tags().is_empty() {
+        // Only each voter's list must keep the limits on its length.
+        if !self.tags().is_empty() || self.items().is_some() {
             return Ok(());
         }
         let value = self.behaviour.to_json(&[label]).ok_or_else(|| self.describe_misfit(""))?;
@@ -190,7 +191,8 @@ impl SchemaField {
 
     /// What a text says in the place of a value, if it is such a word. A list may have a value such as `unknown`.
     pub(crate) fn read_placeholder(&self, text: &str) -> Option<Reading> {
-        if self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }
+        let is_list = self.items().is_some() && text.starts_with('[');
+        if is_list || self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }
     }
 
     #[doc(hidden)]
@@ -276,6 +278,10 @@ impl FieldQuestion {
     /// The label that says that the image lacks the field, or the tag.
     #[doc(hidden)]
     pub fn absent_label(&self) -> &'static str {
-        if self.tag.is_some() { NO } else { ABSENT }
+        match self.field.items() {
+            Some(_) => EMPTY_LIST,
+            None if self.tag.is_some() => NO,
+            None => ABSENT,
+        }
     }
 }

@@ -9,9 +9,13 @@ use serde_json::{Number, Value};
 const DEEPEST: usize = 32;
 /// A reply is searched no further after so many opening braces that began no object.
 const MOST_FALSE_STARTS: usize = 64;
+const ELLIPSIS: &str = "...";
+/// A comment in a list that has one of these stands for items that the model did not write.
+const SIGNS_OF_MORE: [&str; 11] =
+    [ELLIPSIS, "…", "more", "remaining", "omitted", "continue", "rest of", "etc", "so on", "additional", "truncated"];
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Node {
+pub(in crate::schema) enum Node {
     Null,
     Truth(bool),
     /// As it is written.
@@ -20,13 +24,15 @@ pub(super) enum Node {
     List(Vec<Node>),
     /// A key may be there several times.
     Object(Vec<(String, Node)>),
+    /// Stands for a nested field, if something else is where its object belongs.
+    Misplaced,
 }
 
 impl Node {
     /// With `keeps_digits`, a number becomes the text that it is written as.
     pub fn to_value(&self, keeps_digits: bool) -> Value {
         match self {
-            Self::Null => Value::Null,
+            Self::Null | Self::Misplaced => Value::Null,
             Self::Truth(truth) => (*truth).into(),
             Self::Number(digits) if keeps_digits => crate::schema::restore_identifier(digits).unwrap_or(digits).into(),
             Self::Number(digits) => match digits.parse::<Number>() {
@@ -39,6 +45,40 @@ impl Node {
             Self::Object(entries) => entries.iter().map(|(key, node)| (key, node.to_value(keeps_digits))).collect(),
         }
     }
+
+    /// As JSON that keeps every digit and every repeated key.
+    pub fn to_json_text(&self) -> String {
+        let write_entry = |(key, node): &(String, Node)| format!("{}:{}", Value::from(&**key), node.to_json_text());
+        match self {
+            Self::Number(digits) => digits.clone(),
+            Self::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(Self::to_json_text)).join(",")),
+            Self::Object(entries) => format!("{{{}}}", Vec::from_iter(entries.iter().map(write_entry)).join(",")),
+            _ => self.to_value(false).to_string(),
+        }
+    }
+
+    /// Whether it stands for items that are left out.
+    pub fn is_ellipsis(&self) -> bool {
+        matches!(self, Self::Text(text) if text.starts_with(ELLIPSIS) || text.starts_with('…'))
+    }
+}
+
+/// The items of a text that is one whole list. It may be introduced, fenced, or the only entry of an object.
+pub(in crate::schema) fn find_list(text: &str) -> Option<Vec<Node>> {
+    let (before, rest) = text.split_at(text.find(['[', '{'])?);
+    let mut parser = Parser::new(rest);
+    let node = parser.read_value(DEEPEST)?;
+    let before = before.trim().trim_end_matches("json");
+    let is_introduced = before.is_empty() || before.ends_with([':', '`']);
+    // Words after a list may say that it goes on.
+    if !is_introduced || !parser.rest.chars().all(|c| c.is_whitespace() || "`.".contains(c)) {
+        return None;
+    }
+    let list = match node {
+        Node::Object(mut entries) if entries.len() == 1 && !entries[0].0.starts_with("error") => entries.pop()?.1,
+        node => node,
+    };
+    if let Node::List(items) = list { Some(items) } else { None }
 }
 
 /// The outermost objects of a text. `None` if it also has one that is broken or cut off, which may be the real answer.
@@ -47,7 +87,7 @@ pub(super) fn find_objects(text: &str) -> Option<Vec<Node>> {
     let mut false_starts = 0;
     let mut rest = text;
     while let Some(start) = rest.find('{') {
-        let mut parser = Parser { rest: &rest[start..] };
+        let mut parser = Parser::new(&rest[start..]);
         if let Some(object) = parser.read_value(DEEPEST) {
             objects.push(object);
             rest = parser.rest;
@@ -55,7 +95,7 @@ pub(super) fn find_objects(text: &str) -> Option<Vec<Node>> {
         }
         rest = &rest[start + 1..];
         false_starts += 1;
-        let mut parser = Parser { rest };
+        let mut parser = Parser::new(rest);
         let has_key = parser.read_key().is_some() && parser.take(':');
         let is_cut_off = !rest.contains('}') && rest.trim_start().starts_with(['"', '\'']);
         if has_key || is_cut_off || false_starts > MOST_FALSE_STARTS {
@@ -67,9 +107,15 @@ pub(super) fn find_objects(text: &str) -> Option<Vec<Node>> {
 
 struct Parser<'a> {
     rest: &'a str,
+    /// The number of comments so far that have one of the [`SIGNS_OF_MORE`].
+    omissions: usize,
 }
 
-impl Parser<'_> {
+impl<'a> Parser<'a> {
+    fn new(rest: &'a str) -> Self {
+        Self { rest, omissions: 0 }
+    }
+
     fn skip_spaces_and_comments(&mut self) {
         loop {
             self.rest = self.rest.trim_start();
@@ -80,7 +126,11 @@ impl Parser<'_> {
             } else {
                 return;
             };
-            self.rest = self.rest.split_once(end).map_or("", |(_, after)| after);
+            let (comment, after) = self.rest.split_once(end).unwrap_or_default();
+            if SIGNS_OF_MORE.iter().any(|sign| comment.to_lowercase().contains(sign)) {
+                self.omissions += 1;
+            }
+            self.rest = after;
         }
     }
 
@@ -97,7 +147,7 @@ impl Parser<'_> {
                 let node = match parser.take(':').then(|| parser.read_value(depth))?? {
                     // A tool call has its object as a string.
                     Node::Text(text) if key == "arguments" && text.starts_with('{') => {
-                        Parser { rest: &text }.read_value(depth).unwrap_or_else(|| Node::Text(text.clone()))
+                        Parser::new(&text).read_value(depth).unwrap_or_else(|| Node::Text(text.clone()))
                     }
                     node => node,
                 };
@@ -106,18 +156,30 @@ impl Parser<'_> {
             return self.read_items('}', read_entry).map(Node::Object);
         }
         if self.take('[') {
-            let read_item = |parser: &mut Self| match parser.rest.trim_start().starts_with(|c: char| c.is_ascii_digit())
-            {
-                true => parser.read_bare(false),
-                false => parser.read_value(depth),
-            };
-            return self.read_items(']', read_item).map(Node::List);
+            return self.read_list(depth).map(Node::List);
         }
         if self.rest.starts_with(['"', '\'', '“']) {
             self.read_string().map(Node::Text)
         } else {
             self.read_bare(true)
         }
+    }
+
+    fn read_list(&mut self, depth: usize) -> Option<Vec<Node>> {
+        let read_item = |parser: &mut Self| {
+            let start = parser.rest.trim_start();
+            let is_json = ["-", "null", "None", "NaN", "true", "false"].iter().any(|word| start.starts_with(word));
+            match is_json || start.starts_with(|c: char| c.is_ascii_digit()) {
+                true => parser.read_bare(false),
+                false => parser.read_value(depth),
+            }
+        };
+        let omissions = self.omissions;
+        let mut items = self.read_items(']', read_item)?;
+        if self.omissions > omissions {
+            items.push(Node::Text(ELLIPSIS.to_owned()));
+        }
+        Some(items)
     }
 
     /// A line break parts two items as a comma does.

@@ -1,11 +1,14 @@
 //! Finds the fields' values in a model's reply, however it has wrapped or spelled them. Echoes of the template are no
 //! values. Pure.
 
-mod json;
+pub(super) mod json;
+mod keys;
+
+pub(super) use keys::fold_key;
 
 use super::read::chars::is_in;
 use super::read::quote;
-use super::{Schema, SchemaField};
+use super::{EMPTY_LIST, Schema, SchemaField};
 use json::{Node, find_objects};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -39,6 +42,14 @@ impl Schema {
     pub fn read_reply(&self, reply: &str) -> Option<ReplyFields> {
         let decoded = serde_json::from_str::<String>(reply).ok();
         let reply = decoded.as_deref().unwrap_or(reply);
+        if let [only] = &self.fields[..]
+            && only.items().is_some_and(|items| items.split_items(reply).is_ok())
+        {
+            return Some(ReplyFields {
+                values: Map::from_iter([(only.name.clone(), reply.into())]),
+                faults: Vec::new(),
+            });
+        }
         let objects = find_objects(reply).filter(|objects| !objects.is_empty())?;
         let mut found = Vec::new();
         for object in &objects {
@@ -64,11 +75,12 @@ impl Schema {
         }
         let is_empty_object = objects == [Node::Object(Vec::new())];
         if merged.faults.is_empty() && (is_empty_object || !merged.values.is_empty()) {
-            for field in self.fields.iter().filter(|field| field.is_optional) {
+            // Models also leave out a list that is too much work, so that says nothing about the image.
+            for field in self.fields.iter().filter(|field| field.is_optional && field.items().is_none()) {
                 if merged.values.contains_key(&field.name) {
                     continue;
                 }
-                if objects.iter().any(|object| self.has_key_like(object, &fold_key(&field.name))) {
+                if objects.iter().any(|object| self.has_key_like(object, field)) {
                     merged.faults.push(format!("it may have `{}` under another key", field.name));
                 } else {
                     merged.values.insert(field.name.clone(), Value::Null);
@@ -78,19 +90,6 @@ impl Schema {
         Some(merged)
     }
 
-    /// Whether any key that is no other field's has this folded name in it.
-    fn has_key_like(&self, node: &Node, name: &str) -> bool {
-        let is_other_field = |key: &str| key != name && self.fields.iter().any(|field| fold_key(&field.name) == key);
-        let is_alike = |key: &str| key.contains(name) && !is_other_field(key);
-        match node {
-            Node::Object(entries) => {
-                entries.iter().any(|(key, inner)| is_alike(&fold_key(key)) || self.has_key_like(inner, name))
-            }
-            Node::List(items) => items.iter().any(|item| self.has_key_like(item, name)),
-            _ => false,
-        }
-    }
-
     /// Collects the objects that have fields of the schema, looking inside those that only wrap them.
     fn collect_objects<'a>(&self, node: &'a Node, found: &mut Vec<Entries<'a>>) {
         let entries = match node {
@@ -98,14 +97,17 @@ impl Schema {
             Node::List(items) => return items.iter().for_each(|item| self.collect_objects(item, found)),
             _ => return,
         };
-        let own = self.match_keys(entries);
+        let own = self.match_members(entries).by_field;
         if !has_any(&own) && has_error(node) {
             return;
         }
         // A schema's own `type` and `title` may be fields too, and so may the name of the model's class.
         let wraps = |(key, node): &&(String, Node)| {
             let Node::Object(inner) = node else { return false };
-            let given = count_given(&self.match_keys(inner));
+            if self.has_parts_under(key) {
+                return false;
+            }
+            let given = count_given(&self.match_members(inner).by_field);
             let is_value = has_any(&own) && holds_one_value(node);
             let is_alone = entries.len() == 1 && !is_value;
             given > 0 && (key == "properties" || is_alone)
@@ -116,7 +118,9 @@ impl Schema {
         } else if has_any(&own) {
             found.push(own);
         } else {
-            let subjects = Vec::from_iter(entries.iter().filter(|(key, _)| !is_in(REMARK_KEYS, key)));
+            let subjects = Vec::from_iter(
+                entries.iter().filter(|(key, _)| !is_in(REMARK_KEYS, key) && !self.has_parts_under(key)),
+            );
             for (key, inner) in &subjects {
                 let mut nested = Vec::new();
                 self.collect_objects(inner, &mut nested);
@@ -126,36 +130,17 @@ impl Schema {
         }
     }
 
-    /// A key may be in another style than the field's name, as `shopName` and `Shop Name` are.
-    fn match_keys<'a>(&self, entries: &'a [(String, Node)]) -> Entries<'a> {
-        let mut by_field = vec![Vec::new(); self.fields.len()];
-        for (key, node) in entries {
-            let folded = fold_key(key);
-            let exact = self.fields.iter().position(|field| field.name == *key);
-            let alike = || {
-                let mut alike = (0..self.fields.len()).filter(|&at| fold_key(&self.fields[at].name) == folded);
-                alike.next().filter(|_| alike.next().is_none())
-            };
-            if let Some(at) = exact.or_else(alike) {
-                by_field[at].push(node);
-            }
-        }
-        by_field
-    }
-
     fn read_entries(&self, entries: &Entries) -> ReplyFields {
         let mut answer = ReplyFields::default();
         let mut has_echo = false;
         for (field, nodes) in self.fields.iter().zip(entries) {
-            let Some((first, others)) = nodes.split_first() else { continue };
-            let value = first.to_value(field.is_free_text());
-            if others.iter().any(|other| other != first) {
-                answer.faults.push(format!("it gives `{}` twice", field.name));
-            } else if field.is_echo(&value) {
-                answer.faults.push(format!("{} repeats the template", quote(value.as_str().unwrap_or_default())));
-                has_echo = true;
-            } else {
-                answer.values.insert(field.name.clone(), value);
+            match field.read_nodes(nodes) {
+                Err(fault) => answer.faults.push(fault),
+                Ok(Some(value)) if field.is_echo(&value) => {
+                    answer.faults.push(format!("{} repeats the template", quote(value.as_str().unwrap_or_default())));
+                    has_echo = true;
+                }
+                Ok(value) => answer.values.extend(value.map(|value| (field.name.clone(), value))),
             }
         }
         if has_echo {
@@ -163,10 +148,6 @@ impl Schema {
         }
         answer
     }
-}
-
-fn fold_key(key: &str) -> String {
-    key.to_lowercase().replace([' ', '_', '-'], "")
 }
 
 fn count_given(entries: &Entries) -> usize {
@@ -199,14 +180,14 @@ fn may_be_template(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(_) => true,
         Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
+        Value::String(text) => text.is_empty() || text == EMPTY_LIST,
         Value::Array(items) => items.is_empty(),
         Value::Object(_) => false,
     }
 }
 
 impl SchemaField {
-    fn is_echo(&self, value: &Value) -> bool {
+    pub(super) fn is_echo(&self, value: &Value) -> bool {
         if let Some(type_name) = value.get("type").filter(|_| value.as_object().and_then(find_value_entry).is_none()) {
             return self.is_echo(type_name);
         }

@@ -3,18 +3,18 @@
 
 mod cells;
 mod formulas;
+mod rows;
 mod styles;
 mod xml;
 
-use super::delimited::{Changes, Delimited};
-use super::{Column, Line};
+use super::Line;
+use super::delimited::Delimited;
+use super::lists::SavedList;
 use cells::{CellWriter, parse_column};
-use quorum_data::dataset::SheetRequest;
 use quorum_data::schema::ColumnType;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Cursor, Write};
-use std::path::Path;
 use styles::Styles;
 use xml::find_elements;
 use zip::write::SimpleFileOptions;
@@ -29,36 +29,23 @@ const STYLES: &str = "xl/styles.xml";
 const UNKNOWN_LAYOUT: &str = "the workbook has an unusual layout; save it again with Excel or LibreOffice";
 
 pub(super) struct Workbook {
-    bytes: Vec<u8>,
-    sheet: String,
+    pub bytes: Vec<u8>,
+    /// The name and the cells of the sheet with the labels.
+    pub sheet: String,
     pub cells: Delimited,
 }
 
 impl Workbook {
-    pub fn read(
-        path: &Path,
-        bytes: Vec<u8>,
-        known: Vec<Column>,
-        labels: &str,
-        lines: &mut Vec<Line>,
-    ) -> io::Result<Self> {
-        let amounts = known.iter().filter(|column| column.column_type.is_number());
-        let request = SheetRequest { number_columns: amounts.map(|column| column.name.clone()).collect() };
-        let sheet = request.read(path).map_err(io::Error::other)?;
-        let cells = Delimited::read(sheet.csv.as_bytes(), known, labels, lines)?;
-        Ok(Self { bytes, sheet: sheet.name, cells })
+    pub fn encode(&self, lines: &[Line], lists: &[SavedList]) -> io::Result<Vec<u8>> {
+        self.copy_with(lines, lists).map_err(io::Error::other)
     }
 
-    pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {
-        self.copy_with(self.cells.find_changes(lines)).map_err(io::Error::other)
-    }
-
-    fn copy_with(&self, changes: Changes) -> Result<Vec<u8>> {
-        if changes.is_empty() {
+    fn copy_with(&self, lines: &[Line], lists: &[SavedList]) -> Result<Vec<u8>> {
+        if lists.is_empty() && self.cells.find_changes(lines).is_empty() {
             return Ok(self.bytes.clone());
         }
         let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
-        let changed = self.change_parts(&mut archive, changes)?;
+        let changed = self.change_parts(&mut archive, lines, lists)?;
         let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
         for index in 0..archive.len() {
             let file = archive.by_index_raw(index)?;
@@ -74,23 +61,35 @@ impl Workbook {
     }
 
     /// The new XML of the archive's files, by name.
-    fn change_parts(&self, archive: &mut Archive, changes: Changes) -> Result<BTreeMap<String, String>> {
+    fn change_parts(
+        &self,
+        archive: &mut Archive,
+        lines: &[Line],
+        lists: &[SavedList],
+    ) -> Result<BTreeMap<String, String>> {
         let workbook = read_part(archive, WORKBOOK)?;
         let mut sheet_parts = list_sheet_parts(&workbook, &read_part(archive, RELATIONSHIPS)?)?;
-        let own_part = sheet_parts.remove(&self.sheet).ok_or(UNKNOWN_LAYOUT)?;
         // A workbook need not have styles.
         let styles_xml = read_part(archive, STYLES).unwrap_or_default();
         let mut styles = Styles::read(&styles_xml)?;
 
-        let columns = self.cells.columns();
-        let text_columns = columns.iter().filter(|(column, _)| column.column_type == ColumnType::Text);
-        let writer = CellWriter::new(&mut styles, text_columns.map(|(_, at)| *at).collect());
-        let sheet = writer.replace_cells(&read_part(archive, &own_part)?, changes)?;
-        // Quorum computes no formulas, so it needs the stored values of its own columns.
-        let is_read = |reference: &str| columns.iter().any(|(_, at)| *at == parse_column(reference));
+        // A formula on any sheet may name a list's cells by their place.
+        let has_formulas =
+            |part: &String| read_part(archive, part).and_then(|xml| formulas::has_formula(&xml)).unwrap_or(true);
+        let may_move = !lists.is_empty() && !sheet_parts.values().any(has_formulas);
 
         let mut parts = BTreeMap::new();
-        parts.insert(own_part, formulas::drop_stored_values(&sheet, is_read)?);
+        let own_part = sheet_parts.remove(&self.sheet.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
+        let sheet = write_lines(&read_part(archive, &own_part)?, &self.cells, lines, &mut styles)?;
+        parts.insert(own_part, sheet);
+        for list in lists {
+            let part = sheet_parts.remove(&list.table.name.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
+            let sheet = read_part(archive, &part)?;
+            let arranged = list.arrange(may_move && !rows::has_anchors(&sheet));
+            let sheet =
+                write_lines(&rows::arrange_rows(&sheet, &arranged)?, &arranged.file, &arranged.lines, &mut styles);
+            parts.insert(part, sheet.map_err(|why| format!("in the sheet `{}`, {why}", list.table.name))?);
+        }
         for part in sheet_parts.into_values() {
             // Another sheet that cannot be read is copied as it is.
             let sheet = read_part(archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
@@ -104,12 +103,22 @@ impl Workbook {
     }
 }
 
+/// The XML of a sheet that had these `cells`, and now has the `lines`.
+fn write_lines(xml: &str, cells: &Delimited, lines: &[Line], styles: &mut Styles) -> Result<String> {
+    let columns = cells.columns();
+    let text_columns = columns.iter().filter(|(column, _)| column.column_type == ColumnType::Text);
+    let writer = CellWriter::new(styles, text_columns.map(|(_, at)| *at).collect());
+    let sheet = writer.replace_cells(xml, cells.find_changes(lines))?;
+    // Quorum computes no formulas, so it needs the stored values of its own columns.
+    formulas::drop_stored_values(&sheet, |reference| columns.iter().any(|(_, at)| *at == parse_column(reference)))
+}
+
 fn read_part(archive: &mut Archive, name: &str) -> Result<String> {
     let xml = io::read_to_string(archive.by_name(name)?)?;
     Ok(xml.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// The file in the archive that holds each sheet, by the sheet's name.
+/// The file in the archive that holds each sheet, by the sheet's name in lower case.
 fn list_sheet_parts(workbook: &str, relationships: &str) -> Result<BTreeMap<String, String>> {
     let mut targets = BTreeMap::new();
     for relationship in find_elements(relationships, "Relationship")? {
@@ -119,7 +128,7 @@ fn list_sheet_parts(workbook: &str, relationships: &str) -> Result<BTreeMap<Stri
     for sheet in find_elements(workbook, "sheet")? {
         let Some(target) = sheet.read_attribute("id").and_then(|id| targets.get(&id)) else { continue };
         let part = target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), str::to_owned);
-        parts.insert(sheet.read_attribute("name").ok_or(UNKNOWN_LAYOUT)?, part);
+        parts.insert(sheet.read_attribute("name").ok_or(UNKNOWN_LAYOUT)?.to_lowercase(), part);
     }
     Ok(parts)
 }

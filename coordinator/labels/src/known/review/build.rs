@@ -1,6 +1,6 @@
 //! Sets up a review from a table whose label-free stages are done, and from the rows of earlier runs.
 
-use super::{Item, Review, ReviewPool};
+use super::{Item, ListVotes, Review, ReviewPool};
 use crate::fusion::Fusion;
 use crate::known::EarlierRow;
 use crate::known::disputes::SureRows;
@@ -17,15 +17,15 @@ impl Review {
     pub(crate) fn add_table(&mut self, table: &Table, fusion: Option<&Fusion>) {
         self.voters = fusion.map(find_adjustable_voters).unwrap_or_default();
         self.keeps_spellings = table.config.pool.keeps_spellings();
-        let mut earlier = HashMap::<&String, Vec<&EarlierRow>>::new();
+        let mut earlier = HashMap::<&str, Vec<&EarlierRow>>::new();
         for row in &table.inputs.earlier_rows {
             earlier.entry(&row.question).or_default().push(row);
         }
         for pool in &table.pools {
             let record = pool.rows[0].record;
             // The letters of a row's own options mean nothing to a row with other options.
-            let takes_earlier_rows = pool.one_question && record.choices.is_empty();
-            match earlier.get(&record.question) {
+            let takes_earlier_rows = pool.one_question && record.choices.is_empty() && pool.values.lists.is_none();
+            match earlier.get(&*record.shared_question()) {
                 Some(rows) if takes_earlier_rows => self.add_pool(table, pool, rows),
                 _ => self.add_pool(table, pool, &[]),
             }
@@ -40,8 +40,11 @@ impl Review {
         let field = pool.rows[0].record.field.as_ref().filter(|_| mixing == Mixing::Adjusted);
         let absent = field.map(|question| answers.number(question.absent_label()));
         let mut sources = Sources::new(self.voters.len(), mixing, absent);
+        let has_lists = pool.values.lists.is_some();
         for row in &rows {
-            let ballot = |&voter: &usize| row.ballots.get(voter).map_or(&[][..], |ballot| &ballot.answers);
+            // The voted list may be no voter's own, so other weights must not put one of theirs in its place.
+            let ballots = if has_lists { &[][..] } else { &row.ballots };
+            let ballot = |&voter: &usize| ballots.get(voter).map_or(&[][..], |ballot| &ballot.answers);
             sources.add_row(&row.label_free, self.voters.iter().map(ballot));
         }
 
@@ -77,6 +80,7 @@ impl Review {
             has_answers: rows.iter().flat_map(|row| &row.ballots).any(|ballot| ballot.answer().is_some()),
             has_lone_voter: pool.has_lone_voter(),
             asks_one_question: pool.asks_one_question(),
+            has_lists,
         });
     }
 
@@ -91,7 +95,12 @@ impl Review {
             }
             self.by_content.insert(content.clone(), self.items.len());
             self.by_row.insert(row.record.row, self.items.len());
+            if !row.lists.is_empty() {
+                let doubt = row.item_shares.iter().flatten().map(|share| 1.0 - share).sum();
+                self.lists.insert(self.items.len(), ListVotes { cast: row.lists.clone(), doubt });
+            }
             self.items.push(Item {
+                document: row.record.input_row(),
                 row: row.record.row,
                 content,
                 pool: self.pools.len(),

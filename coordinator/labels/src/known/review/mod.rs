@@ -2,6 +2,7 @@
 //! the errors left.
 
 mod build;
+mod documents;
 mod report;
 
 pub use report::{ChangedLabel, SpotChecks};
@@ -15,11 +16,12 @@ use super::summary::EarlierLabels;
 use super::{KnownLabel, Origin};
 use crate::fusion::Fusion;
 use crate::inputs::{NoSuchTask, RunInputs};
+use crate::lists::CastList;
 use crate::table::{Answers, NO_ANSWER, Table, spell};
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
-use quorum_data::schema::is_ambiguous;
+use quorum_data::schema::{InputRow, is_ambiguous};
 use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap};
 
@@ -41,11 +43,20 @@ struct ReviewPool {
     has_answers: bool,
     has_lone_voter: bool,
     asks_one_question: bool,
+    has_lists: bool,
+}
+
+/// What the voters gave for a cell that is a list.
+struct ListVotes {
+    cast: Vec<CastList>,
+    /// The sum of the shares that the cells of the voted list lack.
+    doubt: f32,
 }
 
 /// A row, together with its exact repeats.
 struct Item {
     row: u64,
+    document: InputRow,
     content: String,
     /// The index of its pool.
     pool: usize,
@@ -84,6 +95,8 @@ pub struct Guess<'a> {
 #[derive(Default)]
 pub struct Review {
     items: Vec<Item>,
+    /// By the index of their item.
+    lists: HashMap<usize, ListVotes>,
     by_row: HashMap<u64, usize>,
     by_content: HashMap<String, usize>,
     /// The items in the order of the random draw.
@@ -146,6 +159,7 @@ impl Review {
         self.drawn = 0;
         for item in &mut self.items {
             let predicted = self.pools[item.pool].spread.predictions.get(item.index_in_pool);
+            let predicted = predicted.filter(|_| !self.pools[item.pool].has_lists);
             item.previous = predicted.map_or(item.label_free, |predicted| predicted.answer);
         }
 
@@ -204,9 +218,9 @@ impl Review {
                 self.drawn = self.drawn.max(self.items[item].place + 1);
             }
             Origin::Doubtful => self.shown_in_doubt += 1,
-            Origin::Given | Origin::Picked => {}
+            Origin::Given | Origin::Picked | Origin::Alongside => {}
         }
-        if label.skipped {
+        if label.skipped && label.origin != Origin::Alongside {
             self.skipped += 1;
         }
         // A skip does not replace an earlier decision.
@@ -226,6 +240,10 @@ impl Review {
     fn prediction(&self, item: usize) -> Prediction {
         let item = &self.items[item];
         let predicted = self.pools[item.pool].spread.predictions[item.index_in_pool];
+        if self.pools[item.pool].has_lists {
+            // A list with a gap has the confidence 0, and is still the label.
+            return Prediction { answer: item.label_free, ..predicted };
+        }
         // However sure the voters are, a number or a date that can be read in two ways needs a person.
         let lacks_value = predicted.answer.and_then(|answer| self.name(item, answer)).is_some_and(is_ambiguous);
         if lacks_value { Prediction { margin: 0.0, confidence: 0.0, ..predicted } } else { predicted }
@@ -342,7 +360,7 @@ impl Review {
 
     /// A pool's voter weights, given its label-free ones. `None` if known labels do not weigh its voters.
     pub(crate) fn weights(&self, pool: usize, label_free: &[f32]) -> Option<Vec<f32>> {
-        let spread = &self.pools.get(pool)?.spread;
+        let spread = &self.pools.get(pool).filter(|pool| !pool.has_lists)?.spread;
         let (&label_free_share, voter_shares) = spread.shares.by_source.split_first()?;
         let mut weights = Vec::from_iter(label_free.iter().map(|weight| weight * label_free_share as f32));
         for (&voter, &share) in self.voters.iter().zip(voter_shares) {

@@ -1,5 +1,6 @@
 //! Known labels on synthetic pools, in which row i shows class i % 4.
 
+mod documents;
 mod safety;
 
 use super::*;

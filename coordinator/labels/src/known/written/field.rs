@@ -13,13 +13,34 @@ pub(super) fn read_label(
     question: &FieldQuestion,
     text: &str,
 ) -> Result<Option<String>, UnclearLabel> {
+    read_value(question, text, |text| inputs.find_listed_value(record, question, text))
+}
+
+/// The label of a cell of a list's item, or of the review's form. A blank there is absent.
+///
+/// # Errors
+/// The text is no value of the column.
+#[doc(hidden)]
+pub fn read_item_cell(column: &FieldQuestion, text: &str) -> Result<String, String> {
+    match read_value(column, text, |_| None).map_err(|unclear| unclear.to_string())? {
+        Some(label) => Ok(label),
+        None if column.interpret(text, ColumnFormat::default()) == Reading::Blank => Ok(column.absent_label().into()),
+        None => Err(UnclearLabel::refuse(text, "is no value; clear the cell, or put `new:` before a text").to_string()),
+    }
+}
+
+fn read_value(
+    question: &FieldQuestion,
+    text: &str,
+    find_listed: impl Fn(&str) -> Option<String>,
+) -> Result<Option<String>, UnclearLabel> {
     let after_marker = strip_new_marker(text);
     let text = after_marker.unwrap_or(text).trim();
     if after_marker.is_some() && text == ABSENT && question.field.is_free_text() {
         let why = "cannot be a text, as it is the label of an absent field; write `new: Null`, or `absent`";
         return Err(UnclearLabel::refuse(text, why));
     }
-    if (after_marker.is_some() || question.is_enumeration())
+    if (after_marker.is_some() || question.is_enumeration() || question.field.items().is_some())
         && let Some(label) = question.take_as_written(text)
     {
         return Ok(Some(label));
@@ -33,7 +54,7 @@ pub(super) fn read_label(
         Reading::Blank | Reading::Unknown => Ok(None),
         Reading::Doubtful(_) => Err(refuse_as_ambiguous(question, text)),
         Reading::Failed(reason) => {
-            if let Some(name) = inputs.find_listed_value(record, question, text) {
+            if let Some(name) = find_listed(text) {
                 return Ok(Some(name));
             }
             let why = format!(

@@ -42,6 +42,17 @@ fn fields(row: &Row) -> Cell {
     Cell::Map(row.get_column_iter().map(|(name, field)| (name.clone(), cell(field))).collect())
 }
 
+/// Inside a list, no column gives a decimal its type later.
+fn read_item(field: &Field) -> Cell {
+    match field {
+        Field::Decimal(_) => Cell::number(field.to_string().trim_end_matches('.')),
+        Field::Group(row) => {
+            Cell::Map(row.get_column_iter().map(|(key, field)| (key.clone(), read_item(field))).collect())
+        }
+        _ => cell(field),
+    }
+}
+
 fn cell(field: &Field) -> Cell {
     let float = |n: f64| Number::from_f64(n).map_or(Cell::NaN, Cell::number);
     let entry = |(key, value): &(Field, Field)| (cell(key).as_str().unwrap_or_default().to_owned(), cell(value));
@@ -54,7 +65,7 @@ fn cell(field: &Field) -> Cell {
         Field::Str(text) => Cell::Text(text.clone()),
         Field::Bytes(bytes) => Cell::Bytes(Bytes::copy_from_slice(bytes.data())),
         Field::Group(row) => fields(row),
-        Field::ListInternal(list) => Cell::List(list.elements().iter().map(cell).collect()),
+        Field::ListInternal(list) => Cell::List(list.elements().iter().map(read_item).collect()),
         Field::MapInternal(map) => Cell::Map(map.entries().iter().map(entry).collect()),
         other => Cell::Text(other.to_string()),
     }

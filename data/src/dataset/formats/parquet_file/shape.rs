@@ -93,6 +93,8 @@ impl Column {
         let columns = within(&prefix);
         let shape = match role {
             "image" => image(schema, &columns, prefix.len()),
+            // A list takes two levels, so this is a list of objects with one key, or is inside an object.
+            TYPED if columns.iter().any(|(_, column)| column.path().parts().len() > prefix.len() + 2) => None,
             _ => texts(schema, &columns, prefix.len(), ["template", IMPLIED, TYPED].contains(&role)),
         };
         let top = if whole { name } else { head(name) };

@@ -1,7 +1,9 @@
 //! A document is a row, and its pages are its images.
 
 mod drawing;
+mod line_items;
 mod pdf;
+mod student;
 
 use super::Project;
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -198,7 +198,8 @@ fn what_does_not_go_with_a_schema_is_refused() {
     ] {
         project.refuses(&format!("{LABEL} {more} --to out.csv"), expected);
     }
-    project.refuses("label --data photos --schema nested.json --voter a.csv --to out.csv", "`shop` is a nested object");
+    project
+        .refuses("label --data photos --schema nested.json --voter a.csv --to out.csv", "`shop` has an object without");
     project.refuses(
         "train --model model --data photos --set data.schema={} --out run",
         "give the schema as --schema FILE",

@@ -1,0 +1,32 @@
+//! A file that was read, and is replaced only if nobody has saved it since.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+pub(super) struct SavedFile {
+    path: PathBuf,
+    digest: blake3::Hash,
+}
+
+impl SavedFile {
+    pub fn read(path: &Path) -> io::Result<(Self, Vec<u8>)> {
+        let bytes = fs::read(path)?;
+        Ok((Self { path: path.into(), digest: blake3::hash(&bytes) }, bytes))
+    }
+
+    /// Replaces it atomically and durably.
+    pub fn replace(&self, bytes: &[u8]) -> io::Result<()> {
+        let target = self.path.canonicalize()?;
+        quorum_core::durable::write_with(&target, |draft| {
+            draft.set_permissions(target.metadata()?.permissions())?;
+            draft.write_all(bytes)?;
+            // The slow part comes first, so that the check is as late as it can be.
+            draft.sync_all()?;
+            if blake3::hash(&fs::read(&target)?) != self.digest {
+                return Err(io::Error::other("another program has just saved it; try again"));
+            }
+            Ok(())
+        })
+    }
+}

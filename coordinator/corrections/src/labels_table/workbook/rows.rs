@@ -1,0 +1,52 @@
+//! Moves, adds and removes whole rows in the XML of a list's sheet.
+
+use super::xml::{Element, find_elements, replace_elements};
+use super::{Result, UNKNOWN_LAYOUT};
+use crate::labels_table::lists::ArrangedList;
+use std::collections::BTreeMap;
+
+/// Elements of a sheet that name cells by their place, and would not move with them.
+const ANCHORED: [&str; 6] = ["mergeCell", "hyperlink", "legacyDrawing", "drawing", "tablePart", "dataValidation"];
+
+pub(super) fn has_anchors(sheet: &str) -> bool {
+    ANCHORED.iter().any(|name| !find_elements(sheet, name).is_ok_and(|found| found.is_empty()))
+}
+
+/// Afterwards, each of the list's lines has an element.
+pub(super) fn arrange_rows(sheet: &str, list: &ArrangedList) -> Result<String> {
+    let first = list.file.header + 2;
+    let last = first + list.order.len() - 1;
+    let sheet = replace_elements(sheet, "sheetData", |data| {
+        let mut rows = BTreeMap::new();
+        for row in find_elements(data.content, "row")? {
+            rows.insert(row.read_attribute("r").ok_or(UNKNOWN_LAYOUT)?.parse::<usize>()?, row);
+        }
+        let below = rows.split_off(&(first + list.length));
+        let mut lines = rows.split_off(&first);
+        let mut xml = String::from_iter(rows.values().map(|row| row.wrap(row.content)));
+        for (number, line) in (first..).zip(&list.order) {
+            xml += &match lines.remove(&(first + line)) {
+                Some(row) => renumber(row, number)?,
+                None => format!(r#"<row r="{number}"></row>"#),
+            };
+        }
+        xml.extend(below.values().map(|row| row.wrap(row.content)));
+        Ok(Some(data.wrap(&xml)))
+    })?;
+    let sheet = replace_elements(&sheet, "autoFilter", |filter| Ok(Some(set_last_row(filter, "ref", last))))?;
+    // Readers that trust this optional element would miss the new rows.
+    replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))
+}
+
+fn renumber(mut row: Element, number: usize) -> Result<String> {
+    row.set_attribute("r", &number.to_string());
+    Ok(row.wrap(&replace_elements(row.content, "c", |cell| Ok(Some(set_last_row(cell, "r", number))))?))
+}
+
+/// The element's XML with another row at the end of a reference such as `B2` or `A1:F9`.
+fn set_last_row(mut element: Element, attribute: &str, row: usize) -> String {
+    if let Some(reference) = element.read_attribute(attribute) {
+        element.set_attribute(attribute, &format!("{}{row}", reference.trim_end_matches(|c: char| c.is_ascii_digit())));
+    }
+    element.wrap(element.content)
+}

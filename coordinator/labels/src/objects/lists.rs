@@ -1,0 +1,49 @@
+//! Whole lists seldom agree. So a group's lists are voted item by item, and each is rewarded by its F1 with the result.
+
+use crate::lists::{CastList, VotedList, measure_f1};
+use crate::reward::{Due, subtract_length_penalties};
+use quorum_core::RunConfig;
+use quorum_core::vote::{Cluster, Outcome, VoteRecord, VoteRule};
+use quorum_data::schema::{FieldQuestion, ItemSchema};
+
+/// Makes the voted list the majority of a `vote` on whole lists, even if no response has it. The agreement is the
+/// responses' mean F1 with it.
+pub(super) fn elect_list(question: &FieldQuestion, mut vote: VoteRecord, rule: &VoteRule) -> VoteRecord {
+    let Some(schema) = question.field.items().filter(|_| vote.clusters.len() > 1) else { return vote };
+    let responses = vote.pool() as f32;
+    let cast = |one: &Cluster| CastList::from_label(schema, &one.example, one.samples.len() as f32 / responses);
+    let lists = Vec::from_iter(vote.clusters.iter().map(cast));
+    let Some(label) = VotedList::new(schema, &lists).map(|voted| voted.write_label()) else { return vote };
+
+    vote.agreement = score_responses(schema, &vote, &label).iter().sum::<f32>() / responses;
+    // Responses that share no item vote for an empty list. Rewarding that would teach the model to write nothing.
+    let empty = lists.iter().filter(|list| list.items.is_empty()).map(|list| list.weight).sum::<f32>();
+    let is_empty_by_default = label == question.absent_label() && 2.0 * empty * responses <= vote.answered as f32;
+    let has_quorum = vote.answered >= rule.min_votes && vote.answered as f32 / responses >= rule.min_answered;
+    vote.outcome = if !has_quorum || is_empty_by_default {
+        Outcome::NoMajority
+    } else if vote.agreement < rule.band_low {
+        Outcome::BelowThreshold
+    } else if vote.agreement > rule.band_high {
+        Outcome::AboveBand
+    } else {
+        Outcome::Used
+    };
+    let key = question.key(&label);
+    vote.majority = vote.outcome.has_winner().then(|| key.clone());
+    if vote.clusters.iter().all(|cluster| cluster.key != key) {
+        vote.clusters.push(Cluster { key, example: label, samples: Vec::new(), unit: String::new() });
+    }
+    vote
+}
+
+fn score_responses(schema: &ItemSchema, vote: &VoteRecord, target: &str) -> Vec<f32> {
+    vote.answers().into_iter().map(|answer| measure_f1(schema, answer, target) as f32).collect()
+}
+
+/// Each response's F1 with the voters' list, or else with the group's. There are no rewards without such a list.
+pub(super) fn reward_list(config: &RunConfig, schema: &ItemSchema, due: &Due) -> Vec<f32> {
+    let deciding = if config.teacher.votes() { due.taught } else { Some(due.vote) };
+    let Some(target) = deciding.and_then(VoteRecord::winner) else { return Vec::new() };
+    subtract_length_penalties(config, due, score_responses(schema, due.vote, &target.example))
+}

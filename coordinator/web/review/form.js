@@ -1,0 +1,111 @@
+// With a schema, the review is a form of a document's fields, in the schema's order. Nothing is saved until it is
+// confirmed.
+'use strict';
+// `confirm` and `undo` send those decisions.
+function createForm({ request, confirm, undo }) {
+  const { $, element, percent } = Page;
+  const pages = createPages(request);
+  // Each field with its cell or its list.
+  let parts = [];
+  let isEdited = false;
+
+  async function show(form) {
+    await pages.show(form);
+    parts = form.fields.map((field) => (field.list ? { field, list: createList(field) } : { field, cell: Cell.create(field, field.cell, { field }) }));
+    $('fields').replaceChildren(...parts.map(({ field, cell, list }) => list?.section ?? makeLine(field, cell)));
+    $('fields').scrollTop = 0;
+    $('document').textContent = form.name;
+    const disputes = listDisputed().length;
+    $('disputes').textContent = `${form.pages.length > 1 ? `${form.pages.length} pages, ` : ''}${disputes || 'nothing'} in dispute`;
+    $('next-dispute').disabled = !disputes;
+    isEdited = false;
+    showReadings(null);
+  }
+
+  function makeLine(field, cell) {
+    const remark = field.by_person ? 'yours' : field.cell.is_disputed && field.cell.label !== null ? percent(field.cell.confidence) : '';
+    return element('label', { className: 'field', title: field.question }, element('b', {}, field.name), cell.control, element('small', {}, remark));
+  }
+
+  const listDisputed = () => [...$('fields').querySelectorAll('.disputed:not([tabindex="-1"])')];
+
+  // Begins at the cell `item`, or else at the first dispute. On a touch screen, a keyboard would cover the page.
+  function focus(item) {
+    const picked = parts.find((part) => part.field.item === item)?.cell?.control;
+    const first = picked ?? listDisputed()[0] ?? $('fields').querySelector('textarea, select');
+    if (matchMedia('(pointer: coarse)').matches) showReadings(first);
+    else first?.focus();
+    first?.scrollIntoView({ block: 'nearest' });
+  }
+
+  function goToDispute(by) {
+    const disputed = by > 0 ? listDisputed() : listDisputed().reverse();
+    const side = by > 0 ? Node.DOCUMENT_POSITION_FOLLOWING : Node.DOCUMENT_POSITION_PRECEDING;
+    (disputed.find((control) => document.activeElement.compareDocumentPosition(control) & side) ?? disputed[0])?.focus();
+  }
+
+  const findRow = (control) => parts.map(({ list }) => list?.findRow(control)).find(Boolean);
+
+  // Offers what the voters read in the cell that has this control.
+  function showReadings(control) {
+    const cell = Cell.find(control);
+    const row = findRow(control);
+    $('asked').textContent = cell?.column.question ?? (row ? `${row.tick.title}. Tick it to keep it.` : '');
+    $('readings').replaceChildren(...(cell?.readings ?? []).map(({ label, share }) => element('button',
+      { type: 'button', tabIndex: -1, ariaPressed: cell.read()?.label === label, onclick: () => cell.choose(label) },
+      element('span', { dir: 'auto' }, cell.name(label)), element('small', {}, share ? percent(share) : ''))));
+    pages.mark(cell ?? row?.cells.find(({ control: { value } }) => value));
+  }
+
+  function refuse(cell, reason) {
+    if (cell) cell.control.ariaInvalid = true;
+    cell?.control.focus();
+    return new Error(reason);
+  }
+
+  // The answers by item. A field without a label is left out, but a list is saved whole.
+  function read() {
+    const answers = {};
+    for (const { field, cell, list } of parts) {
+      const gap = list?.listKept()?.flatMap((row) => row.cells).find((one) => !one.read());
+      if (gap) throw refuse(gap, `A cell of ${field.name} has no label. Type its value, or choose a reading or “absent”.`);
+      const answer = list ? list.listKept()?.map((row) => row.cells.map((one) => one.read())) : cell.read();
+      if (answer) answers[field.item] = answer;
+    }
+    return answers;
+  }
+
+  // Marks the cell that the server could not read, and returns the error to show.
+  function showRefusal({ item, row, column, reason }) {
+    const { cell, list } = parts.find((part) => part.field.item === item);
+    return refuse(cell ?? list.listKept()[row]?.cells[column], reason);
+  }
+
+  const mayLeave = () => !isEdited || window.confirm('Leave this document without saving your changes to it?');
+
+  // What a key does. Every character belongs to the value, and Shift-Enter is a line break in it.
+  function findCommand({ key, target, ctrlKey, metaKey, shiftKey, altKey, location }) {
+    const hasControl = ctrlKey || metaKey;
+    if (key === 'Enter' && hasControl) return findRow(target)?.addBelow;
+    if (key === 'Enter') return shiftKey || altKey || ['BUTTON', 'OPTION'].includes(target.tagName) ? undefined : confirm;
+    if (hasControl) return key === 'z' && !shiftKey && !isEdited ? undo : undefined;
+    // Without Num Lock, the number pad's digits arrive as arrows.
+    if (shiftKey || location === KeyboardEvent.DOM_KEY_LOCATION_NUMPAD) return undefined;
+    const by = { ArrowDown: 1, ArrowUp: -1 }[key];
+    if (by && altKey) return () => goToDispute(by);
+    if (by && target.tagName === 'TEXTAREA') return () => Cell.find(target).step(by);
+    return { PageDown: () => pages.scroll(1), PageUp: () => pages.scroll(-1), F2: () => Zoom.step() }[key];
+  }
+
+  $('fields').addEventListener('focusin', ({ target }) => showReadings(target));
+  $('fields').addEventListener('input', ({ target }) => {
+    isEdited = true;
+    showReadings(target);
+  });
+  // The cell keeps the focus, so that typing goes on there.
+  for (const id of ['readings', 'next-dispute', 'picture']) $(id).addEventListener('mousedown', (event) => { if (parts.length) event.preventDefault(); });
+  $('next-dispute').onclick = () => goToDispute(1);
+  addEventListener('beforeunload', (event) => { if (isEdited) event.preventDefault(); });
+
+  return { show, focus, read, showRefusal, mayLeave, findCommand, close: () => { isEdited = false; } };
+}

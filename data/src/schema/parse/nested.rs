@@ -1,0 +1,133 @@
+//! Reads the objects and lists of a schema, and limits their depth and size.
+
+use super::field::{FieldReader, Merged, find_description};
+use super::variants::Variant;
+use super::{MOST_FIELDS, OBJECT_KEYWORDS, list_properties, list_required};
+use crate::schema::list::VALUE_COLUMN;
+use crate::schema::shape::{Content, Member};
+use crate::schema::{ItemSchema, MOST_ITEMS, Schema};
+use serde_json::Value;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Of objects and lists. The whole object is the first, and a list and its items are one.
+const MOST_LEVELS: usize = 5;
+const MOST_LISTS: usize = 16;
+
+/// Where a field or an object is in its schema.
+#[derive(Clone, Default)]
+pub(super) struct Place {
+    /// The keys that lead to it from the whole object, or from an item.
+    pub path: Vec<String>,
+    /// The names and descriptions of the objects around it, which begin its question.
+    pub context: String,
+    /// Whether it or an object around it may be left out.
+    pub is_optional: bool,
+    /// Whether an object around it may be null.
+    pub is_in_nullable: bool,
+    pub is_in_list: bool,
+    level: usize,
+}
+
+fn is_object(variant: &Variant) -> bool {
+    variant.has_type("object") || variant.type_name.is_none() && variant.get("properties").is_some()
+}
+
+impl<'a> FieldReader<'a> {
+    pub fn read_members(&mut self, object: &Variant<'a>, outer: &Place) -> Result<Vec<Member>, String> {
+        let properties = list_properties(object, self.rules)?;
+        let required = list_required(object).filter(|_| self.rules.whole_values);
+        let mut members = Vec::new();
+        let mut fields = 0;
+        for (key, schemas) in &properties {
+            let mut place = Place { level: outer.level + 1, ..outer.clone() };
+            place.path.push((*key).to_owned());
+            place.is_optional |= required.as_ref().is_some_and(|required| !required.contains(key));
+            let member = self.merge(schemas).and_then(|merged| self.read_member(key, &merged, place));
+            let member = member.map_err(|why| format!("the field `{key:.80}` {why}"))?;
+            fields += member.list_fields().len();
+            if fields > MOST_FIELDS {
+                return Err(format!("it has more than {MOST_FIELDS} fields with those of its objects; give fewer"));
+            }
+            members.push(member);
+        }
+        if let Some(name) = required.iter().flatten().find(|name| properties.iter().all(|(own, _)| own != *name)) {
+            self.notes.push(format!("warning: the schema requires `{name:.80}`, but has no such field"));
+        }
+        Ok(members)
+    }
+
+    fn read_member(&mut self, key: &str, merged: &Merged<'a>, mut place: Place) -> Result<Member, String> {
+        if key.trim().is_empty() || key.contains(char::is_control) {
+            return Err("needs a name of printable characters".into());
+        }
+        if place.level > MOST_LEVELS {
+            return Err(format!(
+                "is more than {MOST_LEVELS} levels deep; flatten the schema, and remove any recursion"
+            ));
+        }
+        if merged.values.is_some() || !is_object(&merged.variant) {
+            let mut field = self.read(key, merged, &place)?;
+            let question = field.question.clone();
+            field.question.insert_str(0, &place.context);
+            // A cell is known by its question, and two tables of one kind often share a description.
+            if field.items().is_some() && !self.list_questions.insert(field.question.clone()) {
+                field.question.insert_str(0, &format!("{key}: "));
+            }
+            return Ok(Member { key: key.to_owned(), question, content: Content::Field(Arc::new(field)) });
+        }
+
+        let description = find_description(&merged.variant);
+        let remark = description.map(|text| format!(" ({text})")).unwrap_or_default();
+        place.context += &format!("{}{remark}: ", key.replace('_', " "));
+        place.is_in_nullable |= merged.is_nullable;
+        let members = self.read_inner_object(&merged.variant, &place, key)?;
+        let content = Content::Object { members, is_nullable: place.is_in_nullable || place.is_optional };
+        Ok(Member { key: key.to_owned(), question: description.unwrap_or_default().to_owned(), content })
+    }
+
+    fn read_inner_object(&mut self, object: &Variant<'a>, place: &Place, name: &str) -> Result<Vec<Member>, String> {
+        self.require_nesting()?;
+        if object.get("properties").is_none() {
+            return Err(
+                "has an object without `properties`; name its keys, or make it a list of keys and values".into()
+            );
+        }
+        for (keyword, _) in object.list_other_keywords(&[&OBJECT_KEYWORDS[..], &["description"]].concat()) {
+            self.note_unused(keyword.to_owned(), name);
+        }
+        self.read_members(object, place).map_err(|why| format!("cannot be read: {why}"))
+    }
+
+    pub fn read_items(&mut self, list: &Variant<'a>, items: &Merged<'a>, outer: &Place) -> Result<ItemSchema, String> {
+        self.require_nesting()?;
+        self.lists += 1;
+        if self.lists > MOST_LISTS {
+            return Err(format!("is one list too many; give at most {MOST_LISTS} lists"));
+        }
+        // A row of a printed table may have a gap in any column, whatever the schema requires.
+        let place = Place { is_in_list: true, level: outer.level, ..Place::default() };
+        let has_objects = is_object(&items.variant);
+        let members = if has_objects {
+            self.read_inner_object(&items.variant, &place, &outer.path.join("."))?
+        } else {
+            let place = Place { path: vec![VALUE_COLUMN.to_owned()], level: outer.level + 1, ..place };
+            vec![self.read_member(VALUE_COLUMN, items, place).map_err(|why| format!("is a list whose `items` {why}"))?]
+        };
+
+        let schema = Schema::new(members, Vec::new());
+        let mut names = HashSet::new();
+        if let Some(twin) = schema.fields.iter().find(|field| !names.insert(field.name.to_lowercase())) {
+            return Err(format!("has two keys like `{:.80}`, which a table cannot tell apart; rename one", twin.name));
+        }
+        let stated = list.get("maxItems").and_then(Value::as_u64).unwrap_or(u64::MAX);
+        Ok(ItemSchema { schema, has_objects, most_items: stated.min(MOST_ITEMS as u64) as usize })
+    }
+
+    fn require_nesting(&self) -> Result<(), String> {
+        match self.rules.whole_values {
+            true => Ok(()),
+            false => Err("is an object or a list, which needs today's data.rules; remove that setting".into()),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Nested objects and lists, on the manual's invoice: the vote, each format of the output, and corrections.
+
+use super::Project;
+use crate::review_page::Page;
+use quorum_tests::chat::{message, serve};
+use quorum_tests::repository;
+use serde_json::{Value, json};
+use std::fs;
+
+const LABEL: &str = "label invoices --schema invoice.json";
+const VOTERS: &str = "--voter a.jsonl --voter b.jsonl --voter c.jsonl";
+const AMOUNTS: [f64; 4] = [98.0, 168.4, 119.85, 876.0];
+
+fn project() -> Project {
+    let project = Project::new();
+    fs::create_dir(project.at("invoices")).unwrap();
+    for name in ["invoices/0142.pdf", "invoice.json", "a.jsonl", "b.jsonl", "c.jsonl"] {
+        fs::copy(repository().join("docs/invoice").join(name), project.at(name)).unwrap();
+    }
+    project
+}
+
+fn label(to: &str) -> Project {
+    let project = project();
+    project.output_of(&format!("{LABEL} {VOTERS} --to {to}"));
+    project
+}
+
+/// The line that a command writes, and what it says.
+fn run_to_line(project: &Project, command: &str) -> (Value, String) {
+    _ = fs::remove_file(project.at("line.jsonl"));
+    _ = fs::remove_dir_all(project.at("line.jsonl.run"));
+    let said = project.output_of(&format!("{command} --to line.jsonl"));
+    (project.lines("line.jsonl").remove(0), said)
+}
+
+fn list_amounts(line: &Value) -> Vec<f64> {
+    line["items"].as_array().unwrap().iter().map(|item| item["amount"].as_f64().unwrap()).collect()
+}
+
+fn open_form(project: &Project, file: &str) -> (Page, Value) {
+    let page = Page::start(&mut project.command(&format!("review {file}")));
+    let form = page.post(json!({"action": "state", "as_form": true}))["document"].take();
+    (page, form)
+}
+
+/// Confirms another vendor, and rows such as `name;quantity;amount`.
+fn confirm(page: &Page, form: &Value, rows: &[&str]) -> Value {
+    let item = |at: usize| form["fields"][at]["item"].as_str().unwrap();
+    let rows = rows.iter().map(|row| Value::from_iter(row.split(';').map(|text| json!({"typed": text}))));
+    let answers = json!({item(2): {"typed": "Mine"}, item(4): Value::from_iter(rows)});
+    page.post(json!({"action": "confirm", "item": form["item"], "answers": answers, "as_form": true}))
+}
+
+#[test]
+fn three_endpoints_with_a_mistake_each_give_the_right_invoice() {
+    let project = project();
+    let answer_with = |file: &str| {
+        let reply = project.read(file);
+        serve(move |_, request| {
+            let items = &request["response_format"]["json_schema"]["schema"]["properties"]["items"]["items"];
+            let is_whole = items["required"][2] == "amount" && request.to_string().matches("data:image").count() == 2;
+            (200, message(if is_whole { reply.as_str() } else { "{}" }.into()))
+        })
+    };
+    let voters = ["a.jsonl", "b.jsonl", "c.jsonl"].map(|file| format!("--voter {}#wise", answer_with(file)));
+    let mut command = project.command(&format!("{LABEL} {} --to out.jsonl", voters.join(" ")));
+    let keys = (1..=3).map(|voter| (format!("QUORUM_VOTER_KEY_{voter}"), "secret"));
+    quorum_tests::stdout(command.env_remove("QUORUM_VOTER_KEY").envs(keys));
+    let line = project.lines("out.jsonl").remove(0);
+    assert_eq!(list_amounts(&line), AMOUNTS);
+    assert_eq!(line["vendor"], json!({"name": "Example Office Supplies Ltd", "vat_id": null}));
+    assert_eq!(json!([line["total"], line["items_confidence"]]), json!([1514.7, 0.6667]));
+}
+
+#[test]
+fn every_format_holds_the_lists_and_takes_a_reviews_rows() {
+    for file in ["out.csv", "out.xlsx", "out.jsonl", "out.parquet"] {
+        let project = label(file);
+        let as_voter = format!("{LABEL} --voter {file}");
+        assert_eq!(list_amounts(&run_to_line(&project, &as_voter).0), AMOUNTS, "{file}");
+        assert!(!run_to_line(&project, &format!("export {file}")).1.contains("correction"), "{file}");
+
+        let (page, form) = open_form(&project, file);
+        confirm(&page, &form, &["Pen;;0.125", "Ink;1;2", "Desk lamp;3;119.85", "Tape;1;3", "Office chair;4;5"]);
+        page.finish();
+        for command in [as_voter, format!("export {file}")] {
+            let (line, said) = run_to_line(&project, &command);
+            assert_eq!(list_amounts(&line), [0.125, 2.0, 119.85, 3.0, 5.0], "{command}");
+            assert!(line["vendor"]["name"] == "Mine" && !said.contains("correction"), "{command}: {line} {said}");
+        }
+    }
+}
+
+#[test]
+fn edits_of_a_lists_file_are_corrections_but_sorting_it_is_none() {
+    let project = label("out.csv");
+    let written = project.read("out.items.csv");
+    assert!(written.contains("0,0142.pdf,2,\"Toner cartridge, black\",2,168.4,0.6667,amount,"), "{written}");
+    let mut lines = Vec::from_iter(written.lines());
+    let export = |lines: &[&str]| {
+        fs::write(project.at("out.items.csv"), lines.join("\n")).unwrap();
+        run_to_line(&project, "export out.csv")
+    };
+    lines[1..].reverse();
+    assert!(!export(&lines).1.contains("correction"));
+
+    lines.remove(1);
+    lines.extend([",0142.pdf,1.5,Pen,1,$2.50", ",,,Sum,,1"]);
+    let (line, said) = export(&lines);
+    assert_eq!(list_amounts(&line), [98.0, 2.5, 168.4, 119.85]);
+    assert!(said.contains("read 1 correction") && said.contains("names no document"), "{said}");
+
+    fs::write(project.at("out.items.csv"), written.replace("168.4", "1O8")).unwrap();
+    project.refuses("export out.csv --to x.csv", "line 3 in `amount`");
+    fs::remove_file(project.at("out.items.csv")).unwrap();
+    project.refuses("export out.csv --to x.csv", "out.items.csv is missing");
+}
+
+#[test]
+fn a_persons_list_outlasts_an_old_copy_and_other_voters_but_not_a_new_column() {
+    let project = label("out.csv");
+    let old_copy = project.read("out.items.csv");
+    let (page, form) = open_form(&project, "out.csv");
+    confirm(&page, &form, &["Pen;1;2"]);
+    page.finish();
+    fs::write(project.at("out.items.csv"), old_copy).unwrap();
+    let again = format!("{LABEL} --voter c.jsonl --known-labels out.csv");
+    assert_eq!(list_amounts(&run_to_line(&project, &again).0), [2.0]);
+
+    let wider = project.read("invoice.json").replace("\"quantity\"", "\"unit\": {\"type\": \"string\"}, \"quantity\"");
+    fs::write(project.at("invoice.json"), wider).unwrap();
+    let (line, said) = run_to_line(&project, &again);
+    assert!(list_amounts(&line) == AMOUNTS[..3] && said.contains("its items have no `unit`"), "{said}");
+}
+
+#[test]
+fn the_form_shows_lost_rows_and_places_and_saves_all_or_nothing() {
+    let project = label("out.jsonl");
+    let (page, form) = open_form(&project, "out.jsonl");
+    let lost = &form["fields"][4]["list"]["rows"][3];
+    assert_eq!(json!([lost["is_kept"], lost["cells"][0]["label"]]), json!([false, "Carried forward"]));
+    for (field, text, page_index, top) in
+        [(1, "2026-03-14", 0, 0.21), (4, "desk lamp", 0, 0.63), (5, "1514.7", 1, 0.45)]
+    {
+        let places =
+            page.post(json!({"action": "locate", "item": form["fields"][field]["item"], "column": 0, "text": text}));
+        let distance = places[0]["edges"][1].as_f64().unwrap() - top;
+        assert!(places[0]["page"] == page_index && distance.abs() < 0.01 && places[1].is_null(), "{text}: {places}");
+    }
+
+    let refused = confirm(&page, &form, &["Pen;1;2", "Ink;1;1,234"])["refused"].take();
+    assert_eq!(json!([refused["row"], refused["column"], page.state()["decisions"]]), json!([1, 2, 0]));
+    assert_eq!(confirm(&page, &form, &[])["last"], "Corrected 2 fields of 0142.pdf");
+    drop(page);
+    assert_eq!(open_form(&project, "out.jsonl").0.post(json!({"action": "undo"}))["decisions"], 0);
+}
+
+#[test]
+fn a_cell_that_no_voter_could_read_is_reported() {
+    let project = project();
+    fs::write(project.at("a.jsonl"), project.read("a.jsonl").replace("163.4", "\"16?.4\"")).unwrap();
+    let (line, said) = run_to_line(&project, &format!("{LABEL} --voter a.jsonl"));
+    assert_eq!(json!([line["items"][1]["amount"], line["items_confidence"]]), json!([null, 0.0]));
+    assert!(line["error"].as_str().unwrap().contains("`amount` of its item 2") && said.contains("no label"), "{line}");
+    project.refuses(&format!("{LABEL} {VOTERS} --to tasks.json"), "cannot hold the list `items`");
+}
