@@ -51,6 +51,13 @@ await inBrowser(shots, async (page, complaints, shot) => {
 
     await press('Enter');
     await page.getByText('6 of 6 fields checked, 1 corrected').waitFor();
+    await press('Control+z');
+    await page.getByText('0 of 6 fields checked').waitFor();
+    check(await page.locator('.list tbody tr').count() === 6, 'Undo brings back what was typed');
+    await page.getByLabel('number').press('ArrowDown');
+    check(await focused() !== '', 'an arrow does not empty a value on which all agree');
+    await press('Enter');
+    await page.getByText('6 of 6 fields checked, 1 corrected').waitFor();
     await page.locator('#finish').press('Enter');
     await page.getByText('The review is saved').waitFor();
     const { items } = JSON.parse(readFileSync(labels, 'utf8'));

@@ -5,6 +5,7 @@ use super::scores::Scores;
 use quorum_core::pool::{Candidate, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::{Cluster, VoteRecord};
+use quorum_data::schema::ItemShares;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -31,10 +32,10 @@ pub struct TeacherAnswer {
     /// In a run with known labels, the row's final label. `pool` then holds what the label would be without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<FinalLabel>,
-    /// For a list: the share of the vote that each cell of the voters' list has, by item and column.
+    /// For a list: the share of the vote that each cell of the voters' list has.
     #[doc(hidden)]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub item_shares: Vec<Vec<f32>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub item_shares: Option<ItemShares>,
 }
 
 /// A row's label, given the known labels.
@@ -102,7 +103,7 @@ impl TeacherAnswer {
             ballots: Vec::new(),
             pool: None,
             known: None,
-            item_shares: Vec::new(),
+            item_shares: None,
         }
     }
 
@@ -148,14 +149,14 @@ impl TeacherAnswer {
 
     /// [`Self::item_shares`], unless a person's list has replaced the voters'.
     #[doc(hidden)]
-    pub fn list_standing_shares(&self) -> &[Vec<f32>] {
-        if self.is_by_person() { &[] } else { &self.item_shares }
+    pub fn find_standing_shares(&self) -> Option<&ItemShares> {
+        self.item_shares.as_ref().filter(|_| !self.is_by_person())
     }
 
     /// Whether its list has a cell that is null only because it has no label.
     #[doc(hidden)]
     pub fn has_gap(&self) -> bool {
-        self.list_standing_shares().iter().any(|item| item.contains(&0.0))
+        self.find_standing_shares().is_some_and(|shares| shares.cells.iter().any(|item| item.contains(&0.0)))
     }
 
     /// The likeliest answers and their confidence, without any known label.

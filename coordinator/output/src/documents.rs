@@ -73,7 +73,9 @@ impl DocumentTable {
             let mut sheets = Sheets::default();
             sheets.add(ListTable::DOCUMENTS, &lines, &flat)?;
             for (table, items) in lists {
-                sheets.add(&table.name, items, &list_item_columns(table, marks.is_some()))?;
+                sheets
+                    .add(&table.name, items, &list_item_columns(table, marks.is_some()))
+                    .with_context(|| format!("the sheet `{}`", table.name))?;
             }
             sheets.save(draft)
         })

@@ -1,7 +1,7 @@
 //! What one line of a new labels' file holds.
 
 use crate::answers::rows::Row;
-use quorum_data::schema::{ColumnType, Schema, is_ambiguous};
+use quorum_data::schema::{ColumnType, ItemShares, Schema, is_ambiguous};
 use quorum_labels::ballot::Ballot;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::RunInputs;
@@ -19,7 +19,7 @@ pub(super) struct LabelledCell {
     ballots: Vec<Ballot>,
     /// The winner of the vote, if it is a number or a date that can be read in two ways.
     ambiguous: Option<String>,
-    pub item_shares: Vec<Vec<f32>>,
+    pub item_shares: Option<ItemShares>,
     /// Whether it is a list with a cell that has no label.
     pub has_gap: bool,
 }
@@ -30,7 +30,7 @@ impl LabelledCell {
             cells: Cells::new(&answer, &inputs.config.data),
             runner_up: answer.runner_up().map(str::to_owned),
             ambiguous: answer.answer().filter(|label| is_ambiguous(label)).map(str::to_owned),
-            item_shares: answer.list_standing_shares().to_vec(),
+            item_shares: answer.find_standing_shares().cloned(),
             has_gap: answer.has_gap(),
             ballots: answer.ballots,
         }

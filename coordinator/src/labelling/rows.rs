@@ -4,7 +4,7 @@ use super::lines::{LabelledCell, LineFormat};
 use crate::answers::rows::list_input_rows;
 use anyhow::Context;
 use quorum_data::Dataset;
-use quorum_data::schema::{InputRow, ItemMarks, SchemaField};
+use quorum_data::schema::{InputRow, ItemMarks, ItemShares, SchemaField};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
@@ -23,7 +23,7 @@ type LineValues = Vec<Value>;
 struct ListCell {
     /// Its index in [`LabelTable::cells`].
     index: usize,
-    shares: Vec<Vec<f32>>,
+    shares: Option<ItemShares>,
 }
 
 pub(crate) struct LabelTable<'a> {
@@ -80,7 +80,7 @@ impl<'a> LabelTable<'a> {
             let image_hash = records.first().and_then(|record| record.image_hash());
             let questions = records.iter().filter_map(|record| record.field.as_ref());
             for list in questions.filter(|question| question.field.items().is_some()) {
-                let shares = std::mem::take(&mut cells[list.index].item_shares);
+                let shares = cells[list.index].item_shares.take();
                 table.lists.insert(
                     (table.lines.len(), list.name()),
                     ListCell { index: table.cells.len() + list.index, shares },
@@ -128,7 +128,11 @@ impl<'a> LabelTable<'a> {
         let find_marks = |line: usize, field: &SchemaField| {
             let list = &self.lists[&(line, field.name.clone())];
             let cells = &self.cells[list.index];
-            ItemMarks { source: cells.source(self.credit()), confidence: cells.confidence, shares: &list.shares }
+            ItemMarks {
+                source: cells.source(self.credit()),
+                confidence: cells.confidence,
+                shares: list.shares.as_ref(),
+            }
         };
         output.write(&self.lines, self.build_columns(), Some(&find_marks))
     }

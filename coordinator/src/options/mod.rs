@@ -39,7 +39,7 @@ pub struct RunOptions {
     /// class sub-folders work too (data.choices). Implies --short-answers.
     #[arg(long, value_name = "LIST", value_parser = ChoiceFile::read)]
     pub choices: Option<ChoiceFile>,
-    /// Read several fields from each image: a flat JSON Schema, as Pydantic writes it (data.schema). Each field's
+    /// Read several fields from each image: a JSON Schema, as Pydantic writes it (data.schema). Each field's
     /// description is its question. Fields are voted, rewarded and graded one by one.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,

@@ -37,6 +37,10 @@ impl SchemaFile {
             // A list may go on over all pages.
             settings.push("rollout.max_prompt_tokens=0".to_owned());
         }
+        if self.schema.has_lists() && writes_objects {
+            // A model that repeats an item for ever fills the whole limit, and a worker holds all responses of a lease.
+            settings.push("cluster.prompts_per_lease=4".to_owned());
+        }
 
         if has_voters {
             settings.push("teacher.scores=true".to_owned());

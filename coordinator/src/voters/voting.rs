@@ -85,6 +85,18 @@ struct OpenVoter {
 }
 
 impl OpenVoter {
+    /// Whether the command stops if it answers nothing.
+    fn must_answer(&self, inputs: &RunInputs) -> bool {
+        let may_abstain = inputs.schema().is_some_and(|schema| match self.kind {
+            // A file whose fields are all unreadable still says why in each row of the output.
+            VoterKind::File => true,
+            // A small model may be unable to write a list until it has been taught.
+            VoterKind::Local(_) => schema.fields.iter().all(|field| field.items().is_some()),
+            _ => false,
+        });
+        self.vote_counts && !may_abstain
+    }
+
     /// Returns the ballots and what they depend on. The key is empty unless the voter is a local model.
     fn vote(&self, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<(Ballots, VoterKey)> {
         let ballots = match &self.kind {
@@ -176,9 +188,7 @@ impl Voters {
             let context = || format!("voter {}", voter.name);
             let began = Instant::now();
             let (ballots, key) = voter.vote(&turn, records).with_context(context)?;
-            // A file whose fields are all unreadable still says why in each row of the output.
-            let must_answer =
-                voter.vote_counts && !(matches!(voter.kind, VoterKind::File) && inputs.schema().is_some());
+            let must_answer = voter.must_answer(inputs);
             let summary = summarize_ballots(&ballots, inputs, records, began, must_answer).with_context(context)?;
             notify(&format!("{} {summary}", voter.name));
             spilled[index].put(records.iter().map(|record| find_ballot(&ballots, record)).enumerate())?;

@@ -8,7 +8,7 @@ const Cell = (() => {
   function create(column, voted, owner) {
     const isListed = column.choices.length > 0;
     const name = (label) => (label === column.absent && !column.choices.includes(label) ? 'absent' : label);
-    const control = isListed ? element('select', {}) : element('textarea', { rows: 1, spellcheck: false, dir: 'auto' });
+    const control = isListed ? element('select', {}) : element('textarea', { rows: 1, spellcheck: false, enterKeyHint: 'next', dir: 'auto' });
     control.ariaLabel = column.name;
     control.classList.toggle('disputed', voted.is_disputed);
     control.classList.toggle('number', column.is_number);
@@ -16,8 +16,10 @@ const Cell = (() => {
       if (voted.label === null) control.append(new Option('no label', ''));
       for (const label of new Set([...column.choices, column.absent])) control.append(new Option(name(label), label));
     }
-    const readings = [...voted.readings];
-    if (!readings.some(({ label }) => label === column.absent)) readings.push({ label: column.absent });
+    const include = (some, wanted) => (some.some(({ label }) => label === wanted) ? some : [...some, { label: wanted }]);
+    // An arrow must not empty a cell in which every voter read a value.
+    const steps = include(voted.readings, voted.label ?? column.absent);
+    const readings = include(steps, column.absent);
 
     // The label that was put into the control, and the text that it became. Any other text was typed.
     let label = null;
@@ -47,9 +49,9 @@ const Cell = (() => {
     let typed = null;
     function step(by) {
       typed = read()?.typed ?? typed;
-      const count = readings.length + (typed ? 1 : 0);
-      const at = read()?.typed ? readings.length : readings.findIndex((reading) => reading.label === read()?.label);
-      const next = readings[at < 0 ? 0 : (at + by + count) % count];
+      const count = steps.length + (typed ? 1 : 0);
+      const at = read()?.typed ? steps.length : steps.findIndex((reading) => reading.label === read()?.label);
+      const next = steps[at < 0 ? 0 : (at + by + count) % count];
       if (next) return choose(next.label);
       control.value = typed;
       control.dispatchEvent(new Event('input', { bubbles: true }));

@@ -8,22 +8,36 @@ function createForm({ request, confirm, undo }) {
   // Each field with its cell or its list.
   let parts = [];
   let isEdited = false;
+  // The edited forms that were confirmed last, so that Undo brings back what was typed.
+  const drafts = new Map();
+  const MOST_DRAFTS = 20;
+  const isTouchScreen = () => matchMedia('(pointer: coarse)').matches;
+
+  // A draft belongs to a document with the labels that the person had given it before.
+  const identify = (fields) => JSON.stringify(fields.map(({ item, by_person, cell, list }) => [item, by_person && (list?.rows ?? cell?.label)]));
+
+  function keepDraft() {
+    if (isEdited) drafts.set(identify(parts.map(({ field }) => field)), parts);
+    if (drafts.size > MOST_DRAFTS) drafts.delete(drafts.keys().next().value);
+  }
 
   async function show(form) {
     await pages.show(form);
-    parts = form.fields.map((field) => (field.list ? { field, list: createList(field) } : { field, cell: Cell.create(field, field.cell, { field }) }));
+    const draft = drafts.get(identify(form.fields));
+    drafts.delete(identify(form.fields));
+    parts = draft ?? form.fields.map((field) => (field.list ? { field, list: createList(field) } : { field, cell: Cell.create(field, field.cell, { field }) }));
     $('fields').replaceChildren(...parts.map(({ field, cell, list }) => list?.section ?? makeLine(field, cell)));
     $('fields').scrollTop = 0;
     $('document').textContent = form.name;
     const disputes = listDisputed().length;
     $('disputes').textContent = `${form.pages.length > 1 ? `${form.pages.length} pages, ` : ''}${disputes || 'nothing'} in dispute`;
     $('next-dispute').disabled = !disputes;
-    isEdited = false;
+    isEdited = Boolean(draft);
     showReadings(null);
   }
 
   function makeLine(field, cell) {
-    const remark = field.by_person ? 'yours' : field.cell.is_disputed && field.cell.label !== null ? percent(field.cell.confidence) : '';
+    const remark = field.by_person ? 'yours' : field.cell.confidence < 0.995 && field.cell.label !== null ? percent(field.cell.confidence) : '';
     return element('label', { className: 'field', title: field.question }, element('b', {}, field.name), cell.control, element('small', {}, remark));
   }
 
@@ -33,16 +47,20 @@ function createForm({ request, confirm, undo }) {
   function focus(item) {
     const picked = parts.find((part) => part.field.item === item)?.cell?.control;
     const first = picked ?? listDisputed()[0] ?? $('fields').querySelector('textarea, select');
-    if (matchMedia('(pointer: coarse)').matches) showReadings(first);
+    if (isTouchScreen()) showReadings(first);
     else first?.focus();
     first?.scrollIntoView({ block: 'nearest' });
   }
 
-  function goToDispute(by) {
-    const disputed = by > 0 ? listDisputed() : listDisputed().reverse();
+  // Focuses the next or the previous of these controls.
+  function goTo(controls, by) {
+    const inOrder = by > 0 ? [...controls] : [...controls].reverse();
     const side = by > 0 ? Node.DOCUMENT_POSITION_FOLLOWING : Node.DOCUMENT_POSITION_PRECEDING;
-    (disputed.find((control) => document.activeElement.compareDocumentPosition(control) & side) ?? disputed[0])?.focus();
+    (inOrder.find((control) => document.activeElement.compareDocumentPosition(control) & side) ?? inOrder[0])?.focus();
   }
+
+  const goToDispute = (by) => goTo(listDisputed(), by);
+  const goToNextBox = () => goTo($('fields').querySelectorAll('textarea:not([tabindex="-1"])'), 1);
 
   const findRow = (control) => parts.map(({ list }) => list?.findRow(control)).find(Boolean);
 
@@ -81,13 +99,15 @@ function createForm({ request, confirm, undo }) {
     return refuse(cell ?? list.listKept()[row]?.cells[column], reason);
   }
 
-  const mayLeave = () => !isEdited || window.confirm('Leave this document without saving your changes to it?');
+  const mayLeave = () => !isEdited || window.confirm('Leave this document without saving your changes? To save them, cancel and choose “Confirm document”.');
 
   // What a key does. Every character belongs to the value, and Shift-Enter is a line break in it.
   function findCommand({ key, target, ctrlKey, metaKey, shiftKey, altKey, location }) {
     const hasControl = ctrlKey || metaKey;
     if (key === 'Enter' && hasControl) return findRow(target)?.addBelow;
-    if (key === 'Enter') return shiftKey || altKey || ['BUTTON', 'OPTION'].includes(target.tagName) ? undefined : confirm;
+    if (key === 'Enter' && (shiftKey || altKey || ['BUTTON', 'OPTION'].includes(target.tagName))) return undefined;
+    // A touch keyboard has no Tab.
+    if (key === 'Enter') return isTouchScreen() ? goToNextBox : confirm;
     if (hasControl) return key === 'z' && !shiftKey && !isEdited ? undo : undefined;
     // Without Num Lock, the number pad's digits arrive as arrows.
     if (shiftKey || location === KeyboardEvent.DOM_KEY_LOCATION_NUMPAD) return undefined;
@@ -97,7 +117,10 @@ function createForm({ request, confirm, undo }) {
     return { PageDown: () => pages.scroll(1), PageUp: () => pages.scroll(-1), F2: () => Zoom.step() }[key];
   }
 
-  $('fields').addEventListener('focusin', ({ target }) => showReadings(target));
+  $('fields').addEventListener('focusin', ({ target }) => {
+    showReadings(target);
+    if (Cell.find(target)) target.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  });
   $('fields').addEventListener('input', ({ target }) => {
     isEdited = true;
     showReadings(target);
@@ -107,5 +130,5 @@ function createForm({ request, confirm, undo }) {
   $('next-dispute').onclick = () => goToDispute(1);
   addEventListener('beforeunload', (event) => { if (isEdited) event.preventDefault(); });
 
-  return { show, focus, read, showRefusal, mayLeave, findCommand, close: () => { isEdited = false; } };
+  return { show, focus, read, keepDraft, showRefusal, mayLeave, findCommand, close: () => { isEdited = false; } };
 }

@@ -14,7 +14,8 @@ function createGrid({ request, send, openPage, openItem }) {
   const selected = () => shown.tiles.filter((tile) => tile.isSelected);
   // Nobody can confirm an image that has not loaded, or that they have not scrolled to.
   const seen = () => shown.tiles.filter((tile) => tile.isLoaded && tile.wasInView && !tile.by_person);
-  const currentAnswer = () => shown.groups.find(({ group }) => String(group) === String(shown.group))?.answer;
+  const currentGroup = () => shown.groups.find(({ group }) => String(group) === String(shown.group));
+  const currentAnswer = () => currentGroup()?.answer;
 
   const watcher = new IntersectionObserver((entries) => {
     for (const { target, intersectionRatio } of entries) {
@@ -32,6 +33,8 @@ function createGrid({ request, send, openPage, openItem }) {
     $('group').replaceChildren(...shown.groups.map(({ group, answer, text, rows, changed, question }) =>
       new Option(`${text ?? answer ?? 'no answer'} (${rows}${changed ? `, ${changed} changed` : ''})` + (question ? ' · ' + question : ''), JSON.stringify(group))));
     $('group').value = JSON.stringify(shown.group);
+    // A tile cannot show a list, so only the form decides one.
+    $('bulk').hidden = Boolean(currentGroup()?.is_list);
     const targets = answers.filter(([name]) => name !== currentAnswer());
     $('target').replaceChildren(
       new Option('Choose…', ''),

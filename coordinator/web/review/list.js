@@ -13,7 +13,7 @@ function createList(field) {
     tick.classList.toggle('disputed', !is_kept);
     const row = { tick, addBelow: () => add(rows.indexOf(row) + 1) };
     row.cells = cells.map((voted, index) => Cell.create(columns[index], voted, { field, row, index }));
-    const insert = element('button', { type: 'button', tabIndex: -1, title: 'Add a row above', ariaLabel: 'Add a row above', onclick: () => add(rows.indexOf(row)) }, '+');
+    const insert = element('button', { type: 'button', tabIndex: -1, title: 'Add a row above', ariaLabel: 'Add a row above', onclick: () => add(rows.indexOf(row)) }, '+↑');
     row.element = element('tr', {}, element('td', {}, tick), ...row.cells.map(({ control, column }) => element('td', { className: column.is_text ? 'text' : '' }, control)), element('td', {}, insert));
     row.element.addEventListener('input', ({ target }) => {
       if (target !== tick) tick.checked = true;
@@ -27,7 +27,7 @@ function createList(field) {
       line.classList.toggle('out', !tick.checked);
       for (const { control } of cells) control.tabIndex = tick.checked ? 0 : -1;
     }
-    const kept = listKept()?.length;
+    const kept = rows?.filter((row) => row.tick.checked).length;
     const out = rows && rows.length > kept ? `, and ${rows.length - kept} left out` : '';
     summary.textContent = rows ? `${kept} ${kept === 1 ? 'row' : 'rows'}${out}` : 'no label';
   }
@@ -41,6 +41,7 @@ function createList(field) {
   function add(at) {
     const cells = columns.map(({ absent }) => ({ label: absent, readings: [], is_disputed: false }));
     const row = makeRow({ is_kept: true, share: 0, cells });
+    row.isAdded = true;
     rows ??= [];
     rows.splice(at, 0, row);
     body.insertBefore(row.element, body.children[at]);
@@ -48,7 +49,8 @@ function createList(field) {
     row.cells[0].control.focus();
   }
 
-  const listKept = () => rows?.filter((row) => row.tick.checked) ?? null;
+  const isUnused = (row) => row.isAdded && row.cells.every(({ control, column }) => ['', column.absent].includes(control.value.trim()));
+  const listKept = () => rows?.filter((row) => row.tick.checked && !isUnused(row)) ?? null;
 
   // Each of these keeps its own edits, so that looking at a voter's list loses nothing.
   const own = field.by_person ? [{ name: 'your list', rows: field.list.rows }] : [];

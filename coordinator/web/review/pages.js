@@ -3,6 +3,7 @@
 function createPages(request) {
   const { $, image, element } = Page;
   const TYPING_MS = 120;
+  const MOST_ANCHORS = 5;
   let item = null;
   let sheets = [];
   let timer = null;
@@ -45,15 +46,18 @@ function createPages(request) {
   const locate = ({ field, index, control }) => request({ action: 'locate', item: field.item, column: index ?? 0, text: control.value });
   const areOnOneLine = (a, b) => a.page === b.page && a.edges[1] < b.edges[3] && b.edges[1] < a.edges[3];
 
-  // A value such as 1 is printed in many places. In a list, those count that are beside the row's longest value.
+  // A value such as 1 is printed in many places. In a list, those count that are beside most of the row's other values.
   async function findPlaces(cell) {
     const places = await locate(cell);
-    const others = cell.row?.cells.filter((other) => other !== cell) ?? [];
-    const [longest] = others.sort((a, b) => b.control.value.length - a.control.value.length);
-    if (places.length < 2 || !longest) return places;
-    const anchors = await locate(longest);
-    const near = places.filter((place) => anchors.some((anchor) => areOnOneLine(place, anchor)));
-    return near.length ? near : places;
+    if (places.length < 2 || !cell.row) return places;
+    const others = cell.row.cells.filter((other) => other !== cell && other.control.value);
+    const scores = places.map(() => 0);
+    for (const other of others.slice(0, MOST_ANCHORS)) {
+      const anchors = await locate(other);
+      places.forEach((place, at) => { scores[at] += anchors.some((anchor) => areOnOneLine(place, anchor)); });
+    }
+    const best = Math.max(...scores);
+    return places.filter((_, at) => scores[at] === best);
   }
 
   function draw(places) {

@@ -75,21 +75,21 @@
     if (next === 'grid') await grid.show(wanted);
     if (next === 'queue' && findDue()) await showRow(findDue());
     view = next;
-    form.close();
     $('side').hidden = state.is_form;
     $('form').hidden = !state.is_form;
     $('zoom').firstChild.textContent = state.is_form ? 'F2' : '+';
     $('to-grid').firstChild.textContent = state.is_form ? '' : '↓';
     $('count').textContent = state.checked;
-    $('last').textContent = state.last ?? 'Every decision is saved at once.';
+    $('last').textContent = state.last ?? (state.is_form ? 'Confirming saves the document.' : 'Every decision is saved at once.');
     $('row').hidden = !(view === 'picked' || view === 'queue' && findDue());
+    if (!isFormShown()) form.close();
     $('grid').hidden = view !== 'grid';
     $('done').hidden = view !== 'queue' || Boolean(findDue());
     $('done').textContent = isOver ? `The review is saved${state.written ? ' in ' + state.written : ''}, and you can close this page. Next, ${state.next_step}` : `You have seen every ${state.is_form ? 'document' : 'image'}.`;
     $('views').hidden = $('tools').hidden = isOver;
     $('left').hidden = !state.estimate && !findDue();
     $('undo').disabled = state.decisions === 0;
-    $('skip').lastChild.textContent = $('skip-form').textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
+    $(state.is_form ? 'skip-form' : 'skip').lastChild.textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
     $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
     $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
     showAdvice();
@@ -101,6 +101,7 @@
   async function post(action, patience) {
     const reply = await request(action, patience);
     if (reply.refused) throw form.showRefusal(reply.refused);
+    if (Object.keys(action.answers ?? {}).length) form.keepDraft();
     state = reply;
     await show(view === 'picked' ? back : view);
   }

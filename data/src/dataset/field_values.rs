@@ -132,6 +132,13 @@ impl FieldValues {
                 continue;
             };
             for (row, items) in self.table.rows.iter_mut().zip(found.lists) {
+                if found.warning.is_some() && items.is_empty() && ListTable::read_number(&row[at]) > Some(0.0) {
+                    let reason = format!(
+                        "some items of `{}` belong to no document; give both tables the same `image`",
+                        table.name
+                    );
+                    return Err(DataError::Format { path: path.into(), format: "a table", reason });
+                }
                 if is_count(&row[at]) || row[at].is_null() && !items.is_empty() {
                     row[at] = items.into();
                 }

@@ -21,7 +21,8 @@ pub use cell::{CellNumber, InputRow};
 pub use kinds::{NO_TAGS, text_key};
 pub(crate) use kinds::{plain_text, restore_identifier};
 pub use list::{
-    DocumentKey, EMPTY_LIST, Item, ItemMarks, ItemSchema, ListTable, MOST_ITEMS, WrittenItem, WrittenValue,
+    DocumentKey, EMPTY_LIST, Item, ItemMarks, ItemSchema, ItemShares, ListTable, MOST_ITEMS, WrittenItem, WrittenValue,
+    is_disputed,
 };
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};

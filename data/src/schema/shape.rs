@@ -139,6 +139,24 @@ impl Schema {
         }
     }
 
+    /// A nested key that has been removed from all of these lines, or from all of their items.
+    #[doc(hidden)]
+    pub fn find_lost_key(&self, lines: &[Map<String, Value>]) -> Option<String> {
+        for field in &self.fields {
+            let tops = lines.iter().filter_map(|line| line.get(field.top_key()));
+            if is_lost(&field.path[1..], tops.clone()) {
+                return Some(field.name.clone());
+            }
+            let Some(schema) = field.items().filter(|schema| schema.has_objects) else { continue };
+            let lists = Vec::from_iter(tops.map(|top| field.find_below(top)));
+            let items = lists.iter().filter_map(Value::as_array).flatten();
+            if let Some(lost) = schema.columns().iter().find(|column| is_lost(&column.field.path, items.clone())) {
+                return Some(format!("{}.{}", field.name, lost.name()));
+            }
+        }
+        None
+    }
+
     /// The key and the shape of each top-level object and list.
     #[doc(hidden)]
     pub fn list_nested_columns(&self) -> Vec<(&str, ColumnShape)> {
@@ -149,6 +167,19 @@ impl Schema {
     fn list_objects(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| matches!(member.content, Content::Object { .. }))
     }
+}
+
+/// Whether a key of the path is in none of the objects in which it belongs, although there are some.
+pub(super) fn is_lost<'a>(path: &[String], values: impl Iterator<Item = &'a Value>) -> bool {
+    let mut values = Vec::from_iter(values);
+    for key in path {
+        let has_objects = values.iter().any(|value| value.is_object());
+        values = values.iter().filter_map(|value| value.get(key)).collect();
+        if has_objects && values.is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Keys that only `earlier` has may be a person's notes, so they stay.

@@ -46,6 +46,9 @@ fn belongings(home: &Path, page: &str) {
         .for_each(|name| link(name, "tests/fixtures/tiny_digits/questions.parquet"));
     ["tests", "deploy"].iter().for_each(|name| link(name, name));
     link("scans", "tests/fixtures/documents");
+    for name in ["invoices", "invoice.json", "a.jsonl", "b.jsonl", "c.jsonl"] {
+        link(name, &format!("docs/invoice/{name}"));
+    }
     link("other-model", "tests/fixtures/internvl");
     link("google/siglip2-base-patch16-224", "tests/fixtures/siglip");
     for (folder, images) in [("photos", 24), ("held-out", 6), ("week2", 5)] {
@@ -69,8 +72,6 @@ fn belongings(home: &Path, page: &str) {
         ("test.jsonl", rows("held-out", 6)),
         ("questions.jsonl", rows("photos", 4)),
         ("labels.jsonl", labels),
-        ("receipt.json", String::from_iter(blocks(page, "json").take(1))),
-        ("ocr.csv", String::from("image,company,total\n0000.jpg,Acme,9.50\n")),
         ("table.toml", table),
         ("self-training.toml", toml),
         ("reward.py", String::from_iter(blocks(page, "python").take(1))),

@@ -1,8 +1,7 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
-use super::field_edits::{CellChange, ComparedCell, find_changes};
+use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes};
 use super::lineage::Descent;
-use super::list_edits::{ComparedList, find_list_changes};
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
 use crate::decisions::last_decisions;
@@ -19,8 +18,6 @@ use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Resp
 use quorum_store::rundir::reviewed;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-
-const REWRITTEN: &str = "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`";
 
 /// What a person has changed since a review last read the file.
 #[derive(Default)]
@@ -154,33 +151,14 @@ impl LabelsFile {
         let mut changes = HashMap::new();
         for lines in columns.values() {
             let Some(question) = self.table.question(lines[0].index) else { continue };
-            let found = self.find_column_changes(question, lines, notes)?;
+            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
+            let found = match question.field.items() {
+                Some(schema) => self.find_list_changes(question, schema, lines, notes)?,
+                None => find_changes(question, &Vec::from_iter(cells), self.table.has_types()),
+            };
             changes.extend(lines.iter().map(|line| line.index).zip(found));
         }
         Ok(changes)
-    }
-
-    fn find_column_changes(
-        &self,
-        question: &FieldQuestion,
-        lines: &[TracedLine],
-        notes: &mut Vec<String>,
-    ) -> Result<Vec<CellChange>, String> {
-        let saved: Option<Vec<_>> = lines.iter().map(|line| self.table.list_items(line.index)).collect();
-        let Some((schema, saved)) = question.field.items().zip(saved) else {
-            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
-            return Ok(find_changes(question, &Vec::from_iter(cells), self.table.has_types()));
-        };
-        let written = lines.iter().map(|line| line.history.written.label.as_deref());
-        let lists = Vec::from_iter(written.zip(saved).map(|(label, items)| ComparedList::new(schema, label, items)));
-        let name = format!("the list `{}` of {}", question.name(), shell::path(&self.path));
-        let found =
-            find_list_changes(schema, &lists, self.table.has_types()).map_err(|why| format!("{name}, {why}"))?;
-        if let Some(first) = found.rewritten.first() {
-            let cells = count(found.rewritten.len() as u64, "cell");
-            notes.push(format!("warning: {name} has {cells}, first on {first}, {REWRITTEN}"));
-        }
-        Ok(found.changes)
     }
 
     /// Without a schema, the change in a line.

@@ -11,6 +11,8 @@ use std::collections::{HashMap, HashSet};
 
 /// Excel keeps an earlier date as text, so that stays intact whatever happens to the others.
 const FIRST_SPREADSHEET_YEAR: u32 = 1900;
+/// Ends the warning about cells that are [`CellChange::Rewritten`].
+pub(super) const REWRITTEN: &str = "that a spreadsheet seems to have rewritten; if you mean it, write `new: ANSWER`";
 
 /// A cell of the file, beside the label that was written into it.
 pub(super) struct ComparedCell<'a> {

@@ -50,11 +50,13 @@ impl Comparison {
 /// The file is not one that the run wrote, or its columns no longer belong together.
 pub(super) fn trace(table: &Table, revisions: &Revisions) -> Result<Vec<Option<Descent>>, String> {
     let finder = RowFinder::new(&revisions.rows);
-    let mut costs =
+    let first_costs =
         Vec::from_iter((0..revisions.all.len()).map(|at| if at < revisions.published { OUTDATED } else { 0 }));
+    let mut costs_by_file = HashMap::new();
     let mut lines = Vec::new();
     for line in 0..table.len() {
         let comparisons = compare(table, line, &finder.find(table, line)?, revisions)?;
+        let costs = costs_by_file.entry(table.find_list_file(line)).or_insert_with(|| first_costs.clone());
         for (revision, cost) in costs.iter_mut().enumerate() {
             let own = comparisons.iter().find(|comparison| comparison.descent.revision == revision);
             *cost += own.map_or(OTHER_MARKS, Comparison::cost);
@@ -64,8 +66,9 @@ pub(super) fn trace(table: &Table, revisions: &Revisions) -> Result<Vec<Option<D
     if lines.iter().all(Vec::is_empty) {
         return Err("none of its lines names an image of its run".into());
     }
-    let base = (0..costs.len()).rev().min_by_key(|&revision| costs[revision]);
-    let choose = |comparisons: &Vec<Comparison>| {
+    let choose = |(line, comparisons): (usize, &Vec<Comparison>)| {
+        let costs = &costs_by_file[&table.find_list_file(line)];
+        let base = (0..costs.len()).rev().min_by_key(|&revision| costs[revision]);
         let is_base = |comparison: &Comparison| Some(comparison.descent.revision) == base;
         // A line may have been pasted in from another copy.
         let likeliest =
@@ -77,7 +80,7 @@ pub(super) fn trace(table: &Table, revisions: &Revisions) -> Result<Vec<Option<D
     if 2 * strange > lines.len() && 2 * (0..table.len()).filter(is_models).count() > lines.len() {
         return Err("most of its confidences are not those that its run wrote".into());
     }
-    Ok(lines.iter().map(choose).collect())
+    Ok(lines.iter().enumerate().map(choose).collect())
 }
 
 fn is_credit(source: &str) -> bool {
@@ -86,9 +89,9 @@ fn is_credit(source: &str) -> bool {
 
 /// Compares a line with each revision that has one of its `rows`.
 fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) -> Result<Vec<Comparison>, String> {
-    let list_source = table.find_list_source(line);
-    let confidence = table.get(line, "confidence").filter(|_| list_source.is_none());
-    let source = list_source.or_else(|| table.get(line, "source"));
+    let is_elsewhere = table.find_list_file(line).is_some();
+    let source = if is_elsewhere { table.find_list_source(line) } else { table.get(line, "source") };
+    let confidence = table.get(line, "confidence").filter(|_| !is_elsewhere);
     let is_foreign = |source: &str| is_credit(source) && !revisions.all.iter().any(|r| may_become(&r.credit, source));
     if !rows.is_empty() && source.as_deref().is_some_and(is_foreign) {
         return Err(format!("line {} was written by another run", table.line_number(line)));

@@ -68,7 +68,8 @@ impl LabelsFile {
         let Some(path) = run.labels_file().filter(is_there) else { return Ok(None) };
         let unusable = |why: String| {
             PrepareError::Unfit(format!(
-                "cannot tell what was changed in {}: {why}; mend it, or rename it so that a review writes a new one",
+                "cannot tell what was changed in {}: {why}; mend that, or rename the file so that a review writes a \
+                 new one",
                 shell::path(&path)
             ))
         };

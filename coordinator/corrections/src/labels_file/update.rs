@@ -5,7 +5,7 @@ use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey};
 use quorum_core::shell;
-use quorum_data::schema::ItemMarks;
+use quorum_data::schema::{ItemMarks, ItemShares};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
 use quorum_labels::pool::Labelled;
@@ -18,7 +18,7 @@ struct Change {
     is_renamed: bool,
     cells: Cells,
     runner_up: Option<String>,
-    item_shares: Vec<Vec<f32>>,
+    item_shares: Option<ItemShares>,
     stays_cleared: bool,
 }
 
@@ -56,7 +56,7 @@ impl LabelsFile {
                 key: RowKey { id: names.id.clone(), image: names.image.clone(), ..line.key.clone() },
                 is_renamed: renamed.is_some(),
                 runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
-                item_shares: answer.map(|answer| answer.list_standing_shares().to_vec()).unwrap_or_default(),
+                item_shares: answer.and_then(|answer| answer.find_standing_shares().cloned()),
                 stays_cleared: edits.cleared.contains(&line.index)
                     && (!cells.by_person || cells == line.history.written),
                 cells,
@@ -84,8 +84,11 @@ impl LabelsFile {
         }
         if !change.stays_cleared {
             self.table.set(line, "label", cells.label.clone());
-            let marks =
-                ItemMarks { source: cells.source(credit), confidence: cells.confidence, shares: &change.item_shares };
+            let marks = ItemMarks {
+                source: cells.source(credit),
+                confidence: cells.confidence,
+                shares: change.item_shares.as_ref(),
+            };
             self.table.set_items(line, cells.label.as_deref(), marks);
         }
         if self.has_ids {

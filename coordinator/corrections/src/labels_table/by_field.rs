@@ -3,7 +3,10 @@
 
 use super::cells::{A_PERSON, Cells};
 use super::{Column, Line, row_number, text};
-use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, Reading, Schema, SchemaField};
+use quorum_data::schema::{
+    ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, ItemSchema, Reading, Schema, SchemaField,
+};
+use quorum_labels::lists::match_items;
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io;
@@ -105,6 +108,9 @@ pub(super) struct ByField {
 
 impl ByField {
     pub fn new(schema: Schema, mut lines: Vec<Line>) -> io::Result<Self> {
+        if let Some(key) = schema.find_lost_key(&lines) {
+            return Err(io::Error::other(format!("it no longer has the key `{key}`")));
+        }
         lines.iter_mut().for_each(|line| schema.flatten(line));
         for field in &schema.fields {
             // Without this check, all of its cells would count as cleared.
@@ -143,11 +149,28 @@ impl ByField {
         let mut lines = self.lines.clone();
         for (line, (now, then)) in lines.iter_mut().zip(cells.chunks(each).zip(self.cells.chunks(each))) {
             if now != then {
-                line.extend(join(&self.schema, now).into_iter().filter(|(column, _)| columns.contains(column)));
+                let mut joined = join(&self.schema, now);
+                for field in &self.schema.fields {
+                    if let Some((items, old)) = field.items().zip(line.get(&field.name)) {
+                        carry_notes(items, old, &mut joined[&field.name]);
+                    }
+                }
+                line.extend(joined.into_iter().filter(|(column, _)| columns.contains(column)));
             }
             self.schema.unflatten(line);
         }
         lines
+    }
+}
+
+/// Copies the keys that a person has added to a list's items to the new items that are most like them.
+fn carry_notes(schema: &ItemSchema, old: &Value, new: &mut Value) {
+    let [old_items, new_items] = [old, &*new].map(|list| schema.read_label(&list.to_string()));
+    for pair in match_items(schema, &old_items, &new_items) {
+        let Some((old, new)) = old[pair.first].as_object().zip(new[pair.second].as_object_mut()) else { continue };
+        for (key, value) in old {
+            new.entry(key).or_insert_with(|| value.clone());
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::delimited::Delimited;
 use super::{Column, Line, text};
-use quorum_data::schema::{ColumnFormat, DocumentKey, Item, ItemMarks, ListTable};
+use quorum_data::schema::{ABSENT, ColumnFormat, DocumentKey, Item, ItemMarks, ItemSchema, ListTable, WrittenValue};
 use quorum_labels::lists::match_items;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -16,6 +16,20 @@ pub(crate) struct SavedItem {
     pub index: Option<usize>,
     /// One for each column. A blank is empty.
     pub texts: Vec<String>,
+}
+
+impl SavedItem {
+    /// The items of a list that is JSON in one line. `None` if it lacks the schema's shape.
+    pub fn from_json(schema: &ItemSchema, json: &str, line_number: usize) -> Option<Vec<Self>> {
+        let to_text =
+            |cell: WrittenValue| if cell.text == ABSENT { String::new() } else { cell.text.trim().to_owned() };
+        let mut items = Vec::new();
+        for (index, cells) in schema.split_items(json).ok()?.into_iter().enumerate() {
+            let texts = cells.into_iter().map(|cell| cell.ok().map(to_text)).collect::<Option<_>>()?;
+            items.push(Self { line_number, index: Some(index), texts });
+        }
+        Some(items)
+    }
 }
 
 pub(super) struct SavedList {
@@ -73,7 +87,7 @@ impl SavedList {
         let has_lost_document = |&at: &usize| {
             let key = read_key(&self.lines[at]);
             let is_present = key == DocumentKey::default() || rows.contains(&key.row) || rows.contains(&None);
-            is_present && !self.read_text(at, "source").is_empty()
+            is_present && ["item", "source"].iter().any(|column| !self.read_text(at, column).is_empty())
         };
         let Some(at) = self.list_strays().into_iter().find(has_lost_document) else { return Ok(()) };
         let line = self.read_item(at).line_number;
@@ -139,7 +153,8 @@ impl SavedList {
         self.groups[document] = group;
     }
 
-    /// For each item, the one of these lines that is most like it, or else the free one at its place.
+    /// For each item, the one of these lines that is most like it, or else the free one at its place if that has no
+    /// notes.
     fn find_places(&self, lines: &[usize], items: &[Item]) -> Vec<Option<usize>> {
         let read = |&line: &usize| -> Item {
             let cells = self.table.items.columns().iter().zip(self.read_item(line).texts);
@@ -150,7 +165,7 @@ impl SavedList {
             places[pair.first] = Some(lines[pair.second]);
         }
         for (at, &line) in lines.iter().enumerate().take(items.len()) {
-            if places[at].is_none() && !places.contains(&Some(line)) {
+            if places[at].is_none() && !places.contains(&Some(line)) && !self.file.has_other_cells(line) {
                 places[at] = Some(line);
             }
         }

@@ -131,10 +131,14 @@ impl Table {
         self.locate_list(line).map(|(list, document)| self.lists[list].list_items(document))
     }
 
-    /// The `source` of its items, if they are in a file of their own, which may be an older copy.
+    /// The index of the file that has its items, if they are in one of their own. That may be an older copy.
+    pub fn find_list_file(&self, line: usize) -> Option<usize> {
+        self.locate_list(line).filter(|_| !self.list_files.is_empty()).map(|(list, _)| list)
+    }
+
+    /// The `source` of its items.
     pub fn find_list_source(&self, line: usize) -> Option<String> {
-        let (list, document) = self.locate_list(line).filter(|_| !self.list_files.is_empty())?;
-        self.lists[list].find_source(document)
+        self.locate_list(line).and_then(|(list, document)| self.lists[list].find_source(document))
     }
 
     /// Replaces its items. Any other line stays as it is.

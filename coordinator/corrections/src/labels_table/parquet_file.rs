@@ -4,7 +4,7 @@ use super::{Column, Line, text};
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
-use parquet::errors::Result;
+use parquet::errors::{ParquetError, Result};
 use parquet::file::properties::WriterProperties;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::writer::SerializedFileWriter;
@@ -95,10 +95,16 @@ impl ParquetFile {
         let old = self.reader.metadata().file_metadata();
         let mut fields = Vec::new();
         for field in old.schema().get_fields() {
-            fields.push(match changed.iter().find(|column| column.name == field.name()) {
+            let new = match changed.iter().find(|column| column.name == field.name()) {
                 Some(column) => to_cells(column, &[]).declare(&column.name)?,
                 None => field.clone(),
-            });
+            };
+            if count_leaves(&new) < count_leaves(field) {
+                let why =
+                    format!("`{}` has keys that the schema lacks; move them to a column of their own", field.name());
+                return Err(ParquetError::General(why));
+            }
+            fields.push(new);
         }
         // What Arrow and pandas note about the columns holds only while their types do.
         let notes = old.key_value_metadata().filter(|_| fields == old.schema().get_fields()).cloned();
@@ -114,6 +120,10 @@ impl ParquetFile {
             Arc::new(properties.build()),
         )
     }
+}
+
+fn count_leaves(field: &TypePtr) -> usize {
+    if field.is_group() { field.get_fields().iter().map(count_leaves).sum() } else { 1 }
 }
 
 fn with_fields(schema: &Type, fields: Vec<TypePtr>) -> Result<Type> {

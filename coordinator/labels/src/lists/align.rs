@@ -4,8 +4,12 @@ use quorum_data::schema::{FieldQuestion, ItemSchema};
 
 /// Items that are less alike never match.
 const LEAST_LIKENESS: f64 = 0.3;
-/// Only so many characters of a text are compared, which takes quadratic time.
-const MOST_CHARS: usize = 80;
+/// Items that are at least so alike also match out of order.
+const NEARLY_EQUAL: f64 = 0.9;
+/// Only so many characters of a text are compared, which takes quadratic time. Long lists get fewer, so that an
+/// alignment compares about so many pairs of characters at most.
+pub(super) const MOST_CHARS: usize = 80;
+const MOST_WORK: usize = 50_000_000;
 /// Two lists run at most so many items apart, beyond the difference of their lengths.
 const MOST_DRIFT: usize = 60;
 
@@ -22,28 +26,59 @@ pub(super) struct Holder {
 /// The items that stand for one row of the document, from the most central list to the least.
 pub(super) type Slot = Vec<Holder>;
 
-/// From 0 to 1: by edit distance for texts, and by equality for anything else.
-pub(super) fn compare_cells(column: &FieldQuestion, one: &str, other: &str) -> f64 {
-    if one == other || !(column.field.is_free_text() || column.field.items().is_some()) {
-        return f64::from(one == other);
-    }
-    let shorten = |text: &str| String::from_iter(text.chars().take(MOST_CHARS));
-    strsim::normalized_levenshtein(&shorten(one), &shorten(other))
+fn has_texts(column: &FieldQuestion) -> bool {
+    column.field.is_free_text() || column.field.items().is_some()
 }
 
-/// The mean likeness of the cells that either item fills.
-fn compare_items(schema: &ItemSchema, one: &ItemKeys, other: &ItemKeys) -> f64 {
-    let mut total = 0.0;
-    let mut filled = 0;
-    for (column, cells) in schema.columns().iter().zip(one.iter().zip(other)) {
-        match cells {
-            (None, None) => continue,
-            (Some(one), Some(other)) => total += compare_cells(column, one, other),
-            _ => {}
-        }
-        filled += 1;
+/// From 0 to 1: by edit distance for texts, and by equality for anything else. The first `chars` characters from where
+/// two texts part stand for all the rest.
+pub(super) fn compare_cells(column: &FieldQuestion, one: &str, other: &str, chars: usize) -> f64 {
+    if one == other || !has_texts(column) {
+        return f64::from(one == other);
     }
-    if filled == 0 { 1.0 } else { total / f64::from(filled) }
+    let shared = one.floor_char_boundary(one.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count());
+    let rest = 1.0 - shared as f64 / one.len().max(other.len()) as f64;
+    let [one, other] = [&one[shared..], &other[shared..]].map(|text| match text.char_indices().nth(chars) {
+        Some((end, _)) => &text[..end],
+        None => text,
+    });
+    1.0 - rest * (1.0 - strsim::normalized_levenshtein(one, other))
+}
+
+struct ItemComparer<'a> {
+    schema: &'a ItemSchema,
+    chars: usize,
+}
+
+impl<'a> ItemComparer<'a> {
+    fn new(schema: &'a ItemSchema, lists: &[Vec<ItemKeys>]) -> Self {
+        let items = lists.iter().map(Vec::len).max().unwrap_or_default();
+        let texts = schema.columns().iter().filter(|column| has_texts(column)).count();
+        let comparisons = items * items.min(2 * MOST_DRIFT) * texts;
+        Self { schema, chars: (MOST_WORK / comparisons.max(1)).isqrt().min(MOST_CHARS) }
+    }
+
+    /// The mean likeness of the cells that either item fills.
+    fn compare(&self, one: &ItemKeys, other: &ItemKeys) -> f64 {
+        if let [only] = self.schema.columns()
+            && !has_texts(only)
+            && one != other
+        {
+            // A misread number has no other cell to be known by, so its place has to do.
+            return LEAST_LIKENESS;
+        }
+        let mut total = 0.0;
+        let mut filled = 0;
+        for (column, cells) in self.schema.columns().iter().zip(one.iter().zip(other)) {
+            match cells {
+                (None, None) => continue,
+                (Some(one), Some(other)) => total += compare_cells(column, one, other, self.chars),
+                _ => {}
+            }
+            filled += 1;
+        }
+        if filled == 0 { 1.0 } else { total / f64::from(filled) }
+    }
 }
 
 struct Alignment {
@@ -86,11 +121,11 @@ fn align_in_order(first: usize, second: usize, compare: impl Fn(usize, usize) ->
 }
 
 /// The indices of the lists, beginning with the one that best matches all of them by their `weights`.
-fn sort_by_centrality(schema: &ItemSchema, lists: &[Vec<ItemKeys>], weights: &[f32]) -> Vec<usize> {
+fn sort_by_centrality(comparer: &ItemComparer, lists: &[Vec<ItemKeys>], weights: &[f32]) -> Vec<usize> {
     let mut centralities = Vec::from_iter(weights.iter().copied().map(f64::from));
     for (a, one) in lists.iter().enumerate() {
         for (b, other) in lists[..a].iter().enumerate() {
-            let compare = |i: usize, j: usize| compare_items(schema, &one[i], &other[j]);
+            let compare = |i: usize, j: usize| comparer.compare(&one[i], &other[j]);
             let mean_length = (one.len() + other.len()) as f64 / 2.0;
             let likeness =
                 if one == other { 1.0 } else { align_in_order(one.len(), other.len(), compare).likeness / mean_length };
@@ -106,24 +141,44 @@ fn sort_by_centrality(schema: &ItemSchema, lists: &[Vec<ItemKeys>], weights: &[f
 /// Aligns each list in turn with the slots so far. An item without a partner opens a slot behind its predecessor's.
 pub(super) fn fill_slots(schema: &ItemSchema, lists: &[Vec<ItemKeys>], weights: &[f32]) -> Vec<Slot> {
     let mut slots: Vec<Slot> = Vec::new();
-    for list in sort_by_centrality(schema, lists, weights) {
+    let comparer = ItemComparer::new(schema, lists);
+    for list in sort_by_centrality(&comparer, lists, weights) {
         let compare = |slot: usize, item: usize| {
             let mut held = Vec::from_iter(slots[slot].iter().map(|holder| &lists[holder.list][holder.item]));
             held.dedup();
-            held.iter().map(|keys| compare_items(schema, keys, &lists[list][item])).fold(0.0, f64::max)
+            held.iter().map(|keys| comparer.compare(keys, &lists[list][item])).fold(0.0, f64::max)
         };
-        let partners = align_in_order(slots.len(), lists[list].len(), compare).partners;
-        let mut opened = 0;
-        let mut next = 0;
+        let in_order = align_in_order(slots.len(), lists[list].len(), compare).partners;
+        let partners = pair_leftovers(in_order.clone(), slots.len(), compare);
+        // The new slots, by the number of old ones before them.
+        let mut opened = vec![Vec::new(); slots.len() + 1];
+        let mut place = 0;
         for (item, partner) in partners.into_iter().enumerate() {
-            let slot = partner.map_or(next, |partner| partner + opened);
-            if partner.is_none() {
-                slots.insert(slot, Slot::new());
-                opened += 1;
+            place = in_order[item].map_or(place, |slot| slot + 1);
+            match partner {
+                Some(slot) => slots[slot].push(Holder { list, item }),
+                None => opened[place].push(vec![Holder { list, item }]),
             }
-            slots[slot].push(Holder { list, item });
-            next = slot + 1;
         }
+        let mut old = slots.into_iter();
+        slots = opened.into_iter().flat_map(|new| new.into_iter().chain(old.next())).collect();
     }
     slots
+}
+
+/// If two lists each lack one of two neighbouring rows, nothing says which slot comes first. A list that has both rows
+/// must still join both slots.
+fn pair_leftovers(
+    mut partners: Vec<Option<usize>>,
+    slots: usize,
+    compare: impl Fn(usize, usize) -> f64,
+) -> Vec<Option<usize>> {
+    let reach = slots.abs_diff(partners.len()) + MOST_DRIFT;
+    let mut free = Vec::from_iter((0..slots).filter(|slot| !partners.contains(&Some(*slot))));
+    for (item, partner) in partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none()) {
+        let near = free.iter().enumerate().filter(|(_, slot)| slot.abs_diff(item) <= reach);
+        let alike = near.map(|(at, &slot)| (at, compare(slot, item))).filter(|(_, likeness)| *likeness >= NEARLY_EQUAL);
+        *partner = alike.max_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(at, _)| free.remove(at));
+    }
+    partners
 }

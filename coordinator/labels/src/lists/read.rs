@@ -49,7 +49,7 @@ impl ListReader {
     /// `None` for a blank item.
     fn read_item(&self, voter: usize, written: WrittenItem) -> Option<Vec<Result<String, String>>> {
         let mut cells = Vec::new();
-        let mut is_blank = true;
+        let mut is_blank = self.schema.has_objects();
         for (column, cell) in self.schema.columns().iter().zip(written) {
             let label = cell.and_then(|cell| cell.read(column, self.formats[voter][column.index]));
             is_blank &= label.as_deref() == Ok(column.absent_label());

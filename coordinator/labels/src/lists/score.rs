@@ -26,7 +26,10 @@ pub fn match_items(schema: &ItemSchema, first: &[Item], second: &[Item]) -> Vec<
         Some((one, other)) => one.iter().zip(other).filter(|(a, b)| a.is_some() && a == b).count() as i64,
         None => 0,
     };
-    let size = first.len().max(second.len()).max(1);
+    if first.is_empty() || second.is_empty() {
+        return Vec::new();
+    }
+    let size = first.len().max(second.len());
     // All distances together are worth less than one cell.
     let weigh = |(i, j): (usize, usize)| count_equal(i, j) * (size as i64).pow(3) - (i.abs_diff(j) as i64).pow(2);
     let (_, partners) = kuhn_munkres(&Matrix::from_fn(size, size, weigh));

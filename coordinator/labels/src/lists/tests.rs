@@ -50,6 +50,13 @@ fn three_wrong_lists_give_the_right_one_in_any_order() {
 }
 
 #[test]
+fn a_row_keeps_its_votes_where_the_order_is_open() {
+    let voted = vote(&["a:1 b:2 z:9", "a:1 c:3 z:9", "a:1 b:2 c:3 z:9 u:5 v:6 w:7"]);
+    assert!(voted.contains(" b:2 ") && voted.contains(" c:3 "), "{voted}");
+    assert_eq!(vote(&["a:1 b:2 c:3", "c:3 b:2 a:1"]), "a:1 b:2 c:3 1.00");
+}
+
+#[test]
 fn equal_rows_stay_apart_and_half_of_the_voters_keep_a_row() {
     assert_eq!(vote(&["tea:3 tea:3", "Tea:3.00 TEA:$3", "tea:3 tea:3"]), "tea:3 tea:3 1.00");
     assert_eq!(vote(&["tea:3 tea:3", "tea:3"]), "tea:3 tea:3 0.50");

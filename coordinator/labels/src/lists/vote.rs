@@ -1,7 +1,7 @@
 //! The vote on one document's list: first on whether each item is there, and then on each of its cells.
 
-use super::align::{ItemKeys, Slot, compare_cells, fill_slots};
-use quorum_data::schema::{FieldQuestion, Item, ItemSchema};
+use super::align::{ItemKeys, MOST_CHARS, Slot, compare_cells, fill_slots};
+use quorum_data::schema::{FieldQuestion, Item, ItemSchema, ItemShares};
 
 /// Shares are rounded to this many parts, so that three thirds are 1 and equal votes tie.
 const PARTS: f32 = 10_000.0;
@@ -34,7 +34,9 @@ pub struct VotedList<'a> {
     /// In the document's order, with those that lost.
     pub items: Vec<VotedItem>,
     /// The share of all voters that gave a list.
-    answered: f32,
+    pub answered: f32,
+    /// False if all items lost although most voters have some. That is no reason to believe that there are none.
+    pub has_winner: bool,
 }
 
 fn round(share: f32) -> f32 {
@@ -89,8 +91,10 @@ impl<'a> VotedList<'a> {
             share: round(slot.iter().map(|holder| lists[holder.list].share()).sum()),
             readings: schema.columns().iter().map(|column| vote_on_cell(column, slot, &lists)).collect(),
         };
-        let items = fill_slots(schema, &keys, &weights).iter().map(vote_on_item).collect();
-        Some(Self { schema, items, answered: round(lists.iter().map(|list| list.share()).sum()) })
+        let items = Vec::from_iter(fill_slots(schema, &keys, &weights).iter().map(vote_on_item));
+        let empty: f32 = lists.iter().filter(|list| list.items.is_empty()).map(|list| list.weight).sum();
+        let has_winner = items.iter().any(|item| item.is_kept) || round(empty / total) >= 0.5;
+        Some(Self { schema, items, has_winner, answered: round(lists.iter().map(|list| list.share()).sum()) })
     }
 
     fn list_kept(&self) -> impl Iterator<Item = &VotedItem> {
@@ -109,19 +113,19 @@ impl<'a> VotedList<'a> {
         self.schema.write_label(&Vec::from_iter(self.list_kept().map(to_item)))
     }
 
-    /// The share of each cell of the label, by item and column.
-    pub fn list_shares(&self) -> Vec<Vec<f32>> {
+    /// The share of each cell of the label.
+    pub fn list_shares(&self) -> ItemShares {
         let columns = self.schema.columns();
         let of_item = |item: &VotedItem| {
             columns.iter().map(|column| item.find_winner(column).map_or(0.0, |(_, share)| *share)).collect()
         };
-        self.list_kept().map(of_item).collect()
+        ItemShares { cells: self.list_kept().map(of_item).collect(), answered: self.answered }
     }
 
     /// A list is as sure as its most doubtful cell, or as the vote against an item that lost.
     pub fn measure_confidence(&self) -> f32 {
         let against = self.items.iter().filter(|item| !item.is_kept).map(|item| round(self.answered - item.share));
-        self.list_shares().into_iter().flatten().chain(against).fold(self.answered, f32::min)
+        self.list_shares().cells.into_iter().flatten().chain(against).fold(self.answered, f32::min)
     }
 }
 
@@ -154,7 +158,8 @@ fn vote_on_cell(column: &FieldQuestion, slot: &Slot, lists: &[&CastList]) -> Vec
     let is_filled = |tally: &&CellTally| tally.label != column.absent_label();
     let rank = |tally: &CellTally| {
         let others = tallies.iter().filter(is_filled).filter(|other| is_filled(&tally) && other.key != tally.key);
-        let closeness = others.map(|other| other.weight * compare_cells(column, &tally.key, &other.key) as f32);
+        let closeness =
+            others.map(|other| other.weight * compare_cells(column, &tally.key, &other.key, MOST_CHARS) as f32);
         [tally.weight, closeness.sum()].map(|share| -(share * PARTS).round() as i64)
     };
     let mut ranked =

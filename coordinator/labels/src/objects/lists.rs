@@ -13,14 +13,12 @@ pub(super) fn elect_list(question: &FieldQuestion, mut vote: VoteRecord, rule: &
     let responses = vote.pool() as f32;
     let cast = |one: &Cluster| CastList::from_label(schema, &one.example, one.samples.len() as f32 / responses);
     let lists = Vec::from_iter(vote.clusters.iter().map(cast));
-    let Some(label) = VotedList::new(schema, &lists).map(|voted| voted.write_label()) else { return vote };
+    let Some(voted) = VotedList::new(schema, &lists) else { return vote };
+    let label = voted.write_label();
 
     vote.agreement = score_responses(schema, &vote, &label).iter().sum::<f32>() / responses;
-    // Responses that share no item vote for an empty list. Rewarding that would teach the model to write nothing.
-    let empty = lists.iter().filter(|list| list.items.is_empty()).map(|list| list.weight).sum::<f32>();
-    let is_empty_by_default = label == question.absent_label() && 2.0 * empty * responses <= vote.answered as f32;
     let has_quorum = vote.answered >= rule.min_votes && vote.answered as f32 / responses >= rule.min_answered;
-    vote.outcome = if !has_quorum || is_empty_by_default {
+    vote.outcome = if !has_quorum || !voted.has_winner {
         Outcome::NoMajority
     } else if vote.agreement < rule.band_low {
         Outcome::BelowThreshold

@@ -131,7 +131,7 @@ fn only_the_tokens_of_doubtful_fields_are_masked() {
 
 #[test]
 fn a_list_is_rewarded_by_its_f1_with_a_majority_that_no_response_has() {
-    let schema = Schema::parse(r#"{"properties": {"n": {"type": "array", "items": {"type": "integer"}}}}"#).unwrap();
+    let schema = Schema::parse(r#"{"properties": {"n": {"type": "array", "items": {"type": "string"}}}}"#).unwrap();
     let config = RunConfig::default();
     let reward = |lists: &[&str]| {
         let answers = Vec::from_iter(lists.iter().map(|list| Some(format!("{{\"n\": {list}}}"))));

@@ -78,12 +78,12 @@ fn fuse_lists(pool: &mut Pool, fuser: &mut Fuser) {
     fuser.weighing.evidence = Evidence::None;
     fuser.weighing.doubt = None;
     for row in &mut pool.rows {
-        let Some(voted) = VotedList::new(&reader.schema, &row.lists) else { continue };
+        let Some(voted) = VotedList::new(&reader.schema, &row.lists).filter(|voted| voted.has_winner) else { continue };
         let label = voted.write_label();
         let answer = pool.answers.number(&label);
         row.own = vec![(answer, voted.measure_confidence())];
         row.spellings = vec![(answer, label)];
-        row.item_shares = voted.list_shares();
+        row.item_shares = Some(voted.list_shares());
     }
 }
 

@@ -162,9 +162,11 @@ impl Writer<'_> {
             };
             let values = &self.pool.values;
             let misfit = match &values.lists {
-                Some(reader) => {
-                    row.lists.iter().find(|list| list.voter == voter).and_then(|list| reader.explain_gap(list))
-                }
+                Some(reader) => match row.lists.iter().find(|list| list.voter == voter) {
+                    Some(_) if row.own.is_empty() => Some("too few voters have any of its items".to_owned()),
+                    Some(list) => reader.explain_gap(list),
+                    None => stored.answer().map(|_| "its list has the confidence 0".to_owned()),
+                },
                 None if numbered.answers.is_empty() => values.explain_misfit(voter, stored),
                 None => None,
             };

@@ -18,7 +18,7 @@ use quorum_core::config::PoolSection;
 use quorum_core::fusion::{Ballot, Suspect, differ};
 use quorum_core::pool::{Features, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_data::Record;
-use quorum_data::schema::SchemaField;
+use quorum_data::schema::{ItemShares, SchemaField};
 use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -68,7 +68,7 @@ pub(crate) struct Row<'a> {
     pub known: Option<RevisedLabel>,
     /// If it is a list: those that the voters gave, and the share of each cell of the voted one.
     pub lists: Vec<CastList>,
-    pub item_shares: Vec<Vec<f32>>,
+    pub item_shares: Option<ItemShares>,
 }
 
 /// A row's label, given the known labels.
@@ -259,7 +259,7 @@ impl<'a> Row<'a> {
             is_pooled: false,
             known: None,
             lists: Vec::new(),
-            item_shares: Vec::new(),
+            item_shares: None,
         }
     }
 

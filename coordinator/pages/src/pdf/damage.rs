@@ -41,7 +41,26 @@ pub(super) fn check_page(page: &Page) -> Result<(), String> {
     if area.x1 <= area.x0 || area.y1 <= area.y0 {
         return Err("it is cropped to nothing".to_owned());
     }
+    for annotation in entries.get::<Array>(b"Annots").iter().flat_map(Array::filter_iter::<Dict>) {
+        if let Some(appearance) = annotation.get::<Dict>(b"AP").and_then(|all| all.get::<Stream>(b"N")) {
+            check_appearance(&appearance)?;
+        }
+    }
     check_operations(page.page_stream().unwrap_or_default(), page.resources(), &mut HashSet::new())
+}
+
+/// Checks the images of a stamp or a signature. Its fonts may be those of the whole form.
+fn check_appearance(appearance: &Stream) -> Result<(), String> {
+    let resources = Resources::new(appearance.dict().get(b"Resources").unwrap_or_default());
+    let content = appearance.decoded().unwrap_or_default();
+    let mut operations = TypedIter::new(&content);
+    let mut is_intact = is_whole(appearance);
+    while let Some(operation) = operations.next() {
+        if let TypedInstruction::XObject(object) = operation {
+            is_intact &= resources.get_x_object(object.0).is_some_and(|object| is_whole(&object));
+        }
+    }
+    if is_intact { Ok(()) } else { Err("a stamp, a signature or a form field on it is damaged".to_owned()) }
 }
 
 /// Checks the images, forms and fonts that some drawing operations use.
@@ -54,7 +73,10 @@ fn check_operations(content: &[u8], resources: &Resources, seen: &mut HashSet<Ob
             TypedInstruction::XObject(object) if object.0.as_str() == END => return Ok(()),
             TypedInstruction::XObject(object) => check_object(object.0, resources, seen)?,
             TypedInstruction::TextFont(font) => {
-                missing_font = resources.get_font(font.0).is_none().then(|| font.0.as_str().to_owned());
+                missing_font = match resources.get_font(font.0) {
+                    Some(found) => name_missing_symbols(&found),
+                    None => Some(font.0.as_str().to_owned()),
+                };
             }
             other => {
                 if let Some(font) = missing_font.as_ref().filter(|_| !read_text(&other).trim_ascii().is_empty()) {
@@ -64,6 +86,16 @@ fn check_operations(content: &[u8], resources: &Resources, seen: &mut HashSet<Ob
         }
     }
     Err("its content cannot be read to the end".to_owned())
+}
+
+/// The name of a font of ticks and boxes that is not embedded. Its substitute would draw letters.
+fn name_missing_symbols(font: &Dict) -> Option<String> {
+    let name = font.get::<Name>(b"BaseFont")?.as_str().to_owned();
+    let descriptor: Dict = font.get(b"FontDescriptor").unwrap_or_default();
+    let is_embedded = ["FontFile", "FontFile2", "FontFile3"].iter().any(|key| descriptor.contains_key(key.as_bytes()));
+    let has_symbols = name.contains("Wingdings") || name.contains("Webdings");
+    // `fonts` checks those that number their glyphs.
+    (has_symbols && !is_embedded && !font.contains_key(b"DescendantFonts")).then_some(name)
 }
 
 /// The codes of the characters that an operation shows.
@@ -104,6 +136,7 @@ fn is_whole(stream: &Stream) -> bool {
     let data = stream.raw_data();
     match stream.filters().first() {
         Some(Filter::FlateDecode) => data.trim_ascii().is_empty() || inflates(&data),
+        Some(Filter::Ascii85Decode) => data.contains(&b'~'),
         // The end marker must follow the last scan, since a thumbnail has one of its own.
         Some(Filter::DctDecode) => find_last(&data, b"\xff\xd9") > find_last(&data, b"\xff\xda"),
         _ => true,

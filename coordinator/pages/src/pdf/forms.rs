@@ -83,12 +83,16 @@ fn has_named_options(field: &Dict) -> bool {
 }
 
 fn shows_tick(button: &Dict) -> bool {
-    let value = find_owner(button, b"V").get::<Name>(b"V");
-    let Some(value) = value.filter(|value| !matches!(value.as_str(), "Off" | "")) else { return true };
+    // Some scripts store the state's name as a text.
+    let name = find_owner(button, b"V").get::<Name>(b"V").map(|name| name.as_str().to_owned());
+    let value = name.unwrap_or_else(|| inherit_text(button, b"V").trim_start_matches('/').to_owned());
+    if matches!(value.as_str(), "Off" | "") {
+        return true;
+    }
     let Some(appearance) = button.get::<Dict>(b"AP") else { return false };
     // Of several radio buttons, only one has the value among its states.
-    let is_chosen = appearance.get::<Dict>(b"N").is_some_and(|states| states.contains_key(&value));
-    !is_chosen || button.get::<Name>(b"AS") == Some(value)
+    let is_chosen = appearance.get::<Dict>(b"N").is_some_and(|states| states.contains_key(value.as_bytes()));
+    !is_chosen || button.get::<Name>(b"AS").is_some_and(|state| state.as_str() == value)
 }
 
 /// An appearance that `may_be_stale` must show this very value. Any other need only show some text.

@@ -15,6 +15,8 @@ const DESCENT: f64 = -200.0;
 const ASCENT: f64 = 800.0;
 const USUAL_WIDTH: f64 = 500.0;
 const LEAST_SPACE: f64 = 180.0;
+/// On a page that draws its spaces, a narrower gap is only between spaced-out letters.
+const LEAST_GAP: f64 = 270.0;
 const MOST_WORDS: usize = 20_000;
 
 pub(super) fn list_words<'a>(page: &Page<'a>, cache: &InterpreterCache<'a>) -> Vec<Word> {
@@ -38,6 +40,7 @@ struct WordCollector {
     words: Vec<(String, Rect)>,
     /// Where the next glyph of the last word would begin.
     pen: Option<Point>,
+    draws_spaces: bool,
 }
 
 impl WordCollector {
@@ -49,6 +52,7 @@ impl WordCollector {
         };
         let pen = self.pen.take();
         if text.trim().is_empty() {
+            self.draws_spaces = true;
             return;
         }
         let width = match glyph {
@@ -57,7 +61,8 @@ impl WordCollector {
         };
         let width = width.map_or(USUAL_WIDTH, f64::from);
         let bounds = transform.transform_rect_bbox(Rect::new(0.0, DESCENT, width, ASCENT));
-        let continues = pen.is_some_and(|pen| (transform.inverse() * pen).distance(Point::ZERO) < LEAST_SPACE);
+        let least = if self.draws_spaces { LEAST_GAP } else { LEAST_SPACE };
+        let continues = pen.is_some_and(|pen| (transform.inverse() * pen).distance(Point::ZERO) < least);
         match self.words.last_mut().filter(|_| continues) {
             Some((word, so_far)) => {
                 *word += &text;

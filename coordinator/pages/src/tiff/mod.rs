@@ -37,22 +37,20 @@ impl<'a> TiffPages<'a> {
     fn list_pages(bytes: &'a [u8]) -> Decoded<Self> {
         // The pixels are counted before they are decoded, and the process has a limit of its own.
         let mut decoder = Decoder::new(Cursor::new(bytes))?.with_limits(Limits::unlimited());
-        let mut pages = Vec::new();
-        let mut page_width = None;
-        for index in 0.. {
+        let mut images = Vec::new();
+        loop {
             let (width, _) = decoder.dimensions()?;
-            let kind = read_tag(&mut decoder, Tag::NewSubfileType).unwrap_or_default();
-            // Some scanners call a page of the full size a thumbnail.
-            let is_reduced = kind & THUMBNAIL != 0 && page_width.is_none_or(|full| width < full);
-            if kind & MASK == 0 && !is_reduced {
-                pages.push(index);
-                page_width = Some(width);
-            }
+            images.push((width, read_tag(&mut decoder, Tag::NewSubfileType).unwrap_or_default()));
             if !decoder.more_images() {
                 break;
             }
             decoder.next_image()?;
         }
+        // Some scanners call a page of the full size a thumbnail.
+        let full_widths = images.iter().filter(|(_, kind)| kind & THUMBNAIL == 0).map(|(width, _)| *width);
+        let narrowest = full_widths.min().unwrap_or_default();
+        let is_page = |&(width, kind): &(u32, u32)| kind & MASK == 0 && (kind & THUMBNAIL == 0 || width >= narrowest);
+        let pages = (0..images.len()).filter(|&index| is_page(&images[index])).collect();
         Ok(Self { bytes, decoder, pages })
     }
 

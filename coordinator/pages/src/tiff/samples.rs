@@ -15,8 +15,14 @@ pub(super) fn decode(decoder: &mut TiffDecoder) -> Decoded<DynamicImage> {
     if read_tag(decoder, Tag::PlanarConfiguration) == Some(2) && !matches!(colour, ColorType::Gray(_)) {
         return Err("its colours are stored apart".into());
     }
+    let is_white_zero = read_tag(decoder, Tag::PhotometricInterpretation) == Some(0);
     let samples = match decoder.read_image()? {
         DecodingResult::U8(samples) => samples,
+        // The decoder has inverted all 16 bits, also those that are not in use.
+        DecodingResult::U16(samples) if is_white_zero => {
+            let stored = Vec::from_iter(samples.iter().map(|sample| !sample));
+            narrow_samples(&stored).iter().map(|level| !level).collect()
+        }
         DecodingResult::U16(samples) => narrow_samples(&samples),
         _ => return Err("its samples are no whole numbers from 0 to 65,535".into()),
     };

@@ -2,6 +2,7 @@
 
 use super::state::{ReviewState, compare_by_doubt, name_row};
 use quorum_core::text::count;
+use quorum_data::schema::ABSENT;
 use quorum_data::{Record, without_images};
 use quorum_labels::known::Guess;
 use serde_json::{Value, json};
@@ -32,7 +33,8 @@ fn group_key(guess: &Guess) -> AnswerGroupKey {
 /// A list is too long for a menu.
 fn summarize_list(record: &Record, label: &str) -> Option<String> {
     let items = record.field.as_ref()?.field.items()?.read_label(label);
-    let first = items.first().map(|item| format!(", from {:.40}", item.join(" "))).unwrap_or_default();
+    let first = items.iter().flatten().find(|cell| *cell != ABSENT);
+    let first = first.map(|cell| format!(", from {cell:.40}")).unwrap_or_default();
     Some(format!("{}{first}", count(items.len() as u64, "item")))
 }
 
@@ -87,7 +89,9 @@ impl ReviewState {
             let text = text.map(|(record, answer)| {
                 summarize_list(record, answer).unwrap_or_else(|| self.display_answer(record, answer))
             });
+            let items = record.and_then(|record| record.field.as_ref()?.field.items());
             described.push(json!({
+                "is_list": items.is_some(),
                 "group": key,
                 "answer": example.answer,
                 "text": text,

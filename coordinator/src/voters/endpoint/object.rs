@@ -21,7 +21,9 @@ pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, re
     let by_field = split_by_field(inputs, schema, image, &whole);
     if by_field.values().all(|ballot| ballot.answer().is_none()) {
         let excerpt = printable(&strip_markup(reply), 80);
-        let why = whole.error.unwrap_or_else(|| format!("`{excerpt}` has no field of the schema's types"));
+        let mut lists = schema.questions.iter().filter(|question| question.field.items().is_some());
+        let of_list = lists.find_map(|list| by_field.get(&list.cell_in(image.input_row()).0)?.error.clone());
+        let why = whole.error.or(of_list).unwrap_or_else(|| format!("`{excerpt}` has no field of the schema's types"));
         return Ballot::abstention(why);
     }
     whole

@@ -5,11 +5,11 @@ mod table;
 mod tests;
 mod written;
 
-pub use table::{DocumentKey, ItemMarks, ListTable};
+pub use table::{DocumentKey, ItemMarks, ItemShares, ListTable, is_disputed};
 pub use written::{MOST_ITEMS, WrittenItem, WrittenValue};
 
 use super::kinds::{PUNCTUATION_TOKENS, plain_text};
-use super::shape::{ColumnShape, build_object, describe_members, to_object_shape, to_strict_object};
+use super::shape::{ColumnShape, build_object, describe_members, is_lost, to_object_shape, to_strict_object};
 use super::{ABSENT, FieldQuestion, NO, Schema, YES};
 use serde_json::Value;
 use std::sync::Arc;
@@ -29,7 +29,6 @@ pub type Item = Vec<String>;
 pub struct ItemSchema {
     /// It has one question for each field, and every field may be absent.
     pub(super) schema: Schema,
-    /// False for a list of values.
     pub(super) has_objects: bool,
     /// By `maxItems`, and at most [`MOST_ITEMS`].
     pub(super) most_items: usize,
@@ -46,9 +45,14 @@ impl ItemSchema {
         self.columns().iter().zip(item).map(|(column, label)| column.key(label)).collect()
     }
 
-    /// Whether all of its columns are absent.
+    /// False for a list of values.
+    pub fn has_objects(&self) -> bool {
+        self.has_objects
+    }
+
+    /// Whether it is an object without any value, which is no item. Among plain values, a blank keeps its place.
     pub fn is_blank(&self, item: &Item) -> bool {
-        self.columns().iter().zip(item).all(|(column, label)| label == column.absent_label())
+        self.has_objects && self.columns().iter().zip(item).all(|(column, label)| label == column.absent_label())
     }
 
     /// The canonical label of a list.
@@ -66,12 +70,7 @@ impl ItemSchema {
     /// A column that a label says nothing about, because the schema has gained it since.
     pub fn find_new_column(&self, label: &str) -> Option<&str> {
         let items: Vec<Value> = serde_json::from_str(label).ok().filter(|_| self.has_objects)?;
-        let lacks = |item: &Value, path: &[String]| {
-            path.iter()
-                .try_fold(item, |value, key| if value.is_null() { Some(value) } else { value.get(key) })
-                .is_none()
-        };
-        let new = self.schema.fields.iter().find(|field| items.iter().any(|item| lacks(item, &field.path)))?;
+        let new = self.schema.fields.iter().find(|field| is_lost(&field.path, items.iter()))?;
         Some(&new.name)
     }
 }

@@ -16,6 +16,8 @@ const MARK_COLUMNS: [(&str, ColumnType); 3] =
     [("confidence", ColumnType::Real), ("disputed", ColumnType::Text), ("source", ColumnType::Text)];
 /// Excel allows a sheet's name 31 characters, of which a number may need three.
 const LONGEST_NAME: usize = 28;
+/// A share of the vote that makes no dispute. A model's scores are never quite 1.
+const NEGLIGIBLE: f32 = 0.005;
 
 #[doc(hidden)]
 #[derive(Debug, Clone)]
@@ -35,8 +37,25 @@ pub struct ItemMarks<'a> {
     pub source: Option<&'a str>,
     /// That of the whole list.
     pub confidence: Option<f64>,
-    /// The share of the vote, by item and column. A person's list has none.
-    pub shares: &'a [Vec<f32>],
+    /// A person's list has none.
+    pub shares: Option<&'a ItemShares>,
+}
+
+/// The shares of all voters' weight that the cells of a voted list have.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+pub struct ItemShares {
+    /// By item and column.
+    pub cells: Vec<Vec<f32>>,
+    /// That of the voters that gave a list.
+    pub answered: f32,
+}
+
+/// Whether a label needs a second look: some of the voters that `answered` differ, or it has no more than half of all.
+/// Were every abstention a dispute, one failed request would mark a whole document.
+#[doc(hidden)]
+pub fn is_disputed(share: f32, answered: f32) -> bool {
+    share < answered - NEGLIGIBLE || share <= 0.5 + NEGLIGIBLE
 }
 
 /// The cells by which a line names its document.
@@ -104,9 +123,10 @@ impl ListTable {
                 cells.push(column.field.to_json(&[Some(label)]).into());
             }
             if let Some(marks) = marks {
-                let shares = marks.shares.get(at).map_or(&[][..], Vec::as_slice);
+                let answered = marks.shares.map_or(1.0, |shares| shares.answered);
+                let shares = marks.shares.and_then(|shares| shares.cells.get(at)).map_or(&[][..], Vec::as_slice);
                 let least = shares.iter().copied().reduce(f32::min);
-                let disputed = self.headings.iter().zip(shares).filter(|(_, share)| **share < 1.0);
+                let disputed = self.headings.iter().zip(shares).filter(|(_, share)| is_disputed(**share, answered));
                 let disputed = Vec::from_iter(disputed.map(|(heading, _)| heading.as_str()));
                 // By way of the decimal text, to avoid spurious digits.
                 cells.push(least.map_or(marks.confidence, |least| least.to_string().parse().ok()).into());

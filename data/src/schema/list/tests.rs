@@ -38,16 +38,18 @@ fn a_nested_field_is_not_taken_for_one_of_the_same_name() {
     {
         assert_eq!(read_reply(reply), expected, "{reply}");
     }
+    assert_eq!(read_reply(r#"{"lines": [{"name": "Pen", "price": 2}]}"#), Value::Null);
     assert_eq!(read_reply(r#"{"name": "A", "vendor": "Acme"}"#), json!({"name": "A"}));
     assert_eq!(read_reply(r#"{"name": "A", "vendor": {"legal_name": "B", "city": "C"}}"#).get("vendor.name"), None);
 }
 
 #[test]
 fn the_cells_of_a_list_are_read_as_fields_are() {
-    let read =
-        read_reply(r#"{"items": [{"Name": 1.50, "price": "$(1,234.50)"}, {}, {"price": 1.625}], "rates": [-1,2]}"#);
+    let read = read_reply(
+        r#"{"items": [{"Name": 1.50, "price": "$(1,234.50)"}, {}, {"price": 1.625}], "rates": [-1,null,2]}"#,
+    );
     assert_eq!(read["items"], json!([{"name": "1.50", "price": -1234.5}, {"name": null, "price": 1.625}]));
-    assert_eq!(read["rates"], json!([-1.0, 2.0]));
+    assert_eq!(read["rates"], json!([-1.0, null, 2.0]));
     let label = read["items"].to_string();
     assert_eq!(invoice().questions[3].take_as_written(&label), Some(label));
 }
@@ -63,6 +65,7 @@ fn a_list_that_is_not_whole_is_no_shorter_list() {
         (r#"[{"name": "a"}, "b"]"#, "item 2 is no object"),
         (r#"[{"name": "a", "cost": 3}]"#, "may be under `cost`"),
         (r#"[{"name": "a", "price": "1.234"}]"#, "two ways"),
+        (r#"[{"price": "100\n200"}]"#, "second number"),
         (&too_many, "more than 500 items"),
     ] {
         let reading = invoice().questions[3].interpret(text, ColumnFormat::default());
@@ -111,4 +114,12 @@ fn items_find_their_document_and_their_order() {
         (key(json!(1), "c"), Some(1.0)),
     ];
     assert_eq!(ListTable::group_lines(&documents, &lines), [vec![1, 2, 0], vec![4, 3]]);
+}
+
+#[test]
+fn fields_that_share_a_description_are_asked_for_by_name() {
+    let date = json!({"type": "string", "description": "As printed."});
+    let schema = Schema::parse(&object(json!({"first_day": date, "last_day": date})).to_string()).unwrap();
+    let questions = Vec::from_iter(schema.fields.iter().map(|field| &field.question));
+    assert_eq!(questions, ["first day: As printed.", "last day: As printed."]);
 }

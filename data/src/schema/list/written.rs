@@ -114,23 +114,27 @@ impl SchemaField {
         let items = schema.split_items(text)?;
         self.limits.check(&vec![Value::Null; items.len()].into()).map_err(|why| format!("it {why}"))?;
         let mut first_fault = None;
+        let mut is_blank = !items.is_empty();
         for (column, cell) in items.into_iter().flat_map(|item| schema.columns().iter().zip(item)) {
-            match cell.and_then(|cell| cell.read(column, ColumnFormat::default())) {
-                // A template has these beside its placeholders.
-                Ok(label) if [column.absent_label(), "0"].contains(&label.as_str()) => {}
+            // Beside real values, a word such as `string` may be one too.
+            let read = |cell: WrittenValue| match column.field.is_echo(&cell.text.as_str().into()) {
+                true => Err(format!("{} repeats the template", quote(&cell.text))),
+                false => cell.read(column, ColumnFormat::default()),
+            };
+            match cell.and_then(read) {
+                Ok(label) if label == column.absent_label() => {}
+                // A template has zeros beside its placeholders.
+                Ok(label) if label == "0" => is_blank = false,
                 Ok(_) => return Ok(()),
                 Err(why) => _ = first_fault.get_or_insert(why),
             }
         }
-        first_fault.map_or(Ok(()), Err)
+        first_fault.or_else(|| is_blank.then(|| "its items are blank".to_owned())).map_or(Ok(()), Err)
     }
 }
 
 fn split_cell(field: &SchemaField, nodes: &[&Node]) -> Result<WrittenValue, String> {
     let value = field.read_nodes(nodes)?.unwrap_or_default();
-    if field.is_echo(&value) {
-        return Err(format!("{} repeats the template", quote(&super::plain_text(&value))));
-    }
     let text = field.split_unchecked(&value)?.pop().unwrap_or_else(|| ABSENT.to_owned());
     Ok(WrittenValue { text, is_typed: value.is_number() })
 }

@@ -26,9 +26,8 @@ pub(super) struct FieldReader<'a> {
     pub locale: Option<Arc<Locale>>,
     pub unused: Unused,
     pub notes: Vec<String>,
-    /// The number of lists so far, and their questions.
+    /// The number of lists so far.
     pub lists: usize,
-    pub list_questions: HashSet<String>,
 }
 
 /// A field's variants as one.
@@ -44,7 +43,7 @@ pub(super) struct Merged<'a> {
 impl<'a> FieldReader<'a> {
     pub fn new(expander: Expander<'a>, rules: DataRules, locale: Option<Arc<Locale>>) -> Self {
         let unused = Unused::new();
-        Self { expander, rules, locale, unused, notes: Vec::new(), lists: 0, list_questions: HashSet::new() }
+        Self { expander, rules, locale, unused, notes: Vec::new(), lists: 0 }
     }
 
     /// Its question does not yet name the objects around it.
@@ -93,6 +92,9 @@ impl<'a> FieldReader<'a> {
     }
 
     fn merge_items(&mut self, list: &Variant<'a>) -> Result<Merged<'a>, String> {
+        if list.get("prefixItems").is_some() && list.get("items").is_none() {
+            return Err("is a tuple; make it an object, with a name for each of its values".into());
+        }
         self.merge(&Vec::from_iter(list.get("items"))).map_err(|why| format!("is a list whose `items` {why}"))
     }
 

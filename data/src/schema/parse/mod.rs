@@ -59,6 +59,9 @@ pub(super) fn parse(text: &str, rules: DataRules, locale: Option<Arc<Locale>>) -
         [first, ..] if !rules.whole_values => first,
         _ => return Err("it is one of several objects; give the schema of one object, with all fields".into()),
     };
+    if top.has_type("array") && top.get("properties").is_none() {
+        return Err(r#"it is a list; make that a field of an object, as in {"properties": {"items": LIST}}"#.into());
+    }
     let mut reader = FieldReader::new(expander, rules, locale);
     let members = reader.read_members(top, &Place::default())?;
     let mut notes = reader.notes;

@@ -33,6 +33,19 @@ fn is_object(variant: &Variant) -> bool {
     variant.has_type("object") || variant.type_name.is_none() && variant.get("properties").is_some()
 }
 
+/// A cell is known by its question. So fields that share a description, such as "As YYYY-MM-DD", put their names first.
+fn name_twins(members: &mut [Member]) {
+    let fields = members.iter().filter(|member| matches!(member.content, Content::Field(_)));
+    let questions = Vec::from_iter(fields.map(|member| member.question.clone()));
+    for Member { key, question, content } in members {
+        if let Content::Field(field) = content
+            && questions.iter().filter(|other| *other == question).count() > 1
+        {
+            Arc::make_mut(field).question.insert_str(0, &format!("{}: ", key.replace('_', " ")));
+        }
+    }
+}
+
 impl<'a> FieldReader<'a> {
     pub fn read_members(&mut self, object: &Variant<'a>, outer: &Place) -> Result<Vec<Member>, String> {
         let properties = list_properties(object, self.rules)?;
@@ -54,6 +67,7 @@ impl<'a> FieldReader<'a> {
         if let Some(name) = required.iter().flatten().find(|name| properties.iter().all(|(own, _)| own != *name)) {
             self.notes.push(format!("warning: the schema requires `{name:.80}`, but has no such field"));
         }
+        name_twins(&mut members);
         Ok(members)
     }
 
@@ -70,10 +84,6 @@ impl<'a> FieldReader<'a> {
             let mut field = self.read(key, merged, &place)?;
             let question = field.question.clone();
             field.question.insert_str(0, &place.context);
-            // A cell is known by its question, and two tables of one kind often share a description.
-            if field.items().is_some() && !self.list_questions.insert(field.question.clone()) {
-                field.question.insert_str(0, &format!("{key}: "));
-            }
             return Ok(Member { key: key.to_owned(), question, content: Content::Field(Arc::new(field)) });
         }
 

@@ -12,6 +12,10 @@ const SECOND_NUMBER: &str = "its digits do not make one number";
 
 /// The error says what keeps the text from being one number. It is empty if the text has none.
 pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Meanings, &'static str> {
+    // A space may part thousands, but a line break or a tab parts two numbers.
+    if text.split(['\n', '\r', '\t']).filter(|line| line.contains(char::is_numeric)).count() > 1 {
+        return Err("it has a second number");
+    }
     let text = normalize(text);
     let text = text.trim();
     let bare = text.trim_end_matches('.');

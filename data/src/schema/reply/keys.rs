@@ -69,6 +69,13 @@ impl Schema {
         }
     }
 
+    /// Whether an object fits the items of one of its lists at least as well as it fits the whole schema.
+    pub(super) fn may_be_item(&self, node: &Node) -> bool {
+        let Node::Object(entries) = node else { return false };
+        let count = |schema: &Schema| super::count_given(&schema.match_members(entries).by_field);
+        self.fields.iter().filter_map(|field| field.items()).any(|items| count(&items.schema) >= count(self).max(1))
+    }
+
     /// Whether a key is that of one of its own objects or lists.
     pub(super) fn has_parts_under(&self, key: &str) -> bool {
         find_member(&self.members, key).is_some_and(Member::has_parts)

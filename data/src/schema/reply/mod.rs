@@ -50,6 +50,10 @@ impl Schema {
                 faults: Vec::new(),
             });
         }
+        let bare = json::find_list(reply).filter(|_| self.has_lists() && reply.find('[') < reply.find('{'));
+        if bare.is_some_and(|items| items.iter().any(|item| self.may_be_item(item))) {
+            return None;
+        }
         let objects = find_objects(reply).filter(|objects| !objects.is_empty())?;
         let mut found = Vec::new();
         for object in &objects {
@@ -94,7 +98,9 @@ impl Schema {
     fn collect_objects<'a>(&self, node: &'a Node, found: &mut Vec<Entries<'a>>) {
         let entries = match node {
             Node::Object(entries) => entries,
-            Node::List(items) => return items.iter().for_each(|item| self.collect_objects(item, found)),
+            Node::List(items) if !items.iter().any(|item| self.may_be_item(item)) => {
+                return items.iter().for_each(|item| self.collect_objects(item, found));
+            }
             _ => return,
         };
         let own = self.match_members(entries).by_field;

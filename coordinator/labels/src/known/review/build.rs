@@ -10,6 +10,7 @@ use crate::table::{NO_ANSWER, Pool, Row, Table, decode_features};
 use quorum_core::config::PoolSection;
 use quorum_core::fusion::Ballot;
 use quorum_core::pool::{Similarity, answers_recur};
+use quorum_data::schema::ItemShares;
 use std::collections::HashMap;
 
 impl Review {
@@ -96,7 +97,9 @@ impl Review {
             self.by_content.insert(content.clone(), self.items.len());
             self.by_row.insert(row.record.row, self.items.len());
             if !row.lists.is_empty() {
-                let doubt = row.item_shares.iter().flatten().map(|share| 1.0 - share).sum();
+                let sum_against =
+                    |shares: &ItemShares| shares.cells.iter().flatten().map(|share| shares.answered - share).sum();
+                let doubt = row.item_shares.as_ref().map_or(0.0, sum_against);
                 self.lists.insert(self.items.len(), ListVotes { cast: row.lists.clone(), doubt });
             }
             self.items.push(Item {

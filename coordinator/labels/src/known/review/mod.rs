@@ -49,7 +49,7 @@ struct ReviewPool {
 /// What the voters gave for a cell that is a list.
 struct ListVotes {
     cast: Vec<CastList>,
-    /// The sum of the shares that the cells of the voted list lack.
+    /// The sum of the votes against the cells of the voted list.
     doubt: f32,
 }
 

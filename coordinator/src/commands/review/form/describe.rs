@@ -1,14 +1,14 @@
 //! A document as the form shows it. A field and a cell of a list are described alike.
 
 use crate::commands::review::state::{ReviewState, name_row};
-use quorum_data::schema::{ABSENT, FieldQuestion, ItemSchema};
+use quorum_data::schema::{ABSENT, FieldQuestion, ItemSchema, is_disputed};
 use quorum_data::{Limits, Record};
 use quorum_labels::known::Guess;
 use quorum_labels::lists::{CastList, VotedItem, VotedList};
 use serde_json::{Value, json};
 
 const MOST_READINGS: usize = 6;
-/// A label is disputed if it lacks more of the vote than this. A model's scores are never quite 1.
+/// A reading with less of the vote is not offered.
 const NEGLIGIBLE: f32 = 0.005;
 
 impl ReviewState {
@@ -37,8 +37,10 @@ impl ReviewState {
         match question.field.items() {
             Some(schema) => field["list"] = self.describe_list(schema, &guess),
             None => {
-                field["cell"] =
-                    describe_cell(question, guess.answer, guess.confidence, self.review.likeliest(record.row));
+                let readings = self.review.likeliest(record.row);
+                let answered = readings.iter().map(|(_, share)| share).sum();
+                let winner = guess.answer.map(|label| (label, guess.confidence));
+                field["cell"] = describe_cell(question, winner, readings, answered);
             }
         }
         Some(field)
@@ -74,15 +76,21 @@ fn describe_column(question: &FieldQuestion) -> Value {
 }
 
 /// A text with two meanings is no label, but both of them are offered.
-fn describe_cell(question: &FieldQuestion, label: Option<&str>, confidence: f32, readings: Vec<(&str, f32)>) -> Value {
+fn describe_cell(
+    question: &FieldQuestion,
+    winner: Option<(&str, f32)>,
+    readings: Vec<(&str, f32)>,
+    answered: f32,
+) -> Value {
     let has_value = |label: &&str| *label == ABSENT || question.field.allows(label);
-    let label = label.filter(has_value);
+    let label = winner.map(|(label, _)| label).filter(has_value);
+    let confidence = winner.map_or(0.0, |(_, share)| share);
     let mut offered = Vec::new();
     for (reading, share) in readings.into_iter().filter(|(_, share)| *share > NEGLIGIBLE).take(MOST_READINGS) {
         let meanings = if has_value(&reading) { vec![reading.into()] } else { question.field.list_meanings(reading) };
         offered.extend(meanings.iter().map(|label| json!({"label": label, "share": share / meanings.len() as f32})));
     }
-    let is_disputed = label.is_none() || confidence < 1.0 - NEGLIGIBLE;
+    let is_disputed = label.is_none() || is_disputed(confidence, answered);
     json!({"label": label, "confidence": confidence, "is_disputed": is_disputed, "readings": offered})
 }
 
@@ -92,15 +100,15 @@ fn describe_alone(schema: &ItemSchema, items: Vec<Vec<Result<String, String>>>) 
 
 /// `None` if there is no list.
 fn describe_vote(schema: &ItemSchema, lists: &[CastList]) -> Option<Vec<Value>> {
+    let voted = VotedList::new(schema, lists)?;
     let describe_row = |item: &VotedItem| {
         let mut cells = Vec::new();
         for (column, readings) in schema.columns().iter().zip(&item.readings) {
-            let winner = item.find_winner(column);
-            let label = winner.map(|(label, _)| label.as_str());
+            let winner = item.find_winner(column).map(|(label, share)| (label.as_str(), *share));
             let readings = readings.iter().map(|(label, share)| (label.as_str(), *share)).collect();
-            cells.push(describe_cell(column, label, winner.map_or(0.0, |(_, share)| *share), readings));
+            cells.push(describe_cell(column, winner, readings, voted.answered));
         }
         json!({"is_kept": item.is_kept, "share": item.share, "cells": cells})
     };
-    Some(VotedList::new(schema, lists)?.items.iter().map(describe_row).collect())
+    Some(voted.items.iter().map(describe_row).collect())
 }

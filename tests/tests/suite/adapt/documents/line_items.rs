@@ -165,3 +165,31 @@ fn a_cell_that_no_voter_could_read_is_reported() {
     assert!(line["error"].as_str().unwrap().contains("`amount` of its item 2") && said.contains("no label"), "{line}");
     project.refuses(&format!("{LABEL} {VOTERS} --to tasks.json"), "cannot hold the list `items`");
 }
+
+#[test]
+fn an_item_that_is_numbered_again_is_still_compared_with_itself() {
+    let project = project();
+    let codes = project.read("c.jsonl").replace("Toner cartridge, black", "002").replace("Desk lamp", "003");
+    fs::write(project.at("c.jsonl"), codes).unwrap();
+    project.output_of(&format!("{LABEL} --voter c.jsonl --to out.csv"));
+    let saved = "image,item,name,quantity,amount\n0142.pdf,1,2,2,168.4\n0142.pdf,2,3,3,119.85\n";
+    fs::write(project.at("out.items.csv"), saved).unwrap();
+    let items = run_to_line(&project, "export out.csv").0["items"].take();
+    assert_eq!(json!([items[0]["name"], items[1]["name"], items[2]]), json!(["002", "003", null]));
+}
+
+#[test]
+fn a_key_that_is_added_to_an_item_stays_and_one_that_is_gone_is_refused() {
+    let project = label("out.jsonl");
+    let written = project.read("out.jsonl");
+    for (key, name) in [("vat_id\"", "`vendor.vat_id`"), ("amount\"", "`items.amount`")] {
+        fs::write(project.at("out.jsonl"), written.replace(key, "other\"")).unwrap();
+        project.refuses("export out.jsonl --to x.csv", name);
+    }
+    fs::write(project.at("out.jsonl"), written.replace("119.85", "119.85,\"account\":7")).unwrap();
+    let (page, form) = open_form(&project, "out.jsonl");
+    confirm(&page, &form, &["Desk lamp;3;120"]);
+    page.finish();
+    let expected = json!([{"name": "Desk lamp", "quantity": 3, "amount": 120.0, "account": 7}]);
+    assert_eq!(project.lines("out.jsonl")[0]["items"], expected);
+}

@@ -1,13 +1,15 @@
 //! A tiny model learns a list that has an item from each of two pages.
 
 use super::super::LIMIT;
-use super::{Office, Pdf, Project};
+use super::{Office, Project};
 use serde_json::{Value, json};
 use std::fs;
+use tiff::encoder::TiffEncoder;
+use tiff::encoder::colortype::RGB8;
 
 const SHARED: &str = "--data docs --schema schema.json --workers 1 --set data.tiles=false --set train.lora.rank=0 \
                       --set train.lora.projector_rank=0 --set rollout.prompts_per_step=4 --set eval.samples=16";
-const COLOURS: [&str; 2] = ["1 0 0", "0 0 1"];
+const COLOURS: [[u8; 3]; 2] = [[255, 0, 0], [0, 0, 255]];
 /// The colours of each document's pages, which are also its list.
 const LISTS: [[usize; 2]; 4] = [[0, 0], [0, 1], [1, 0], [1, 1]];
 
@@ -17,10 +19,14 @@ fn project() -> Project {
     let mut right = String::new();
     let mut longer = String::new();
     for (at, list) in LISTS.iter().enumerate() {
-        let [first, second] = list.map(|colour| format!("{} rg 0 0 200 200 re f", COLOURS[colour]));
-        office.add(&format!("{at}.pdf"), Pdf::new(&[&first, &second]).write());
-        right += &format!("{}\n", json!({"image": format!("docs/{at}.pdf"), "n": list}));
-        longer += &format!("{}\n", json!({"image": format!("docs/{at}.pdf"), "n": [list[0], list[1], 7]}));
+        // A PDF's pages would be too large for so many steps.
+        let mut scan =
+            TiffEncoder::new(fs::File::create(office.project.at(&format!("docs/{at}.tif"))).unwrap()).unwrap();
+        for &colour in list {
+            scan.write_image::<RGB8>(32, 32, &COLOURS[colour].repeat(32 * 32)).unwrap();
+        }
+        right += &format!("{}\n", json!({"image": format!("docs/{at}.tif"), "n": list}));
+        longer += &format!("{}\n", json!({"image": format!("docs/{at}.tif"), "n": [list[0], list[1], 7]}));
     }
     let schema = json!({"properties": {"n": {"type": "array", "items": {"type": "integer"}, "maxItems": 2}}});
     for (name, text) in [("schema.json", schema.to_string()), ("right.jsonl", right), ("longer.jsonl", longer)] {
@@ -37,11 +43,11 @@ fn to_percent(share: &Value) -> f64 {
 fn a_list_is_taught_and_reinforced_and_a_killed_run_of_each_ends_with_the_same_weights() {
     let project = project();
     let teach = format!(
-        "train --model model {SHARED} --voter right.jsonl --set optim.learning_rate=1e-2 --set run.steps=200 \
-         --set checkpoint.every=50"
+        "train --model model {SHARED} --voter right.jsonl --set optim.learning_rate=1e-2 --set run.steps=40 \
+         --set checkpoint.every=10"
     );
     let taught = project.train("taught", &teach);
-    project.kill_after(60, "killed", &teach);
+    project.kill_after(12, "killed", &teach);
     assert_eq!(project.train("killed", &teach), taught);
     project.output_of("answer taught --data docs --to answers.jsonl");
     assert_eq!(json!(project.column("answers.jsonl", "n")), json!(LISTS));
