@@ -99,6 +99,11 @@ function createForm({ request, confirm, undo }) {
     return refuse(cell ?? list.listKept()[row]?.cells[column], reason);
   }
 
+  function close() {
+    isEdited = false;
+    pages.mark(null);
+  }
+
   const mayLeave = () => !isEdited || window.confirm('Leave this document without saving your changes? To save them, cancel and choose “Confirm document”.');
 
   // What a key does. Every character belongs to the value, and Shift-Enter is a line break in it.
@@ -130,5 +135,5 @@ function createForm({ request, confirm, undo }) {
   $('next-dispute').onclick = () => goToDispute(1);
   addEventListener('beforeunload', (event) => { if (isEdited) event.preventDefault(); });
 
-  return { show, focus, read, keepDraft, showRefusal, mayLeave, findCommand, close: () => { isEdited = false; } };
+  return { show, focus, read, keepDraft, showRefusal, mayLeave, findCommand, close };
 }

@@ -68,7 +68,9 @@ function createList(field) {
   // Without rows, nothing else would show that some voters gave no list.
   source.classList.toggle('disputed', !rows?.length && field.list.confidence < 1);
 
-  const head = element('tr', {}, element('th', {}), ...columns.map((column) => element('th', { className: column.is_number ? 'n' : '', title: column.question }, column.name)), element('th', {}));
+  // A name such as `unit_price` or `unitPrice` may wrap between its words.
+  const allowBreaks = (name) => name.split(/(?<=[_.])|(?<=\p{Ll})(?=\p{Lu})/u).flatMap((word) => [word, element('wbr', {})]);
+  const head = element('tr', {}, element('th', {}), ...columns.map((column) => element('th', { className: column.is_number ? 'n' : '', title: column.question }, ...allowBreaks(column.name))), element('th', {}));
   const section = element('section', { className: 'list' },
     element('p', {}, element('b', { title: field.question }, field.name), summary, element('label', {}, 'Take ', source)),
     element('div', { className: 'scroll' }, element('table', {}, element('thead', {}, head), body)),
