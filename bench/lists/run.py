@@ -1,4 +1,4 @@
-"""Has trios of hosted models' stored answers vote on documents with lists, and grades the labels and the review's marks.
+"""Has trios of hosted models' stored answers vote on documents with lists, and grades the labels and the disputes.
 
     pip install numpy pillow scipy
     git clone https://github.com/DocuPipe/DocuBench && git -C DocuBench checkout 43fae2e
