@@ -12,6 +12,7 @@ use hayro::hayro_interpret::{InterpreterCache, InterpreterSettings, InterpreterW
 use hayro::hayro_syntax::object::Dict;
 use hayro::hayro_syntax::{DecryptionError, LoadPdfError, Pdf};
 use hayro::vello_cpu::color::palette::css::WHITE;
+use hayro::vello_cpu::peniko::ImageAlphaType;
 use hayro::{PixmapSettings, RenderCache, RenderSettings};
 use image::{DynamicImage, RgbaImage};
 use std::sync::{Arc, OnceLock};
@@ -89,8 +90,10 @@ impl<'a> PdfPages<'a> {
         }
         self.substitutes.check_text(page)?;
 
-        let pixels = pixmap.data_as_u8_slice().to_vec();
-        let image = RgbaImage::from_raw(pixmap.width().into(), pixmap.height().into(), pixels);
+        let width = pixmap.width().into();
+        let height = pixmap.height().into();
+        // The page is opaque, so its pixels need no conversion.
+        let image = RgbaImage::from_raw(width, height, pixmap.take_rgba8(ImageAlphaType::AlphaPremultiplied));
         Ok(image.ok_or("it has no pixels")?.into())
     }
 }
