@@ -115,7 +115,8 @@ const SEND_LESS: &str = "send fewer pages (--pages or --split-pages) or smaller 
                          or enlarge the server's context (OLLAMA_CONTEXT_LENGTH, llama-server -c, or vLLM's \
                          --max-model-len and --limit-mm-per-prompt)";
 const RAISE_LIMIT: &str = "give it more tokens with --set 'teacher.extra_body={\"max_tokens\": 16000}', or let it \
-                           think less with the field reasoning_effort";
+                           think less with the field reasoning_effort. If the server's context is full, enlarge that, \
+                           or send fewer pages (--pages or --split-pages)";
 
 /// The first line that applies decides.
 const TABLE: [Rule; 26] = {
