@@ -29,13 +29,13 @@ pub(super) fn declare(shape: &ColumnShape, name: &str) -> Result<TypePtr> {
 
 /// A value at some depth of a row, with the levels of the path up to it.
 #[derive(Clone, Copy)]
-struct Entry<'a> {
+struct NestedValue<'a> {
     value: &'a Value,
     definition: i16,
     repetition: i16,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> NestedValue<'a> {
     /// The same entry, for a value inside this one.
     fn descend(self, value: &'a Value) -> Self {
         Self { value, definition: self.definition + i16::from(!self.value.is_null()), ..self }
@@ -47,14 +47,14 @@ pub(super) fn write<W: Write + Send>(
     rows: &[Value],
     group: &mut SerializedRowGroupWriter<'_, W>,
 ) -> Result<()> {
-    let entries = Vec::from_iter(rows.iter().map(|value| Entry { value, definition: 0, repetition: 0 }));
+    let entries = Vec::from_iter(rows.iter().map(|value| NestedValue { value, definition: 0, repetition: 0 }));
     write_entries(shape, &entries, 0, group)
 }
 
 /// `lists` is the number of lists around the entries.
 fn write_entries<W: Write + Send>(
     shape: &ColumnShape,
-    entries: &[Entry],
+    entries: &[NestedValue],
     lists: i16,
     group: &mut SerializedRowGroupWriter<'_, W>,
 ) -> Result<()> {
@@ -73,7 +73,7 @@ fn write_entries<W: Write + Send>(
                 }
                 for (at, value) in items.iter().enumerate() {
                     let repetition = if at == 0 { entry.repetition } else { lists + 1 };
-                    inside.push(Entry { value, definition: entry.definition + 2, repetition });
+                    inside.push(NestedValue { value, definition: entry.definition + 2, repetition });
                 }
             }
             write_entries(item, &inside, lists + 1, group)
@@ -83,7 +83,7 @@ fn write_entries<W: Write + Send>(
 
 fn write_plain<W: Write + Send>(
     column_type: ColumnType,
-    entries: &[Entry],
+    entries: &[NestedValue],
     group: &mut SerializedRowGroupWriter<'_, W>,
 ) -> Result<()> {
     let levels = Levels {

@@ -4,17 +4,17 @@ pub(super) mod by_field;
 pub(super) mod cells;
 mod delimited;
 pub(super) mod lists;
+mod opened_file;
 mod parquet_file;
-mod saved_file;
 mod workbook;
 
 use by_field::ByField;
 use delimited::Delimited;
 use lists::{SavedItem, SavedList};
+use opened_file::OpenedFile;
 use parquet_file::ParquetFile;
 use quorum_data::dataset::SheetRequest;
 use quorum_data::schema::{ColumnType, DocumentKey, FieldQuestion, ItemMarks, ListTable, Schema};
-use saved_file::SavedFile;
 use serde_json::{Map, Value};
 use std::io;
 use std::path::Path;
@@ -51,7 +51,7 @@ enum Format {
 }
 
 pub(crate) struct Table {
-    file: SavedFile,
+    file: OpenedFile,
     format: Format,
     /// They have at least those of [`COLUMNS`] that the file has.
     lines: Vec<Line>,
@@ -59,7 +59,7 @@ pub(crate) struct Table {
     by_field: Option<ByField>,
     /// The lists of a workbook or a CSV file, and the files of the latter. Their own cells only count the items.
     lists: Vec<SavedList>,
-    list_files: Vec<SavedFile>,
+    list_files: Vec<OpenedFile>,
 }
 
 impl Table {
@@ -67,7 +67,7 @@ impl Table {
         let list_columns = |schema| [by_field::field_columns(schema), by_field::runner_up_columns(schema)].concat();
         let columns = schema.as_ref().map_or_else(plain_columns, list_columns);
         let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
-        let (file, bytes) = SavedFile::read(path)?;
+        let (file, bytes) = OpenedFile::read(path)?;
         let mut lines = Vec::new();
         let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
             Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels, &mut lines)?),
@@ -105,7 +105,7 @@ impl Table {
             Format::Jsonl | Format::Parquet(_) => return Ok(()),
             Format::Csv(_) if !list.locate_beside(path).exists() => None,
             Format::Csv(_) => {
-                let (file, bytes) = SavedFile::read(&list.locate_beside(path))?;
+                let (file, bytes) = OpenedFile::read(&list.locate_beside(path))?;
                 self.list_files.push(file);
                 Some(bytes)
             }

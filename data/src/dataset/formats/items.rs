@@ -4,7 +4,7 @@
 use std::io::BufRead;
 
 /// An item, and the line it begins on, counted from 1; no item if it was too long.
-pub(super) type Item = (u64, Option<Vec<u8>>);
+pub(super) type JsonItem = (u64, Option<Vec<u8>>);
 
 /// Items of a list `[…]` from a reader that stands before it.
 pub(super) struct Items<R> {
@@ -51,7 +51,7 @@ impl<R: BufRead> Items<R> {
     }
 
     /// The text up to the comma or bracket that ends the item.
-    fn read(&mut self) -> std::io::Result<Option<Item>> {
+    fn read(&mut self) -> std::io::Result<Option<JsonItem>> {
         let mut item = Vec::new();
         let mut length = 0u64;
         let mut start = None;
@@ -100,7 +100,7 @@ impl<R: BufRead> Items<R> {
 }
 
 impl<R: BufRead> Iterator for Items<R> {
-    type Item = std::io::Result<Item>;
+    type Item = std::io::Result<JsonItem>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.done { None } else { self.read().transpose() }

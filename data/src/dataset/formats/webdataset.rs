@@ -26,7 +26,7 @@ const MAX_HEADER: u64 = 64 << 10;
 /// All members of a row may be as large as so many of the largest image.
 const MAX_IMAGES: u64 = 8;
 
-struct Member {
+struct TarMember {
     /// The name after the key and its dot.
     suffix: String,
     range: Range<u64>,
@@ -34,7 +34,7 @@ struct Member {
 
 struct Sample {
     key: String,
-    members: Vec<Member>,
+    members: Vec<TarMember>,
 }
 
 struct Shard {
@@ -99,7 +99,7 @@ fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Bo
         let own = if entry.header().entry_type().is_file() { entry.size() } else { 0 };
         let range = linked.unwrap_or(entry.raw_file_position()..entry.raw_file_position().saturating_add(own));
         let key = name[..name.len() - suffix.len() - 1].trim_start_matches("./").to_owned();
-        files.push((key, Member { suffix, range: range.clone() }));
+        files.push((key, TarMember { suffix, range: range.clone() }));
         if ranges.insert(name.clone(), range).is_some() {
             return Err(format!("it holds {} twice; give each sample its own key", quoted(&name)).into());
         }
@@ -121,7 +121,7 @@ fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Bo
 }
 
 /// One sample for each key, in the order of their first files.
-fn grouped(files: impl IntoIterator<Item = (String, Member)>) -> Vec<Sample> {
+fn grouped(files: impl IntoIterator<Item = (String, TarMember)>) -> Vec<Sample> {
     let mut samples = Vec::new();
     let mut by_key = HashMap::new();
     for (key, member) in files {
@@ -134,7 +134,7 @@ fn grouped(files: impl IntoIterator<Item = (String, Member)>) -> Vec<Sample> {
     samples
 }
 
-impl Member {
+impl TarMember {
     /// What stands between the key and the ending, such as `0` in `cat.0.png`.
     fn middle(&self) -> &str {
         self.suffix.rsplit_once('.').map_or("", |(middle, _)| middle)
@@ -142,14 +142,14 @@ impl Member {
 }
 
 impl Sample {
-    fn images(&self) -> impl Iterator<Item = &Member> {
+    fn images(&self) -> impl Iterator<Item = &TarMember> {
         self.members.iter().filter(|member| is_image(Path::new(&format!("key.{}", member.suffix))))
     }
 
     /// Whether its images only have dots in their names: no file is about all of them, and they have no roles such as
     /// `left` and `right`.
     fn has_dotted_names(&self) -> bool {
-        let middles: HashSet<&str> = self.images().map(Member::middle).collect();
+        let middles: HashSet<&str> = self.images().map(TarMember::middle).collect();
         self.members.iter().all(|member| middles.contains(member.middle()))
             && middles.iter().any(|middle| !middle.chars().all(|c| c.is_alphabetic() || c == '_'))
     }
@@ -160,7 +160,7 @@ impl Sample {
             return vec![self];
         }
         grouped(self.members.into_iter().map(|member| match member.suffix.rsplit_once('.') {
-            Some((middle, ending)) => (format!("{}.{middle}", self.key), Member { suffix: ending.into(), ..member }),
+            Some((middle, ending)) => (format!("{}.{middle}", self.key), TarMember { suffix: ending.into(), ..member }),
             None => (self.key.clone(), member),
         }))
     }
@@ -173,7 +173,7 @@ impl Shard {
         let mut images = Vec::new();
         let most = self.options.limits.max_bytes;
         let mut total = 0u64;
-        for Member { suffix, range } in &sample.members {
+        for TarMember { suffix, range } in &sample.members {
             let name = format!("{}.{suffix}", sample.key);
             let size = range.end - range.start;
             let fault = |kind, reason: String| Fault::new(kind, format!("{}: {reason}", quoted(&name)));

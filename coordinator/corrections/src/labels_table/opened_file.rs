@@ -4,12 +4,12 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-pub(super) struct SavedFile {
+pub(super) struct OpenedFile {
     path: PathBuf,
     digest: blake3::Hash,
 }
 
-impl SavedFile {
+impl OpenedFile {
     pub fn read(path: &Path) -> io::Result<(Self, Vec<u8>)> {
         let bytes = fs::read(path)?;
         Ok((Self { path: path.into(), digest: blake3::hash(&bytes) }, bytes))
