@@ -4,6 +4,7 @@
 mod damage;
 mod fonts;
 mod forms;
+mod glyphs;
 mod text;
 
 use crate::{Document, Word, check_pixels};

@@ -1,14 +1,11 @@
 //! Gathers a page's glyphs into words, with their places. A scan's invisible recognised text counts too.
 
+use super::glyphs::{to_text, visit_glyphs};
 use crate::words::Word;
-use hayro::hayro_interpret::font::{Glyph, GlyphRun};
-use hayro::hayro_interpret::hayro_cmap::BfString;
-use hayro::hayro_interpret::{
-    BlendMode, ClipPath, Context, Device, DrawMode, DrawProps, Image, ImageDrawProps, InterpreterCache,
-    InterpreterSettings, SoftMask, TransformExt, interpret_page,
-};
+use hayro::hayro_interpret::font::Glyph;
+use hayro::hayro_interpret::{Context, InterpreterCache, InterpreterSettings, TransformExt};
 use hayro::hayro_syntax::page::Page;
-use hayro::kurbo::{Affine, BezPath, Point, Rect};
+use hayro::kurbo::{Affine, Point, Rect};
 
 /// In thousandths of the font's size.
 const DESCENT: f64 = -200.0;
@@ -23,9 +20,9 @@ pub(super) fn list_words<'a>(page: &Page<'a>, cache: &InterpreterCache<'a>) -> V
     let (width, height) = page.render_dimensions();
     let area = Rect::new(0.0, 0.0, width.into(), height.into());
     let transform = page.initial_transform(true).to_kurbo();
-    let mut context = Context::new(transform, area, cache, page.xref(), InterpreterSettings::default());
+    let context = Context::new(transform, area, cache, page.xref(), InterpreterSettings::default());
     let mut collector = WordCollector::default();
-    interpret_page(page, &mut context, &mut collector);
+    visit_glyphs(page, context, |glyph, transform, _| collector.add_glyph(glyph, transform));
 
     let to_word = |(text, bounds): (String, Rect)| {
         let edges = [bounds.x0 / area.x1, bounds.y0 / area.y1, bounds.x1 / area.x1, bounds.y1 / area.y1];
@@ -45,11 +42,7 @@ struct WordCollector {
 
 impl WordCollector {
     fn add_glyph(&mut self, glyph: &Glyph, transform: Affine) {
-        let text = match glyph.as_unicode() {
-            Some(BfString::Char(character)) => character.to_string(),
-            Some(BfString::String(text)) => text,
-            None => char::REPLACEMENT_CHARACTER.to_string(),
-        };
+        let text = glyph.as_unicode().map_or_else(|| char::REPLACEMENT_CHARACTER.to_string(), to_text);
         let pen = self.pen.take();
         if text.trim().is_empty() {
             self.draws_spaces = true;
@@ -72,19 +65,4 @@ impl WordCollector {
         }
         self.pen = Some(transform * Point::new(width, 0.0));
     }
-}
-
-impl<'a> Device<'a> for WordCollector {
-    fn draw_glyph_run(&mut self, run: &GlyphRun<'_, 'a>, props: DrawProps<'a>, _: &DrawMode) {
-        for glyph in run.glyphs() {
-            self.add_glyph(glyph, props.transform * glyph.transform());
-        }
-    }
-
-    fn draw_path(&mut self, _: &BezPath, _: DrawProps<'a>, _: &DrawMode) {}
-    fn draw_image(&mut self, _: Image<'a, '_>, _: ImageDrawProps<'a>) {}
-    fn push_clip_path(&mut self, _: &ClipPath) {}
-    fn pop_clip(&mut self) {}
-    fn push_transparency_group(&mut self, _: f32, _: Option<SoftMask<'a>>, _: BlendMode, _: bool, _: bool) {}
-    fn pop_transparency_group(&mut self) {}
 }
