@@ -87,6 +87,8 @@ fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {
     command.arg(ARGUMENT).arg(serde_json::to_string(job)?);
     command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::null());
     dies_with_us(&mut command, libc::SIGKILL);
+    #[cfg(target_os = "linux")]
+    allow_huge_pages(&mut command);
     // Ctrl-C must not reach it, or the document would seem to be at fault.
     let mut child = Child::spawn_group(&mut command)?;
     let status = loop {
@@ -99,6 +101,21 @@ fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {
     };
     let complaint = child.stdout.take().map(io::read_to_string).transpose()?.unwrap_or_default();
     if complaint.is_empty() { Ok(status) } else { Err(io::Error::other(complaint)) }
+}
+
+/// Without them, a quarter of a page's time goes on page faults. Our allocator turns them off, for children too.
+#[cfg(target_os = "linux")]
+fn allow_huge_pages(command: &mut Command) {
+    use std::os::unix::process::CommandExt;
+    const ZERO: libc::c_ulong = 0;
+    command.env("MIMALLOC_ALLOW_THP", "1");
+    // SAFETY: the closure makes one system call without pointers, which is safe between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            libc::prctl(libc::PR_SET_THP_DISABLE, ZERO, ZERO, ZERO, ZERO);
+            Ok(())
+        });
+    }
 }
 
 /// Says why the child ended at a page. If the document is at fault, later commands do not try it again.
