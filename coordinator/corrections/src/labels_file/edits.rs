@@ -1,7 +1,7 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes};
-use super::lineage::Descent;
+use super::lineage::{Descent, has_list_hash};
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
 use crate::decisions::last_decisions;
@@ -31,6 +31,10 @@ pub struct Edits {
     /// The lines whose change is no correction, for the notes.
     rewritten: Vec<usize>,
     overruled: Vec<usize>,
+    /// The corrections that an older copy of the file would show too.
+    reverted: Vec<usize>,
+    /// The lists of an older copy that replace a later correction, in the items that were not edited too.
+    outdated_lists: Vec<usize>,
     respellings: Respellings,
 }
 
@@ -98,12 +102,30 @@ impl LabelsFile {
                 Some(last) if last.answer != line.history.written.label && last.decided > saved => {
                     edits.overruled.push(line.index)
                 }
-                last => edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label }),
+                last => {
+                    let is_list = question.is_some_and(|question| question.field.items().is_some());
+                    if is_list
+                        && line.descent.revision < self.revisions.published
+                        && last.is_some_and(|last| last.answer != line.history.written.label)
+                    {
+                        edits.outdated_lists.push(line.index);
+                    }
+                    edits.reverted.extend(self.may_be_old_copy(&line, &label).then_some(line.index));
+                    edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label });
+                }
             }
         }
         edits.notes.extend(self.notes(&edits));
         edits.notes.extend(self.table.warn_of_stray_items());
         Ok(edits)
+    }
+
+    /// Whether a person's label is back at an earlier one of theirs, with no mark that shows the line to be new.
+    fn may_be_old_copy(&self, line: &TracedLine, label: &KnownLabel) -> bool {
+        let earlier = &self.revisions.all[..line.descent.revision];
+        let mut histories = earlier.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
+        let was_given = histories.any(|history| history.written.by_person && history.written.label == label.answer);
+        was_given && line.history.written.by_person && !has_list_hash(&self.table, line.index, &line.history.written)
     }
 
     /// Saves the corrections in the run's journal, and that their cells have been read.
@@ -224,6 +246,8 @@ impl LabelsFile {
             edits.respellings.describe(),
             about(&edits.rewritten, REWRITTEN),
             about(&edits.overruled, "that a later decision of the review replaces"),
+            about(&edits.reverted, "changed back to an earlier correction; check that this is no older copy"),
+            about(&edits.outdated_lists, "whose whole list replaces a later correction; check all of its items"),
             about(&strays, "for no usable row of its run"),
             about(
                 &cleared,

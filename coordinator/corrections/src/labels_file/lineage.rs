@@ -7,6 +7,7 @@ use super::rewritten::may_become;
 use crate::labels_table::Table;
 use crate::labels_table::cells::Cells;
 use crate::stored_run::RowKey;
+use quorum_data::schema::ListTable;
 use quorum_data::without_images;
 use std::collections::HashMap;
 
@@ -29,6 +30,7 @@ pub(super) struct Descent {
 struct Comparison {
     descent: Descent,
     has_marks: bool,
+    has_list_hash: bool,
     has_label: bool,
     by_person: bool,
 }
@@ -90,7 +92,7 @@ fn is_credit(source: &str) -> bool {
 /// Compares a line with each revision that has one of its `rows`.
 fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) -> Result<Vec<Comparison>, String> {
     let is_elsewhere = table.find_list_file(line).is_some();
-    let source = if is_elsewhere { table.find_list_source(line) } else { table.get(line, "source") };
+    let source = if is_elsewhere { table.find_list_mark(line, "source") } else { table.get(line, "source") };
     let confidence = table.get(line, "confidence").filter(|_| !is_elsewhere);
     let is_foreign = |source: &str| is_credit(source) && !revisions.all.iter().any(|r| may_become(&r.credit, source));
     if !rows.is_empty() && source.as_deref().is_some_and(is_foreign) {
@@ -105,11 +107,22 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
             descent: Descent { revision, row },
             has_marks: source.as_ref().is_none_or(|source| may_become(own_source, source))
                 && confidence.as_ref().is_none_or(|confidence| has_confidence(cells, confidence)),
+            has_list_hash: has_list_hash(table, line, cells),
             has_label: has_label(table, line, cells),
             by_person: cells.by_person,
         });
     }
+    // A hash that fits no revision has come with an item of another document.
+    if comparisons.iter().any(|comparison| comparison.has_list_hash) {
+        comparisons.iter_mut().for_each(|comparison| comparison.has_marks &= comparison.has_list_hash);
+    }
     Ok(comparisons)
+}
+
+pub(super) fn has_list_hash(table: &Table, line: usize, written: &Cells) -> bool {
+    let Some(schema) = table.question(line).and_then(|question| question.field.items()) else { return false };
+    let Some(saved) = table.find_list_mark(line, ListTable::HASH) else { return false };
+    saved == ListTable::hash_items(&schema.read_label(written.label.as_deref().unwrap_or_default()))
 }
 
 fn has_label(table: &Table, line: usize, written: &Cells) -> bool {

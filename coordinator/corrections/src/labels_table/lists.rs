@@ -121,11 +121,11 @@ impl SavedList {
         self.groups[document].iter().map(|&line| self.read_item(line)).collect()
     }
 
-    /// The `source` of a document's items, if those that have one agree.
-    pub fn find_source(&self, document: usize) -> Option<String> {
-        let sources = self.groups[document].iter().map(|&line| self.read_text(line, "source"));
-        let mut sources = sources.filter(|source| !source.is_empty());
-        sources.next().filter(|first| sources.all(|other| other == *first))
+    /// What a document's items have in a column such as `source`, if those that have anything there agree.
+    pub fn find_mark(&self, document: usize, column: &str) -> Option<String> {
+        let marks = self.groups[document].iter().map(|&line| self.read_text(line, column));
+        let mut marks = marks.filter(|mark| !mark.is_empty());
+        marks.next().filter(|first| marks.all(|other| other == *first))
     }
 
     pub fn set_items(&mut self, document: usize, key: &DocumentKey, items: &[Item], marks: ItemMarks) {

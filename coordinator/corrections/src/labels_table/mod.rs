@@ -136,9 +136,9 @@ impl Table {
         self.locate_list(line).filter(|_| !self.list_files.is_empty()).map(|(list, _)| list)
     }
 
-    /// The `source` of its items.
-    pub fn find_list_source(&self, line: usize) -> Option<String> {
-        self.locate_list(line).and_then(|(list, document)| self.lists[list].find_source(document))
+    /// What its items have in a column such as `source`.
+    pub fn find_list_mark(&self, line: usize, column: &str) -> Option<String> {
+        self.locate_list(line).and_then(|(list, document)| self.lists[list].find_mark(document, column))
     }
 
     /// Replaces its items. Any other line stays as it is.

@@ -12,8 +12,12 @@ use std::sync::Arc;
 const KEY_COLUMNS: [(&str, ColumnType); 3] =
     [("row", ColumnType::Whole), ("image", ColumnType::Text), ("item", ColumnType::Whole)];
 /// After them, in a file of labels.
-const MARK_COLUMNS: [(&str, ColumnType); 3] =
-    [("confidence", ColumnType::Real), ("disputed", ColumnType::Text), ("source", ColumnType::Text)];
+const MARK_COLUMNS: [(&str, ColumnType); 4] = [
+    ("confidence", ColumnType::Real),
+    ("disputed", ColumnType::Text),
+    ("source", ColumnType::Text),
+    (ListTable::HASH, ColumnType::Text),
+];
 /// Excel allows a sheet's name 31 characters, of which a number may need three.
 const LONGEST_NAME: usize = 28;
 /// A share of the vote that makes no dispute. A model's scores are never quite 1.
@@ -102,6 +106,14 @@ fn make_heading(list: &SchemaField, column: &str) -> String {
 impl ListTable {
     /// The name of the first sheet of a workbook with lists.
     pub const DOCUMENTS: &str = "documents";
+    /// The column that tells an old copy of a list from one in which a person has typed the old values again.
+    pub const HASH: &str = "list_hash";
+
+    /// It begins with a letter, so that no spreadsheet takes it for a number.
+    pub fn hash_items(items: &[Item]) -> String {
+        let text = Value::from(items).to_string();
+        format!("h{:.8}", blake3::hash(text.as_bytes()).to_hex().as_str())
+    }
 
     /// Its file beside the CSV file of the documents: `invoices.items.csv` for `invoices.csv`.
     pub fn locate_beside(&self, documents: &Path) -> PathBuf {
@@ -116,6 +128,7 @@ impl ListTable {
 
     /// The lines of one document's items.
     pub fn make_lines(&self, key: &DocumentKey, items: &[Item], marks: Option<ItemMarks>) -> Vec<Map<String, Value>> {
+        let hash = Self::hash_items(items);
         let mut lines = Vec::new();
         for (at, item) in items.iter().enumerate() {
             let mut cells: Vec<Value> = vec![key.row.into(), key.image.clone().into(), (at + 1).into()];
@@ -132,6 +145,7 @@ impl ListTable {
                 cells.push(least.map_or(marks.confidence, |least| least.to_string().parse().ok()).into());
                 cells.push((!disputed.is_empty()).then(|| disputed.join(", ")).into());
                 cells.push(marks.source.into());
+                cells.push(hash.as_str().into());
             }
             let names = self.list_columns(marks.is_some()).into_iter().map(|(name, _)| name.to_owned());
             lines.push(names.zip(cells).collect());

@@ -135,6 +135,31 @@ fn a_persons_list_outlasts_an_old_copy_and_other_voters_but_not_a_new_column() {
 }
 
 #[test]
+fn an_old_copy_of_a_corrected_list_differs_from_typing_its_values_again() {
+    let project = label("out.csv");
+    let correct = |old: &str, new: &str| {
+        fs::write(project.at("out.items.csv"), project.read("out.items.csv").replace(old, new)).unwrap();
+        open_form(&project, "out.csv").0.finish();
+        project.read("out.items.csv")
+    };
+    let old_copy = correct("168.4", "111.5");
+    let newest = correct("111.5", "222.5");
+    let typed_again = newest.replace("222.5", "111.5");
+    let without_hash = old_copy.replace("list_hash", "note");
+    for (saved, amount, note) in [
+        (old_copy.replace("119.85", "5"), 111.5, "replaces a later correction"),
+        (old_copy, 222.5, "is an older copy"),
+        (typed_again, 111.5, "1 correction"),
+        (without_hash, 111.5, "changed back"),
+    ] {
+        fs::write(project.at("out.items.csv"), saved).unwrap();
+        let (line, said) = run_to_line(&project, "export out.csv");
+        assert_eq!(list_amounts(&line)[1], amount, "{said}");
+        assert!(said.contains(note), "{said}");
+    }
+}
+
+#[test]
 fn the_form_shows_lost_rows_and_places_and_saves_all_or_nothing() {
     let project = label("out.jsonl");
     let (page, form) = open_form(&project, "out.jsonl");
