@@ -14,7 +14,7 @@ impl RunSection {
 
 impl RunConfig {
     /// The step ranges that the teacher labels in one round each, before the range's first step; empty without a
-    /// teacher. Extending a run starts a new round for the added steps.
+    /// teacher. Extending a run starts a new round for the added steps, except with voters, who answer only once.
     pub fn teacher_rounds(&self) -> Vec<Range<u64>> {
         if !self.teacher.votes() || self.run.steps == 0 {
             return Vec::new();
@@ -24,7 +24,7 @@ impl RunConfig {
         let mut from = 0;
         while from < self.run.steps {
             let regular = (from / every).saturating_add(1).saturating_mul(every);
-            let to = regular.min(self.run.horizon(from));
+            let to = if self.teacher.has_voters() { self.run.steps } else { regular.min(self.run.horizon(from)) };
             rounds.push(from..to);
             from = to;
         }
