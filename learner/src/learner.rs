@@ -272,7 +272,8 @@ impl Learner<'_> {
     fn collect_timings(&self, tokens: f64) -> HashMap<String, f64> {
         let mut timings = self.timer.metrics();
         let compute_seconds = self.timer.phase("forward_backward") + self.timer.phase("logprob");
-        timings.insert("learner_tokens_per_second".into(), tokens / compute_seconds.max(1e-9));
+        let speed = if compute_seconds > 0.0 { tokens / compute_seconds } else { 0.0 };
+        timings.insert("learner_tokens_per_second".into(), speed);
         timings
     }
 
