@@ -94,9 +94,20 @@
     const versions = Object.keys(run.evaluations || {}).map(Number).sort((a, b) => a - b);
     $('table-section').hidden = !versions.length;
     const cell = (f, key) => h('td', { class: 'n' }, Q.percent(f[key]) + ' ' + interval(f, key));
+    const first = run.evaluations?.[versions[0]];
+    const fieldHeadings = first?.fields ? [...first.fields.map((field) => `Greedy, ${field.name}`), 'Valid JSON'] : [];
+    const headings = ['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote', ...fieldHeadings];
+    const number = (text) => h('td', { class: 'n' }, text);
+    const row = (version) => {
+      const f = run.evaluations[version];
+      const byField = f.fields ? [...f.fields.map((field) => cell(field, 'greedy')), number(Q.percent(f.valid))] : [];
+      const measures = ['greedy', 'mean', 'mean_cool', 'vote'].map((key) => cell(f, key));
+      const step = h('td', null, version === 0 ? '0 (start)' : String(version));
+      return h('tr', null, step, number(String(f.n)), ...measures, ...byField);
+    };
     $('table').replaceChildren(
-      h('thead', null, h('tr', null, h('th', null, 'Step'), ...['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote'].map((t) => h('th', { class: 'n' }, t)))),
-      h('tbody', null, ...versions.map((v) => { const f = run.evaluations[v]; return h('tr', null, h('td', null, v === 0 ? '0 (start)' : String(v)), h('td', { class: 'n' }, String(f.n)), cell(f, 'greedy'), cell(f, 'mean'), cell(f, 'mean_cool'), cell(f, 'vote')); })));
+      h('thead', null, h('tr', null, h('th', null, 'Step'), ...headings.map((t) => h('th', { class: 'n' }, t)))),
+      h('tbody', null, ...versions.map(row)));
   }
 
   function news(fresh) {
