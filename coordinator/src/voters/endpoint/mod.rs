@@ -102,7 +102,8 @@ impl Endpoint {
 
     /// The ballot of a reply that has been paid for already.
     fn find_stored(&self, replies: &ReplyCache, key: &str, prompt: &Prompt) -> Option<Ballot> {
-        if let Some(reply) = replies.get(key).or_else(|| replies.get(&prompt.full_size_key(self.chat.fields().extra())))
+        if let Some(reply) =
+            replies.get(key).or_else(|| replies.get(&prompt.full_size_key(self.chat.fields().extra())?))
         {
             return Some(reply.to_ballot(prompt));
         }

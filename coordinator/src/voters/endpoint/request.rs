@@ -57,8 +57,8 @@ impl Prompt<'_> {
     }
 
     /// The key of a reply to the same images without `data.max_pixels`, which is at least as good.
-    pub fn full_size_key(&self, extra_fields: &Map<String, Value>) -> String {
-        self.make_key(extra_fields, 0)
+    pub fn full_size_key(&self, extra_fields: &Map<String, Value>) -> Option<String> {
+        (self.inputs.config.data.max_pixels > 0).then(|| self.make_key(extra_fields, 0))
     }
 
     fn make_key(&self, extra_fields: &Map<String, Value>, max_pixels: u64) -> String {
