@@ -3,13 +3,13 @@
 import shutil
 
 from questions import Row
-from work import Work, to_flags
+from work import ShopWork, to_flags
 
 ONE_STEP = [f"one-step-{seed}" for seed in range(1, 21)]
 CHECKED = ["damaged", *ONE_STEP, "cost"]
 
 
-def share_start_answers(work: Work, name: str) -> None:
+def share_start_answers(work: ShopWork, name: str) -> None:
     """The start model gives every run the same answers, so they are computed once."""
     folder = work.out / name / "forgetting"
     folder.mkdir(exist_ok=True)
@@ -17,7 +17,7 @@ def share_start_answers(work: Work, name: str) -> None:
         shutil.copyfile(file, folder / file.name)
 
 
-def measure_check(work: Work, name: str) -> Row:
+def measure_check(work: ShopWork, name: str) -> Row:
     few = work.data / "few.jsonl"
     if name == "damaged":
         # Ten times the recipe's learning rate.

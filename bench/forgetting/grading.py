@@ -4,7 +4,7 @@ import math
 import re
 
 from questions import Row, read_lines
-from work import Work
+from work import ShopWork
 
 Z = 1.96
 # What each kind of question measures: the share of right answers, or of bare names of fruit.
@@ -34,7 +34,20 @@ def find_paired_interval(gained: int, lost: int, rows: int) -> tuple[float, floa
     return 100 * (up - down - half), 100 * (up - down + half)
 
 
-def grade(work: Work, name: str, split: str) -> Row:
+def compare_marks(measure: str, start: list[bool], own: list[bool]) -> Row:
+    gained = sum(new and not old for old, new in zip(start, own, strict=True))
+    lost = sum(old and not new for old, new in zip(start, own, strict=True))
+    low, high = find_paired_interval(gained, lost, len(own))
+    return {
+        f"{measure}_n": len(own),
+        measure: round(100 * sum(own) / len(own), 1),
+        f"{measure}_change": round(100 * (gained - lost) / len(own), 1),
+        f"{measure}_low": round(low, 1),
+        f"{measure}_high": round(high, 1),
+    }
+
+
+def grade(work: ShopWork, name: str, split: str) -> Row:
     """Each measure in percent, with its change from the start model."""
     fruit = re.split(r", |\n", (work.grocery / "choices.txt").read_text().strip())
     truths = read_lines(work.data / f"{split}.truth.jsonl")
@@ -43,14 +56,6 @@ def grade(work: Work, name: str, split: str) -> Row:
     line: Row = {}
     for kind, measure in MEASURES.items():
         rows = [index for index, truth in enumerate(truths) if truth["kind"] == kind]
-        if not rows:
-            continue
-        gained = sum(own[row] and not start[row] for row in rows)
-        lost = sum(start[row] and not own[row] for row in rows)
-        low, high = find_paired_interval(gained, lost, len(rows))
-        line[f"{measure}_n"] = len(rows)
-        line[measure] = round(100 * sum(own[row] for row in rows) / len(rows), 1)
-        line[f"{measure}_change"] = round(100 * (gained - lost) / len(rows), 1)
-        line[f"{measure}_low"] = round(low, 1)
-        line[f"{measure}_high"] = round(high, 1)
+        if rows:
+            line |= compare_marks(measure, [start[row] for row in rows], [own[row] for row in rows])
     return line

@@ -53,21 +53,30 @@ def copy_image(file: Path, to: Path, name: str) -> str:
     return f"images/{name}"
 
 
-def write_split(split: Split, grocery: Path, words: Path, to: Path) -> None:
+def copy_words(folder: Path, which: slice, to: Path) -> list[Row]:
+    rows: list[Row] = []
+    for file in sorted((folder / "IMG").iterdir(), key=lambda file: int(file.stem))[which]:
+        image = copy_image(file, to, f"{folder.name}-{file.name}")
+        word = (folder / "label" / f"{file.stem}.txt").read_text().strip()
+        rows.append({"image": image, "question": WORD_QUESTION, "kind": "word", "answer": [word]})
+    return rows
+
+
+def write_questions(to: Path, name: str, rows: list[Row]) -> None:
     """NAME.jsonl has no answers, so that no run can see them. NAME.truth.jsonl has them."""
+    write_lines(to / f"{name}.truth.jsonl", rows)
+    write_lines(to / f"{name}.jsonl", [{"image": row["image"], "question": row["question"]} for row in rows])
+
+
+def write_split(split: Split, grocery: Path, words: Path, to: Path) -> None:
     rows: list[Row] = []
     for index, row in enumerate(read_lines(grocery / f"{split.name}.jsonl")):
         image = copy_image(grocery / row["image"], to, Path(row["image"]).name)
         rows.append({"image": image, "question": row["question"], "kind": "fruit", "answer": row["answer"]})
         if index < split.others:
             rows += [{"image": image, "question": question, "kind": "other"} for question in OTHER_QUESTIONS]
-    folder = words / split.words_folder
-    for file in sorted((folder / "IMG").iterdir(), key=lambda file: int(file.stem))[: split.words]:
-        image = copy_image(file, to, f"{split.words_folder}-{file.name}")
-        word = (folder / "label" / f"{file.stem}.txt").read_text().strip()
-        rows.append({"image": image, "question": WORD_QUESTION, "kind": "word", "answer": [word]})
-    write_lines(to / f"{split.name}.truth.jsonl", rows)
-    write_lines(to / f"{split.name}.jsonl", [{"image": row["image"], "question": row["question"]} for row in rows])
+    rows += copy_words(words / split.words_folder, slice(split.words), to)
+    write_questions(to, split.name, rows)
 
 
 def write_unrelated(data: Path) -> None:

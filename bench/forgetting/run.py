@@ -17,13 +17,13 @@ from pathlib import Path
 from alarms import CHECKED, measure_check
 from questions import Row, lay_out
 from students import TESTED, TUNED, measure_recipe, measure_variant
-from work import Work
+from work import ShopWork
 
 
 @dataclass
 class Part:
     rows: list[str]
-    measure: Callable[[Work, str], Row]
+    measure: Callable[[ShopWork, str], Row]
 
 
 PARTS = {
@@ -33,7 +33,7 @@ PARTS = {
 }
 
 
-def write_table(work: Work, name: str, rows: list[str]) -> None:
+def write_table(work: ShopWork, name: str, rows: list[str]) -> None:
     files = [work.out / "rows" / f"{name}.{row}.json" for row in rows]
     lines = [json.loads(file.read_text()) for file in files if file.exists()]
     if not lines:
@@ -54,7 +54,7 @@ def main() -> None:
     parser.add_argument("--out", type=Path, default=Path("target/forgetting"))
     arguments = parser.parse_args()
     coordinator = Path(os.environ.get("QUORUM_BIN", "target/release")) / "coordinator"
-    work = Work(arguments.out.resolve(), arguments.grocery.resolve(), coordinator)
+    work = ShopWork(arguments.out.resolve(), coordinator, arguments.grocery.resolve())
     (work.out / "rows").mkdir(parents=True, exist_ok=True)
     lay_out(work.grocery, arguments.words, work.data)
     for wanted in arguments.only or PARTS:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from grading import grade
 from questions import TEST, UNRELATED, VALIDATION, Row, read_lines, write_lines
-from work import Work, to_flags
+from work import ShopWork, to_flags
 
 TUNING_EPOCHS = 2
 SOFT_TEMPERATURE = 2.0
@@ -25,7 +25,7 @@ TUNED = ["start", *VARIANTS, "soft-targets"]
 TESTED = ["start", "ensemble", "ensemble_replay"]
 
 
-def write_soft_targets(work: Work) -> Path:
+def write_soft_targets(work: ShopWork) -> Path:
     """Each photograph once for every epoch, with an answer that is drawn from SigLIP 2's softened distribution.
 
     In expectation, the loss on these rows is the cross-entropy with that distribution.
@@ -45,7 +45,7 @@ def write_soft_targets(work: Work) -> Path:
     return path
 
 
-def measure_variant(work: Work, variant: str) -> Row:
+def measure_variant(work: ShopWork, variant: str) -> Row:
     name = variant if variant == "start" else f"tune-{variant}"
     if variant == "soft-targets":
         supervised = ["objective.kind=sft", "run.epochs=1", "teacher.samples=0", "teacher.scores=false"]
@@ -56,7 +56,7 @@ def measure_variant(work: Work, variant: str) -> Row:
     return {"model": variant} | grade(work, name, VALIDATION.name)
 
 
-def measure_recipe(work: Work, recipe: str) -> Row:
+def measure_recipe(work: ShopWork, recipe: str) -> Row:
     if recipe == "start":
         return {"model": recipe} | grade(work, recipe, TEST.name) | grade(work, recipe, UNRELATED)
     work.teach(recipe, work.grocery / "train.jsonl", recipe)

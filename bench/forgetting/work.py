@@ -28,7 +28,6 @@ def to_flags(settings: Sequence[str]) -> list[str]:
 @dataclass
 class Work:
     out: Path
-    grocery: Path
     coordinator: Path
 
     @property
@@ -57,18 +56,6 @@ class Work:
         common: list[str | Path] = ["--model", SMOLVLM, "--data", data, "--continue", "--out", self.out / name]
         self.run(name, ["train", *common, "--set=forgetting.check=false", *options])
 
-    def list_voters(self) -> list[str]:
-        return ["--voter", SIGLIP, "--choices", str(self.grocery / "choices.txt")]
-
-    def collect_ballots(self) -> Path:
-        """Both models vote once on all photographs, and every student reuses their answers."""
-        self.train("ballots", self.grocery / "train.jsonl", [*self.list_voters(), "--int8", "--answers-only"])
-        return self.out / "ballots"
-
-    def teach(self, name: str, data: Path, recipe: str, settings: Sequence[str] = ()) -> None:
-        flags = to_flags([f"teacher.run={self.collect_ballots()}", *settings])
-        self.train(name, data, [*self.list_voters(), "--int8", "--recipe", recipe, *flags])
-
     def check(self, name: str) -> Row:
         """The result of a finished run's check for forgetting."""
         self.run(f"{name}.check", ["resume", self.out / name, "--set=forgetting.check=true"])
@@ -84,3 +71,22 @@ class Work:
         if not to.exists():
             self.run(to.stem, ["answer", *model, "--int8", "--data", self.data / f"{split}.jsonl", "--to", to])
         return [row["response"] or "" for row in read_lines(to)]
+
+
+@dataclass
+class ShopWork(Work):
+    """Work in which SigLIP 2 teaches the shop photographs."""
+
+    grocery: Path
+
+    def list_voters(self) -> list[str]:
+        return ["--voter", SIGLIP, "--choices", str(self.grocery / "choices.txt")]
+
+    def collect_ballots(self) -> Path:
+        """Both models vote once on all photographs, and every student reuses their answers."""
+        self.train("ballots", self.grocery / "train.jsonl", [*self.list_voters(), "--int8", "--answers-only"])
+        return self.out / "ballots"
+
+    def teach(self, name: str, data: Path, recipe: str, settings: Sequence[str] = ()) -> None:
+        flags = to_flags([f"teacher.run={self.collect_ballots()}", *settings])
+        self.train(name, data, [*self.list_voters(), "--int8", "--recipe", recipe, *flags])

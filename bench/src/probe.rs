@@ -47,7 +47,7 @@ enum Change {
 }
 
 const STILL: AugmentationConfig =
-    AugmentationConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
+    AugmentationConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0, crop: true };
 
 const SETS: [(&str, Change); 6] = [
     ("plain", Change::None),

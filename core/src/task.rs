@@ -164,7 +164,7 @@ impl TaskKind {
 
     /// The augmentation settings for this kind at `step`, scaled by the ramp or the teacher's strength.
     pub fn augmentation(self, config: &RunConfig, step: u64) -> AugmentationSection {
-        let AugmentationSection { count, shift, rotate, scale, contrast, ramp_steps } = config.view;
+        let AugmentationSection { shift, rotate, scale, contrast, ramp_steps, .. } = config.view;
         let strength = match self.settings_kind(config) {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
@@ -172,12 +172,11 @@ impl TaskKind {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
         };
         AugmentationSection {
-            count,
             shift: shift * strength,
             rotate: rotate * strength,
             scale: scale * strength,
             contrast: contrast * strength,
-            ramp_steps,
+            ..config.view
         }
     }
 }

@@ -6,6 +6,11 @@ use quorum_core::config::AugmentationSection;
 use quorum_core::seed::Stream;
 use serde::{Deserialize, Serialize};
 
+/// An image that must stay whole has half its size after this shift.
+const LARGEST_WHOLE_SHIFT: f32 = 0.25;
+/// The largest ratio of its sides at which it is turned by the whole angle.
+const LONGEST_TURNED: f64 = 3.0;
+
 /// The strength of augmentations other than 0. Each value is a maximum: the amount is drawn uniformly in ±value.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -22,11 +27,13 @@ pub struct AugmentationConfig {
     pub contrast: f32,
     /// Grey levels added to each sample, as a share of 255.
     pub noise: f32,
+    /// Whether the edges may be cut off. Otherwise the image shrinks until all of it fits.
+    pub crop: bool,
 }
 
 impl Default for AugmentationConfig {
     fn default() -> Self {
-        Self { count: 1, shift: 0.04, rotate_degrees: 8.0, scale: 0.08, contrast: 0.1, noise: 0.0 }
+        Self { count: 1, shift: 0.04, rotate_degrees: 8.0, scale: 0.08, contrast: 0.1, noise: 0.0, crop: true }
     }
 }
 
@@ -39,6 +46,7 @@ impl From<&AugmentationSection> for AugmentationConfig {
             scale: section.scale,
             contrast: section.contrast,
             noise: 0.0,
+            crop: section.crop,
         }
     }
 }
@@ -49,7 +57,7 @@ pub fn seed_of(run_seed: u64, row: u64) -> u64 {
 }
 
 /// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform
-/// (bilinear, edges repeated), then contrast, brightness and noise.
+/// (bilinear), then contrast, brightness and noise.
 pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, seed: u64) -> RgbImage {
     if augmentation == 0 {
         return image.clone();
@@ -60,10 +68,14 @@ pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, s
     let gain = 1.0 + around(&mut stream, 4, amount);
     let lift = 255.0 * around(&mut stream, 5, amount / 2.0);
     let noise = 255.0 * f64::from(config.noise.max(0.0));
+    // Repeating the edges would draw strokes from any letter that touches them.
+    let margin = (!config.crop).then(|| average_edges(image));
+    let is_within = |position: f64, side: u32| (-0.5..=f64::from(side) - 0.5).contains(&position);
     let mut out = RgbImage::new(image.width(), image.height());
     for (x, y, pixel) in out.enumerate_pixels_mut() {
         let (sx, sy) = affine.source(f64::from(x), f64::from(y));
-        let sample = bilinear(image, sx, sy);
+        let is_inside = is_within(sx, image.width()) && is_within(sy, image.height());
+        let sample = margin.filter(|_| !is_inside).unwrap_or_else(|| bilinear(image, sx, sy));
         let offset = (u64::from(y) * u64::from(image.width()) + u64::from(x)) * 3;
         for (channel, value) in sample.into_iter().enumerate() {
             let mut value = (value - 127.5) * gain + 127.5 + lift;
@@ -74,6 +86,15 @@ pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, s
         }
     }
     out
+}
+
+/// The mean colour of the outermost pixels.
+fn average_edges(image: &RgbImage) -> [f64; 3] {
+    let (width, height) = image.dimensions();
+    let rows = (0..width).flat_map(|x| [(x, 0), (x, height.saturating_sub(1))]);
+    let columns = (0..height).flat_map(|y| [(0, y), (width.saturating_sub(1), y)]);
+    let edges = Vec::from_iter(rows.chain(columns).filter_map(|(x, y)| image.get_pixel_checked(x, y)));
+    [0, 1, 2].map(|channel| edges.iter().map(|pixel| f64::from(pixel[channel])).sum::<f64>() / edges.len() as f64)
 }
 
 /// Uniform in ±limit, at `counter`.
@@ -94,11 +115,18 @@ impl Affine {
     fn draw(stream: &mut Stream, config: &AugmentationConfig, width: u32, height: u32) -> Self {
         let width = f64::from(width);
         let height = f64::from(height);
-        let shift = f64::from(config.shift.clamp(0.0, 1.0));
+        let shift = f64::from(config.shift.clamp(0.0, if config.crop { 1.0 } else { LARGEST_WHOLE_SHIFT }));
         let shift = [around(stream, 0, shift) * width, around(stream, 1, shift) * height];
-        let angle = around(stream, 2, f64::from(config.rotate_degrees.clamp(0.0, 180.0))).to_radians();
-        let scale = 1.0 + around(stream, 3, f64::from(config.scale.clamp(0.0, 0.9)));
+        let mut angle = around(stream, 2, f64::from(config.rotate_degrees.clamp(0.0, 180.0))).to_radians();
+        if !config.crop {
+            // A line of text or a till roll would have to shrink a great deal, so it turns less.
+            angle *= (LONGEST_TURNED * width.min(height) / width.max(height)).min(1.0);
+        }
+        let zoom = around(stream, 3, f64::from(config.scale.clamp(0.0, 0.9)));
         let (sin, cos) = sin_cos(angle);
+        let fits_width = (width - 2.0 * shift[0].abs()) / (width * cos.abs() + height * sin.abs());
+        let fits_height = (height - 2.0 * shift[1].abs()) / (width * sin.abs() + height * cos.abs());
+        let scale = if config.crop { 1.0 + zoom } else { fits_width.min(fits_height).min(1.0 - zoom.abs()) };
         Self { centre: [(width - 1.0) / 2.0, (height - 1.0) / 2.0], shift, cos: cos / scale, sin: sin / scale }
     }
 
@@ -149,7 +177,15 @@ mod tests {
     }
 
     fn still() -> AugmentationConfig {
-        AugmentationConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 }
+        AugmentationConfig {
+            count: 2,
+            shift: 0.0,
+            rotate_degrees: 0.0,
+            scale: 0.0,
+            contrast: 0.0,
+            noise: 0.0,
+            crop: true,
+        }
     }
 
     #[test]
@@ -209,6 +245,7 @@ mod tests {
     #[test]
     fn any_setting_is_survived() {
         let wild = AugmentationConfig {
+            crop: true,
             count: 2,
             shift: f32::MAX,
             rotate_degrees: 1e9,

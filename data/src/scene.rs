@@ -35,7 +35,7 @@ impl Scene {
         Ok(Self {
             images,
             settings: AugmentationConfig::from(&kind.augmentation(config, step)),
-            seed: augmentation::seed_of(augmentation_seed(seed, step), row),
+            seed: augmentation::seed_of(augmentation_seed(seed, if config.view.fixed { 0 } else { step }), row),
             paraphrases: config.data.paraphrases.clone(),
         })
     }

@@ -12,6 +12,7 @@ pub struct Row {
     pub tokens: Vec<u32>,
     pub finish: Option<Finish>,
     pub spans: Vec<Span>,
+    pub blocked: Option<u32>,
     logprobs: Vec<f32>,
     stream: Stream,
 }
@@ -21,7 +22,7 @@ impl Row {
         let tokens = Default::default();
         let logprobs = Default::default();
         let spans = Default::default();
-        Self { group, tokens, finish: None, spans, logprobs, stream: Stream::for_sample(key) }
+        Self { group, tokens, finish: None, spans, blocked: None, logprobs, stream: Stream::for_sample(key) }
     }
 
     /// The number in [0, 1) that draws the next token.
@@ -48,6 +49,7 @@ impl From<Row> for Sample {
             logprobs: row.logprobs,
             finish: row.finish.unwrap_or(Finish::Length),
             spans: row.spans,
+            blocked: row.blocked,
         }
     }
 }

@@ -47,6 +47,9 @@ pub struct Sample {
     pub finish: Finish,
     /// Where other weights took over, ascending.
     pub spans: Vec<Span>,
+    /// The first forbidden token that would have had a quarter of the probability. Only [`crate::Device::Cpu`] tells.
+    #[doc(hidden)]
+    pub blocked: Option<u32>,
 }
 
 /// One prompt and the completions that branch off it.

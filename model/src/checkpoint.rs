@@ -195,6 +195,9 @@ impl Checkpoint {
         }
         let mut this = self.with_template_options((&config.template).into());
         this.processor = this.processor.with_bounds(&config.data)?;
+        if config.data.behaviours().own_markup {
+            this.processor = this.processor.with_own_markup()?;
+        }
         Ok(this)
     }
 

@@ -7,6 +7,7 @@ mod image_tokens;
 mod length;
 mod options;
 mod own;
+mod responses;
 
 pub use length::PromptLength;
 pub use options::TemplateOptions;

@@ -1,14 +1,17 @@
 //! Tokenizer and the roles of its special tokens. Not the chat template, and no image expansion.
 
 mod literal;
+mod responses;
 mod roles;
+
+pub use responses::SpannedTokens;
 
 use crate::config::ModelConfig;
 use crate::error::ModelError;
 use crate::json::not_the_file;
 use literal::LiteralEncoder;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use tokenizers::{AddedToken, Tokenizer};
 
@@ -18,6 +21,10 @@ pub struct TextTokenizer {
     inner: Arc<Tokenizer>,
     stop: Vec<u32>,
     forbidden: Vec<u32>,
+    /// Those of them that the side files or their names give a role.
+    forbidden_by_role: Vec<u32>,
+    /// Whether responses keep the special tokens that are not forbidden.
+    keeps_markup: bool,
     /// `bos_token`, `eos_token`, … of tokenizer_config.json, as templates see them.
     named: serde_json::Map<String, Value>,
     /// Special tokens, by id.
@@ -63,18 +70,34 @@ impl TextTokenizer {
         let named = roles::named_tokens(files)?;
         let eos = named.get("eos_token").and_then(Value::as_str).and_then(|t| inner.token_to_id(t));
         let mut stop = Vec::new();
-        let mut forbidden = Vec::new();
+        let mut forbidden_by_role = Vec::new();
         if !config.family.is_contrastive() {
             stop = roles::stop_tokens(files, eos.filter(|&id| (id as usize) < vocab_size), vocab_size)?;
-            forbidden = roles::forbidden_tokens(config, &inner, &named, &stop);
+            forbidden_by_role = roles::forbidden_tokens(config, &inner, &named, &stop);
         }
         let mut specials: Vec<(u32, AddedToken)> =
             inner.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).collect();
         specials.sort_by_key(|(id, _)| *id);
+        let mut forbidden = BTreeSet::from_iter(forbidden_by_role.iter().copied());
+        if config.family.forbids_special_tokens {
+            let ids = specials.iter().map(|(id, _)| *id);
+            forbidden.extend(ids.filter(|id| (*id as usize) < vocab_size && !stop.contains(id)));
+        }
         let notes = beyond(&inner, vocab_size);
         let inner = Arc::new(inner);
         let specials = Arc::new(specials);
-        Ok(Self { inner, stop, forbidden, named, specials, literal: Arc::default(), vocab_size, notes })
+        Ok(Self {
+            inner,
+            stop,
+            forbidden: Vec::from_iter(forbidden),
+            forbidden_by_role,
+            keeps_markup: false,
+            named,
+            specials,
+            literal: Arc::default(),
+            vocab_size,
+            notes,
+        })
     }
 
     /// What is worth knowing and stops nothing, one line each.
@@ -128,14 +151,15 @@ impl TextTokenizer {
     ) -> Result<Vec<u32>, ModelError> {
         let spellings: Vec<String> = self.specials.iter().map(|(_, t)| t.content.clone()).collect();
         let Some(shielded) = literal::shield(messages, &spellings)? else { return self.encode(&render(messages)?) };
-        let encoder = match self.literal.get() {
-            Some(encoder) => encoder,
-            None => {
-                let made = LiteralEncoder::new(&self.inner, &self.specials)?;
-                self.literal.get_or_init(|| made)
-            }
-        };
-        self.checked(encoder.encode(&render(&shielded)?)?)
+        self.checked(self.make_literal_encoder()?.encode(&render(&shielded)?)?)
+    }
+
+    fn make_literal_encoder(&self) -> Result<&LiteralEncoder, ModelError> {
+        if let Some(encoder) = self.literal.get() {
+            return Ok(encoder);
+        }
+        let made = LiteralEncoder::new(&self.inner, &self.specials)?;
+        Ok(self.literal.get_or_init(|| made))
     }
 
     /// Text of `ids`; invalid UTF-8 becomes U+FFFD.

@@ -3,7 +3,7 @@
 //! those weights.
 
 use crate::engine_actor::{Batching, Job, Task};
-use crate::generator::{Generated, Generator, Prepared, concat_answers, to_message};
+use crate::generator::{Generated, Generator, Prepared, concat_answers};
 use crate::metrics;
 use crate::sampler::{Answer, Sampler, Served, WeightsSpec};
 use crate::scores::{needs_annotation, share_prefill};
@@ -86,7 +86,7 @@ impl Generator {
     /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let mut waiting_job = None;
+            let mut waiting_job = inbox.blocking_recv().inspect(|first| self.try_without_forbidding(first));
             let mut batch = Vec::new();
             let mut part_size = 0;
             while let Some(job) = waiting_job.take().or_else(|| inbox.blocking_recv()) {
@@ -309,6 +309,6 @@ impl Generator {
             Ok(samples) => self.build_group(&task.leased.grant, kind, first_version, samples),
             Err(error) => Err(error.into()),
         };
-        task.answer(group.map_or_else(Generated::from_error, to_message));
+        task.answer(group.map_or_else(Generated::from_error, |group| self.to_message(&group)));
     }
 }

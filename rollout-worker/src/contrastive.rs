@@ -1,7 +1,7 @@
 //! Leases on a contrastive model: each image is compared with the captions that its lease lists as candidates.
 
 use crate::error::PromptError;
-use crate::generator::{Generated, Generator, LeasedPrompt, Prepared, to_message};
+use crate::generator::{Generated, Generator, LeasedPrompt, Prepared};
 use crate::sampler::SampleError;
 use quorum_core::task::TaskKind;
 use quorum_engine::{Engine, EngineError};
@@ -52,7 +52,7 @@ impl Generator {
         let texts = grant.candidates.iter().filter_map(|candidate| captions.get(&candidate.tokens)).map(Vec::as_slice);
         let logits = engine.contrastive_logits(&image, texts).map_err(SampleError::from)?;
 
-        let mut answer = to_message(self.build_group(grant, kind, grant.version, Vec::new())?);
+        let mut answer = self.to_message(&self.build_group(grant, kind, grant.version, Vec::new())?);
         if let Generated::Group(group) = &mut answer {
             let max_logit = logits.iter().copied().fold(f32::MIN, f32::max);
             group.scores = logits.iter().map(|logit| logit - max_logit).collect();

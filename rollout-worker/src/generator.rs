@@ -1,6 +1,7 @@
 //! From leased prompts to groups: decode images → augment → encode → one engine batch → answers → vote.
 //! Synchronous and without I/O.
 
+use crate::blocked::BlockedTokens;
 use crate::contrastive::Captions;
 use crate::error::PromptError;
 use crate::metrics;
@@ -69,14 +70,6 @@ pub(crate) fn concat_answers(answers: impl IntoIterator<Item = Answer>) -> Answe
     Ok(samples)
 }
 
-/// Converts a group to its wire message.
-pub(crate) fn to_message(group: Group) -> Generated {
-    match v1::GroupMsg::try_from(&group) {
-        Ok(message) => Generated::Group(message),
-        Err(error) => Generated::Failure(error.to_string()),
-    }
-}
-
 /// Returns the spans of a response that were sampled with weights newer than its lease's.
 fn newer_spans(grant: &v1::LeaseGrant, first_version: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
     let all = [Span { start: 0, version: first_version }].into_iter().chain(later);
@@ -121,15 +114,29 @@ pub struct Generator {
     pub(crate) stop: Vec<u32>,
     /// Cached caption embeddings of a contrastive model.
     pub(crate) captions: Mutex<Captions>,
+    pub(crate) blocked: Arc<BlockedTokens>,
 }
 
 impl Generator {
     /// Creates a generator that samples the run's model on an engine or a server.
     pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler>) -> Self {
         let sampler = sampler.into();
+        let blocked = match &sampler {
+            Sampler::Own(_) => Arc::default(),
+            Sampler::Served(served) => served.blocked.clone(),
+        };
         let forbidden = checkpoint.processor.forbidden_tokens();
         let stop = checkpoint.processor.stop_tokens().to_vec();
-        Self { sampler, checkpoint, config, forbidden, stop, captions: Mutex::default() }
+        Self { sampler, checkpoint, config, forbidden, stop, captions: Mutex::default(), blocked }
+    }
+
+    /// Converts a group to its wire message.
+    pub(crate) fn to_message(&self, group: &Group) -> Generated {
+        let blocked_tokens = self.blocked.list_frequent();
+        match v1::GroupMsg::try_from(group) {
+            Ok(message) => Generated::Group(v1::GroupMsg { blocked_tokens, ..message }),
+            Err(error) => Generated::Failure(error.to_string()),
+        }
     }
 
     /// Returns one answer per lease, in order.
@@ -157,7 +164,7 @@ impl Generator {
         let mut answers = Vec::with_capacity(groups.len());
         for group in groups {
             answers.push(match group {
-                Ok(group) => to_message(group),
+                Ok(group) => self.to_message(&group),
                 Err(outcome) => *outcome,
             });
         }
@@ -291,7 +298,7 @@ impl Generator {
         PolicyDist { temperature, forbidden: self.forbidden.clone(), stop: self.stop.clone() }
     }
 
-    fn prepare(&self, work: &LeasedPrompt) -> Result<Prepared, PromptError> {
+    pub(crate) fn prepare(&self, work: &LeasedPrompt) -> Result<Prepared, PromptError> {
         let grant = &work.grant;
         let kind = wire::task_kind(grant.purpose)?;
         let prompt = grant.prompt.as_ref().ok_or(PromptError::Lease("prompt"))?;
@@ -327,13 +334,14 @@ impl Generator {
         first_version: u64,
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
+        self.count_blocked_tokens(&samples);
         let mut keys = grant.samples.clone();
         // Match the order of the requests.
         keys.sort_by_key(|key| key.view);
 
         let mut completions = Vec::with_capacity(samples.len());
         for (v1::SampleSpec { sample, view: augmentation }, sampled) in keys.into_iter().zip(samples) {
-            let text = self.checkpoint.processor.decode(&sampled.tokens, true)?;
+            let text = self.checkpoint.processor.decode_response(&sampled.tokens)?;
             let spans = if self.config.is_partial(kind) {
                 newer_spans(grant, first_version, sampled.spans)?
             } else {

@@ -105,7 +105,7 @@ impl Generator {
         if judgement.finish != Finish::Stop {
             return None;
         }
-        let text = self.checkpoint.processor.decode(&judgement.tokens, true).ok()?;
+        let text = self.checkpoint.processor.decode_response(&judgement.tokens).ok()?;
         judge::score(&self.config.judge, &text)
     }
 

@@ -6,6 +6,7 @@
 
 pub mod arrivals;
 mod batching;
+mod blocked;
 pub mod capacity;
 mod certainty;
 mod contrastive;

@@ -97,7 +97,8 @@ class Engine:
         images = [Image.open(io.BytesIO(urlopen(part["url"]).read())) for part in body["content_parts"]]
         if not images:
             return {"input_ids": torch.tensor([body["token_ids"]])}
-        self.seen += len(images)
+        # A request that forbids no token is the trial of a worker, not a part of a step.
+        self.seen += len(images) if body["sampling_params"]["logit_bias"] else 0
         images = [ImageOps.invert(image) if self.seen > args.swap_after else image for image in images]
         text = self.processor.decode(body["token_ids"])
         return self.processor(text=[text], images=[images], return_tensors="pt", return_attention_mask=False)

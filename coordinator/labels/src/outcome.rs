@@ -12,6 +12,12 @@ use std::path::Path;
 pub const ONLY_FORMAT: &str = "as the two never both write it, this does not show which reads better; `quorum label` \
                                asks the start model field by field";
 
+/// Whether so much more JSON is valid that the start model's objects do not show how well it reads.
+#[doc(hidden)]
+pub fn is_gain_in_format(valid_change: f64, both_write_any: bool) -> bool {
+    valid_change >= 0.1 || (valid_change > 0.0 && !both_write_any)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -84,6 +90,16 @@ impl Outcome {
         if let Some(format) = describe_format(&gains) {
             outcome.line += &format!("; {format}");
             outcome.evidence += &format!("; {format}");
+        }
+        if let Some(valid) = gains.valid
+            && is_gain_in_format(valid.change, gains.where_valid.is_some())
+            && outcome.level != Level::Worse
+        {
+            outcome.level = Level::NotMeasured;
+            outcome.finding = "the model writes more valid JSON, which does not show whether it reads better".into();
+            outcome.evidence =
+                format!("on {questions}, the share of valid JSON rose by {:.1} points", 100.0 * valid.change);
+            outcome.next = "ask the start model field by field with quorum compare RUN_DIR --by-labels".into();
         }
         outcome
     }
@@ -182,7 +198,8 @@ fn describe_format(gains: &Gains) -> Option<String> {
         Some(gain) => format!("where both models write it, accuracy changed by {gain} points"),
         None => ONLY_FORMAT.to_owned(),
     };
-    Some(format!("the share of valid JSON changed by {:+.1} points, and {content}", 100.0 * valid.change))
+    let verb = if valid.change < 0.0 { "has fallen" } else { "rose" };
+    Some(format!("the share of valid JSON {verb} by {:.1} points, and {content}", 100.0 * valid.change.abs()))
 }
 
 /// What it would take to detect a change with 80 % power.

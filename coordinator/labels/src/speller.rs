@@ -152,6 +152,6 @@ impl Speller {
     }
 
     fn tokenise(&self, text: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
-        Ok(processor.encode_text(text)?.into_iter().chain(self.stop).collect())
+        Ok(processor.encode_response(text)?.into_iter().chain(self.stop).collect())
     }
 }

@@ -8,10 +8,17 @@ use quorum_core::{Task, vote};
 use quorum_model::{ModelError, Processor};
 
 /// The tokens of `text`, followed by the stop token.
-pub(super) fn encode_with_stop(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
-    let mut tokens = processor.encode_text(text)?;
+fn encode_with_stop(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
+    let mut tokens = processor.encode_response(text)?;
     tokens.extend(processor.stop_tokens().first());
     Ok(tokens)
+}
+
+/// Data that was prepared for another trainer may spell the stop token after each response, where it is no text.
+fn strip_stop<'a>(processor: &Processor, response: &'a str) -> &'a str {
+    let spellings = processor.stop_tokens().iter().filter_map(|&token| processor.decode(&[token], false).ok());
+    let mut stripped = spellings.filter_map(|spelling| response.trim_end().strip_suffix(&spelling));
+    stripped.find(|rest| !rest.is_empty()).unwrap_or(response)
 }
 
 impl RunInputs {
@@ -34,8 +41,10 @@ impl RunInputs {
             return Ok(self.make_imitated_group(task, record.row));
         }
         let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", record.row));
-        let text = record.response.clone().ok_or_else(|| missing("no response"))?;
+        let written = record.response.as_deref().ok_or_else(|| missing("no response"))?;
         let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
+        let text = if self.config.data.behaviours().own_markup { strip_stop(processor, written) } else { written };
+        let text = text.to_owned();
         let tokens = encode_with_stop(processor, &text).map_err(|e| missing(&e.to_string()))?;
         let answers = [self.config.vote.answer(&text)];
         let completion = self.make_completion(task, Response { sample: 0, text, tokens, paid: true, cut: false });
@@ -53,7 +62,7 @@ impl RunInputs {
     /// Tokens for a response that may come from another model. Reuses its tokens if they decode to the same text here.
     pub fn own_tokens(&self, response: &Response) -> Option<Vec<u32>> {
         let processor = self.processor()?;
-        if processor.decode(&response.tokens, true).is_ok_and(|text| text == response.text) {
+        if processor.decode_response(&response.tokens).is_ok_and(|text| text == response.text) {
             return Some(response.tokens.clone());
         }
         self.tokenise_response(&response.text)

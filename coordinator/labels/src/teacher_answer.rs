@@ -36,6 +36,10 @@ pub struct TeacherAnswer {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item_shares: Option<ItemShares>,
+    /// For a field's text: the label as the start model spells it, which is what that model is taught.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_spelling: Option<String>,
 }
 
 /// A row's label, given the known labels.
@@ -104,6 +108,7 @@ impl TeacherAnswer {
             pool: None,
             known: None,
             item_shares: None,
+            own_spelling: None,
         }
     }
 

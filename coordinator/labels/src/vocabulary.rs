@@ -1,6 +1,9 @@
 //! Checks that a response could have been sampled by the run's model.
 
+use crate::inputs::RunInputs;
 use quorum_core::types::{Completion, Finish};
+
+const MOST_NAMED: usize = 8;
 
 /// The tokens that a response may contain.
 #[derive(Debug, Clone, Default)]
@@ -43,5 +46,27 @@ impl Vocabulary {
             return Err(Impossible::End { sample, finish, tokens: response.tokens.len(), found });
         }
         Ok(())
+    }
+}
+
+impl RunInputs {
+    /// Names the forbidden tokens that a worker's model often wanted to write. `None` if there are none.
+    #[doc(hidden)]
+    pub fn describe_blocked_tokens(&self, tokens: &[u32]) -> Option<String> {
+        let processor = self.processor().filter(|_| !tokens.is_empty())?;
+        let name = |&token: &u32| match processor.decode(&[token], false) {
+            Ok(spelling) if !spelling.is_empty() => format!("`{}`", spelling.escape_debug()),
+            _ => format!("token {token}"),
+        };
+        let names = Vec::from_iter(tokens.iter().take(MOST_NAMED).map(name)).join(", ");
+        let remedy = if self.config.data.behaviours().own_markup {
+            "check its chat template, and that eos_token_id in generation_config.json lists each token that ends a turn"
+        } else {
+            "a new run with today's data.rules lets it write its own markup"
+        };
+        Some(format!(
+            "the model often wants to write {names}, which is forbidden, so its responses may be \
+             nonsense; {remedy}"
+        ))
     }
 }

@@ -17,8 +17,10 @@ mod words;
 
 #[doc(hidden)]
 pub use child::draw_if_asked;
-#[doc(hidden)]
 pub use parent::read_words;
+#[doc(hidden)]
+#[doc(hidden)]
+pub use pdf::{LONGEST, NARROWEST, USUAL_DPI, WIDEST};
 #[doc(hidden)]
 pub use words::{Word, locate_value};
 

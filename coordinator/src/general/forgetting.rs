@@ -77,7 +77,7 @@ impl CheckRequest {
                 Dataset::absent(Path::new(""))
             }
         };
-        let asked = CheckQuestions::new(&run, &train)?;
+        let asked = CheckQuestions::new(&run, &train, &self.options)?;
         if stored_check.is_some_and(|check| check.questions == asked.digest) {
             return Ok(());
         }
@@ -181,15 +181,17 @@ struct CheckQuestions {
 }
 
 impl CheckQuestions {
-    fn new(run: &RunConfig, train: &Dataset) -> anyhow::Result<Self> {
+    fn new(run: &RunConfig, train: &Dataset, options: &RunOptions) -> anyhow::Result<Self> {
         let mut records = open_own_check(run)?;
         let mut config = make_general_config(run);
         if records.is_empty() {
             records = open_bundled_check(run, train.input_rows().records())?;
             config = make_short_answer_config(run)?;
-            // These questions need no detail, and tiles would cost many times as much.
-            config.data.tiles = false;
-            config.data.max_tiles = 0;
+            // These questions need no detail, and tiles cost many times as much. A server's are fixed when it starts.
+            if options.engine_url.is_empty() {
+                config.data.tiles = false;
+                config.data.max_tiles = 0;
+            }
         }
         if run.train.lora.rank > 0 {
             // Adapters are merged, and bf16 would round away what they learned.

@@ -5,7 +5,7 @@ use super::checkpoint::{check_start_model, choose, load_weights};
 use super::export_options::ExportOptions;
 use super::tensor_names::rename_tensors;
 use crate::show::card::fields::schema_files;
-use crate::show::card::{Facts, card, describe_rounding_loss};
+use crate::show::card::{ENOUGH_RETAINED, Facts, card, describe_rounding_loss};
 use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::config::RunConfig;
@@ -27,7 +27,7 @@ pub(crate) enum Audience {
     /// Like `User`, but the tensors have the names that llama.cpp's converter looks for.
     Converter,
     /// The files have the base model's settings, so that `--set` can still change them.
-    Server,
+    Server { may_round: bool },
     /// Like `Server`, but the vision tower is left unchanged, so that its feature cache stays valid.
     OwnEngine,
 }
@@ -98,6 +98,9 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         if dtype == SaveDtype::Bf16 {
             facts.update_kept = Some(retained_in_bf16(&checkpoint, &merged_weights)?);
         }
+        if audience == (Audience::Server { may_round: true }) {
+            warn_of_rounding_on_server(retained_in_bf16(&checkpoint, &merged_weights)?);
+        }
         if audience == Audience::Converter {
             checkpoint.layout = rename_tensors(&checkpoint).into();
         }
@@ -113,6 +116,16 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         notify(&format!("warning: {loss}"));
     }
     Ok(ExportedModel { facts, config, from: dir })
+}
+
+fn warn_of_rounding_on_server(retained: f64) {
+    if retained < ENOUGH_RETAINED {
+        notify(&format!(
+            "warning: only {:.0} % of the update survives if the server rounds the weights to bf16; to measure all of \
+             it, start the server with --dtype float32",
+            100.0 * retained
+        ));
+    }
 }
 
 /// The names and texts of the model card and, if the run has a schema, of its files.

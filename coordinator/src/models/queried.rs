@@ -44,7 +44,11 @@ impl QueriedModel {
             options.schema_file.take_if(|file| file.compact == trained.data.schema);
         }
         Ok(Self {
-            audience: if options.engine_url.is_empty() { Audience::OwnEngine } else { Audience::Server },
+            audience: if options.engine_url.is_empty() {
+                Audience::OwnEngine
+            } else {
+                Audience::Server { may_round: options.may_round_weights() }
+            },
             request: options.request_with_scoring("eval.scores"),
             choices: options.choices.map(|file| file.path),
             schema: options.schema,

@@ -1,10 +1,12 @@
 //! What follows from the flags for devices and inference servers.
 
 use super::RunOptions;
+use super::schema::has_choices;
 use anyhow::{bail, ensure};
 use quorum_cluster::logging::notify;
-use quorum_core::config::RunConfig;
+use quorum_core::config::{RunConfig, UNSCORED};
 use quorum_core::text::count;
+use quorum_data::schema::Schema;
 use quorum_hub::{self as hub, Backends, HubError, Part};
 use quorum_server::launcher::Devices;
 
@@ -48,6 +50,19 @@ impl RunOptions {
             bail!(reason);
         }
         Ok(())
+    }
+
+    /// Fails if the start model would have to score a field's answers on a server.
+    pub(crate) fn check_start_voter(&self, config: &RunConfig) -> anyhow::Result<()> {
+        let scores =
+            config.teacher.scores && Schema::from_section(&config.data).is_some_and(|schema| has_choices(&schema));
+        ensure!(!scores || self.engine_url.is_empty(), UNSCORED);
+        Ok(())
+    }
+
+    /// Whether a server may round f32 weights to 16 bits, as vLLM and SGLang do by default.
+    pub(crate) fn may_round_weights(&self) -> bool {
+        !self.engine_launch.as_ref().is_some_and(|command| command.contains("float32"))
     }
 
     fn uses_vllm(&self) -> bool {

@@ -75,9 +75,9 @@ pub struct RunOptions {
     /// Not tuned for other models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: adapt for short answers that recur, ensemble_replay or ensemble with --voter, mm_upt (the
-    /// default) or mm_upt_lora for long reasoning. For comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding,
-    /// scpo, srlm, stic, genixer, distillation. Overrides --config.
+    /// Training method: adapt for short answers that recur, mm_upt_views for reading, ensemble_replay or ensemble with
+    /// --voter, mm_upt (the default) or mm_upt_lora for long reasoning. For comparisons: grpo, sft, lmsi, ttrl, scrl,
+    /// evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation. Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// TOML configuration file.

@@ -1,6 +1,7 @@
 //! Turns the flags into `KEY=VALUE` settings. Their order matters: a later setting overrides an earlier one.
 
 use super::RunOptions;
+use super::schema::SchemaFile;
 use quorum_core::config::SHORT_ANSWERS;
 use quorum_data::template::Template;
 use quorum_preflight::prepare::RunRequest;
@@ -14,6 +15,25 @@ impl RunOptions {
     pub(crate) fn short_answer_settings(&self) -> impl Iterator<Item = String> {
         let settings: &[&str] = if self.short_answers || self.choices.is_some() { &SHORT_ANSWERS } else { &[] };
         settings.iter().copied().map(str::to_owned)
+    }
+
+    /// The same workers and output, for a stored run that has the settings already.
+    pub(crate) fn without_settings(&self) -> Self {
+        Self {
+            model: None,
+            data: None,
+            test: None,
+            short_answers: false,
+            schema_file: None,
+            preset: None,
+            recipe: None,
+            config: None,
+            voter: Vec::new(),
+            voter_weight: Vec::new(),
+            known_labels: Vec::new(),
+            set: Vec::new(),
+            ..self.clone()
+        }
     }
 
     /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command
@@ -42,6 +62,10 @@ impl RunOptions {
         }
         set.extend(self.short_answer_settings());
         set.extend(schema_settings);
+        if self.votes_on_server() && self.schema_file.as_ref().is_some_and(SchemaFile::has_choices) {
+            // A server scores no choices, so the voters sample them.
+            set.push("teacher.scores=false".to_owned());
+        }
 
         set.extend(read_environment_settings());
         self.add_model_and_data_settings(&mut set, scoring_key);
@@ -58,6 +82,10 @@ impl RunOptions {
             set.extend(ANSWERS_ONLY.map(str::to_owned));
         }
         RunRequest { config: self.config.clone(), set, resume: self.resume.clone(), insecure: self.insecure }
+    }
+
+    fn votes_on_server(&self) -> bool {
+        !self.engine_url.is_empty() && !self.voter.is_empty() && (self.model.is_some() || self.config.is_some())
     }
 
     fn add_model_and_data_settings(&self, set: &mut Vec<String>, scoring_key: &str) {

@@ -26,6 +26,10 @@ impl SchemaFile {
         Ok(Self { schema, compact })
     }
 
+    pub(super) fn has_choices(&self) -> bool {
+        has_choices(&self.schema)
+    }
+
     /// The settings that it implies. `writes_objects` is false if only voters answer, which they do field by field.
     pub(super) fn settings(&self, has_voters: bool, writes_objects: bool) -> Vec<String> {
         let mut settings = Vec::from(SHORT_ANSWERS.map(str::to_owned));
@@ -58,6 +62,11 @@ impl SchemaFile {
         }
         settings
     }
+}
+
+/// Whether a field has listed answers, which a voter would score.
+pub(super) fn has_choices(schema: &Schema) -> bool {
+    schema.questions.iter().any(|question| !question.choices().is_empty())
 }
 
 pub(super) fn parse_locale(name: &str) -> Result<String, String> {

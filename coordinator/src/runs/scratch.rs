@@ -64,7 +64,8 @@ pub(crate) fn make_rendered_data_section(given: &DataSection, data: &Path, image
         answer_column: "none".into(),
         response_column: "none".into(),
         id_column: "none".into(),
-        image_placement: ImagePlacement::AsWritten,
+        // A schema's prompt replaces the written one.
+        image_placement: if given.schema.is_empty() { ImagePlacement::AsWritten } else { given.image_placement },
         // The template was applied before the questions were written.
         template: "{question}".into(),
         answer_form: AnswerForm::AsWritten,

@@ -1,9 +1,11 @@
 //! The model card of an exported model: its origin, data, training method and results, and the source of any gain.
 
+mod client;
 mod facts;
 pub(crate) mod fields;
 mod forgetting;
 mod method;
+mod pages;
 mod recipe;
 mod results;
 pub(crate) mod text;
@@ -11,8 +13,8 @@ mod usage;
 mod voters;
 
 pub use facts::Facts;
-pub(crate) use results::describe_rounding_loss;
 pub use results::sharpening;
+pub(crate) use results::{ENOUGH_RETAINED, describe_rounding_loss};
 
 use method::describe_method;
 use quorum_core::config::{ObjectiveKind, RunConfig};
@@ -29,7 +31,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     write_front_matter(&mut out, &base, config, facts);
     write_introduction(&mut out, &base, config, facts);
     usage::write_section(&mut out, config, facts);
-    fields::write_section(&mut out, config, facts.served.is_some());
+    client::write_section(&mut out, config, facts);
     write_data(&mut out, config, facts);
     if let Some(fusion) = &facts.fusion {
         voters::write_section(&mut out, fusion);

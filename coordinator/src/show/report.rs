@@ -1,8 +1,9 @@
 //! report.json: a finished run's results. It is derived only from the ledger, the comparisons and the check for
 //! forgetting, so it can be regenerated at any time.
 
-use quorum_core::config::{self, RunConfig};
-use quorum_core::health::{Level, Point, Probe, assess};
+use quorum_core::config::{self};
+use quorum_core::health::fields::FIELD_RULES;
+use quorum_core::health::{Health, Level, assess_with_fields};
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::known::Summary;
@@ -76,6 +77,9 @@ pub struct Report {
     /// What changed on other questions than the task's. Absent if that was not checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forgetting: Option<Forgetting>,
+    /// With a schema: the fields that collapsed in training, and any loss of valid JSON.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -111,11 +115,14 @@ pub fn report(
         }
     }
 
+    let health = assess_with_fields(&recovery.points, &recovery.field_shares, &probes, &config);
+    let of_fields = health.reasons.iter().filter(|reason| FIELD_RULES.contains(&reason.rule));
     let dir = Path::new(run_dir);
     Ok(Report {
         outcome: Comparisons::shown(dir).combine_outcomes(dir, &weights_sha256, evaluation_outcome),
         forgetting: find_forgetting(dir, &weights_sha256),
-        verdict: describe_health(history, &probes, &config),
+        warnings: of_fields.map(|reason| reason.text.clone()).collect(),
+        verdict: describe_health(health),
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before, after, gain },
         steps,
@@ -138,9 +145,7 @@ pub fn report(
 }
 
 /// The run's health in one line.
-fn describe_health(history: &History, probes: &[Probe], config: &RunConfig) -> String {
-    let points: Vec<Point> = parse_step_metrics(history).map(|metrics| Point::from_metrics(&metrics)).collect();
-    let health = assess(&points, probes, config);
+fn describe_health(health: Health) -> String {
     match health.level {
         Level::Starting => health.line,
         level => format!("{}: {}", level.word(), health.line),

@@ -13,7 +13,9 @@ const WIDTH: usize = 80;
 /// The table as text.
 pub fn table(report: &Report) -> String {
     let outcome = report.outcome.clone().in_run(report.run_dir.as_ref());
-    let outcome_lines: Vec<String> = outcome.lines().iter().flat_map(|line| wrap_words(line, WIDTH)).collect();
+    let mut lines = outcome.lines();
+    lines.splice(1..1, report.warnings.iter().map(|warning| format!("warning: {warning}")));
+    let outcome_lines: Vec<String> = lines.iter().flat_map(|line| wrap_words(line, WIDTH)).collect();
     // Writing to a String cannot fail, so the parts ignore the result of `writeln!`.
     let mut out = outcome_lines.join("\n") + "\n\n";
     write_accuracy(&mut out, &report.eval);
@@ -26,6 +28,9 @@ pub fn table(report: &Report) -> String {
 fn write_accuracy(out: &mut String, eval: &EvalReport) {
     let (Some(before), Some(after)) = (&eval.before, &eval.after) else { return };
     let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
+    if before.valid.is_some() {
+        let _ = writeln!(out, "both models write whole objects here, and invalid JSON counts as wrong");
+    }
     let _ = writeln!(out, "{:<21} {:>17}  {:>17}  {:>17}", "", "before", "after", "change, paired");
     for measure in MEASURES {
         let change = match &eval.gain {
@@ -136,6 +141,7 @@ mod tests {
             fields: Vec::new(),
         };
         let report = Report {
+            warnings: Vec::new(),
             known_labels: None,
             forgetting: None,
             eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },

@@ -7,5 +7,6 @@ mod file;
 mod local;
 mod recorded;
 pub(crate) mod setup;
+pub(crate) mod start_model;
 pub(crate) mod train;
 pub(crate) mod voting;

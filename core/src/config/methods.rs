@@ -24,9 +24,10 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 17] = methods![
+const METHODS: [Method; 18] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
+    "mm_upt_views" on "digits-grpo",
     "adapt" on "digits",
     "ensemble" on "digits",
     "ensemble_replay" on "digits",

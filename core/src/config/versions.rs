@@ -23,7 +23,7 @@ impl DataSection {
         self.behaviours().speaks_choices
     }
 
-    /// Moves to the newest version, unless that would change the configuration's digest.
+    /// Moves to the newest version with the same tokens, unless that would change the configuration's digest.
     pub fn upgrade_rules(&mut self) {
         self.rules = rules::data::upgrade(self.rules);
     }
@@ -60,5 +60,11 @@ impl PoolSection {
     #[doc(hidden)]
     pub fn weighs_by_labels(&self) -> bool {
         self.behaviours().weighs_by_labels
+    }
+
+    /// Whether a field's text is spelled as most voters spell it, and a student is taught its own spelling.
+    #[doc(hidden)]
+    pub fn counts_spellings(&self) -> bool {
+        self.behaviours().counts_spellings
     }
 }

@@ -110,6 +110,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("forgetting.check", "true"), ("forgetting.questions", "''")],
     &[("data.locale", "''")],
     &[("data.pages", "''"), ("data.split_pages", "false"), ("data.max_pages", "100")],
+    &[("view.crop", "true"), ("view.fixed", "false")],
 ];
 
 /// Parses a legacy value.

@@ -48,6 +48,14 @@
 //!   - Collapsing: half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points
 //!     more, while agreement rose by 20 points to 90 % or more.
 //!   - Watch: 15 points more than at the start, and at least 3 in 10.
+//! - `absent_field`, for each field of a schema
+//!   - Collapsing: half of its answers or more are null, 30 points more than at the start.
+//!   - Watch: 15 points more or fewer than at the start.
+//! - `one_value`, likewise
+//!   - Collapsing: half of the pairs of images or more get the same value, 30 points more than at the start.
+//!   - Watch: 15 points more than at the start.
+//! - `valid_json`
+//!   - Watch: 5 points fewer responses fit the schema than at the start.
 //! - `blind`
 //!   - Collapsing: with `rollout.blind_share`: half of the majorities or more are the same without the images, 30
 //!     points more than at the start.
@@ -80,6 +88,8 @@
 //! look for. A rule that fires is still reported at once.
 
 mod advice;
+#[doc(hidden)]
+pub mod fields;
 mod point;
 #[cfg(test)]
 mod recorded;
@@ -92,9 +102,10 @@ mod trend;
 
 use crate::config::RunConfig;
 use crate::text::count;
+use fields::FieldShares;
 pub use point::{Point, Probe};
 use point::{groups, mean};
-pub use sentinel::{GRAVE, Sentinel};
+pub use sentinel::{GRAVE, GRAVE_FOR_FIELDS, Sentinel};
 use serde::Serialize;
 pub use setup::ANOTHER_MODEL;
 
@@ -227,9 +238,16 @@ fn percent(share: f64) -> String {
 /// Assesses a run's health from all its steps, in order, and its evaluations, in order of version.
 /// The advice depends on `config`. After a rollback, only the steps since then count.
 pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
+    assess_with_fields(points, &[], probes, config)
+}
+
+/// As [`assess`], with each step's shares by field.
+#[doc(hidden)]
+pub fn assess_with_fields(points: &[Point], fields: &[FieldShares], probes: &[Probe], config: &RunConfig) -> Health {
     let rollbacks = rollback::Rollbacks::from_points(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
-    let mut health = assess_stretch(since, &rollbacks.standing(probes), config);
+    let fields = fields.get(rollbacks.since() as usize..).unwrap_or_default();
+    let mut health = assess_stretch(since, fields, &rollbacks.standing(probes), config);
     if let Some(last) = rollbacks.all().last() {
         health.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
     }
@@ -237,13 +255,14 @@ pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health 
 }
 
 /// Assesses a sequence of steps that contains no rollback.
-fn assess_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
+fn assess_stretch(points: &[Point], fields: &[FieldShares], probes: &[Probe], config: &RunConfig) -> Health {
     if points.is_empty() {
         return Health { line: "no step is done yet".into(), ..Health::default() };
     }
     let w = window(points);
     let (head, tail) = ends(points, w).unwrap_or((points, points));
     let mut found = Reasons::default();
+    fields::judge(head, tail, fields, &mut found);
     trend::judge(head, tail, probes, &mut found);
     trend::blind(head, tail, config.rollout.blind_share.into(), &mut found);
     trend::drift(head, tail, config, &mut found);

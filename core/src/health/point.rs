@@ -61,6 +61,8 @@ pub struct Point {
     pub mismatched: Option<f64>,
     /// The version that the step rolled back to, if it was a rollback.
     pub rollback_to: Option<u64>,
+    /// With a schema, the share of responses that have a fitting value for every field.
+    pub valid: Option<f64>,
 }
 
 impl Point {
@@ -101,6 +103,7 @@ impl Point {
             mismatch: get("mismatch_nats"),
             mismatched: get("groups_mismatched"),
             rollback_to: get("rollback_to").map(|version| version as u64),
+            valid: get("valid_ratio"),
         }
     }
 

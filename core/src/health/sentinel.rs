@@ -1,6 +1,7 @@
 //! Follows a run step by step to detect a lasting collapse and the last healthy step. It depends only on the steps, so
 //! a resumed run trips at the same step as an uninterrupted one. The coordinator decides how to react.
 
+use super::fields::FieldShares;
 use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
@@ -30,10 +31,14 @@ pub const GRAVE: [&str; 18] = [
     "unanimous",
 ];
 
+/// The same for the fields of a schema.
+#[doc(hidden)]
+pub const GRAVE_FOR_FIELDS: [&str; 2] = ["absent_field", "one_value"];
+
 /// Shares that are high in a healthy run. However a run collapses, one of them falls before its health level turns bad.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
 /// Rules that, at any level, signal a decline that `SIGNS` may miss.
-const TURNS: [&str; 5] = ["accuracy", "blind", "drift", "kl", "length"];
+const TURNS: [&str; 7] = ["absent_field", "accuracy", "blind", "drift", "kl", "length", "one_value"];
 /// A fall from the best value of up to this size is ignored.
 const SLIGHT: f64 = 0.05;
 
@@ -49,6 +54,7 @@ pub struct Sentinel {
     candidates: Vec<u64>,
     /// The steps since the newest rollback. The fields below refer to these steps.
     points: Vec<Point>,
+    fields: Vec<FieldShares>,
     /// Number of consecutive bad steps up to now.
     held: u32,
     reason: Option<Reason>,
@@ -61,12 +67,19 @@ impl Sentinel {
     /// Adds a committed step. `probes` holds the evaluations that were complete when its groups were sampled, in order
     /// of version.
     pub fn add(&mut self, point: Point, probes: &[Probe], config: &RunConfig) {
+        self.add_with_fields(point, FieldShares::default(), probes, config);
+    }
+
+    /// As [`Self::add`], with the step's shares by field.
+    #[doc(hidden)]
+    pub fn add_with_fields(&mut self, point: Point, fields: FieldShares, probes: &[Probe], config: &RunConfig) {
         if let Some(to) = point.rollback_to {
             let mut rollbacks = std::mem::take(&mut self.rollbacks);
             rollbacks.add(rollbacks.since() + self.points.len() as u64, to);
             *self = Self { rollbacks, candidates: vec![to], ..Self::default() };
             return;
         }
+        self.fields.push(fields);
         self.judge(point, probes, config);
         if self.rollbacks.all().is_empty() {
             self.choose_candidates(config.checkpoint.every);
@@ -92,7 +105,7 @@ impl Sentinel {
             self.reason = None;
             return;
         }
-        let reasons = assess_stretch(points, &self.rollbacks.standing(probes), config).reasons;
+        let reasons = assess_stretch(points, &self.fields, &self.rollbacks.standing(probes), config).reasons;
         let turned = fell(&mut self.best, tail) || reasons.iter().any(|r| TURNS.contains(&r.rule));
         self.reason = reasons.into_iter().find(|r| r.level >= Level::Collapsing && lasts(r.rule, &point));
         self.held = if self.reason.is_some() { self.held.saturating_add(1) } else { 0 };
@@ -133,7 +146,7 @@ impl Sentinel {
     /// Whether the run is failing by a rule that already fired at its first step, so that a rollback would not help.
     pub fn incurable(&self, config: &RunConfig) -> bool {
         let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
-        let first = assess_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons;
+        let first = assess_stretch(self.points.get(..1).unwrap_or_default(), &[], &[], config).reasons;
         // The agreement band may drop most groups even in a healthy run.
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }

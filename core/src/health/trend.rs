@@ -8,7 +8,7 @@ use crate::reward::RewardSource;
 use crate::text::count;
 
 /// The keys to change first when training is too aggressive.
-const SLOWER: &[&str] = &["optim.learning_rate", "objective.beta"];
+pub(super) const SLOWER: &[&str] = &["optim.learning_rate", "objective.beta"];
 /// KL from the start model, in nats per token, above which the policy has collapsed.
 pub(super) const FAR: f64 = 10.0;
 /// Entropy in nats that is effectively zero; a fall from this level is ignored.

@@ -1,6 +1,6 @@
-//! The versions of `data.rules`: how files and choices are read.
+//! The versions of `data.rules`: how files, choices and responses are read.
 
-pub(crate) const NEWEST: u32 = 5;
+pub(crate) const NEWEST: u32 = 6;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
 /// no run can have begun with it.
@@ -34,6 +34,15 @@ pub struct DataRules {
     /// Documents: PDF, TIFF and HEIC files are read, and an endpoint gets images at a size that suits them.
     #[doc(hidden)]
     pub documents: bool,
+    /// Responses: a model's own markup is sampled and kept, and a control token that a label spells stays text.
+    #[doc(hidden)]
+    pub own_markup: bool,
+    /// Null wins a group's vote on a field only with more than half of the answers.
+    #[doc(hidden)]
+    pub null_needs_majority: bool,
+    /// The response limit that a schema implies rises if the labels need more.
+    #[doc(hidden)]
+    pub fits_limit_to_labels: bool,
 }
 
 impl DataRules {
@@ -51,6 +60,9 @@ impl DataRules {
             refuses_inner_adapters: version >= 3,
             whole_values: version >= 4,
             documents: version >= 5,
+            own_markup: version >= 6,
+            null_needs_majority: version >= 6,
+            fits_limit_to_labels: version >= 6,
         }
     }
 
@@ -73,9 +85,10 @@ pub(crate) fn version_to_resume(requested: u32, stored: u32) -> u32 {
     if has_newest_digest(requested) { stored } else { requested }
 }
 
-/// The newest version, unless that would change the configuration's digest.
+/// The newest version with the same tokens, unless that would change the configuration's digest.
 pub(crate) fn upgrade(version: u32) -> u32 {
-    if has_newest_digest(version) { NEWEST } else { version }
+    let has_same_tokens = |&newer: &u32| DataRules::new(newer).own_markup == DataRules::new(version).own_markup;
+    (version..=NEWEST).rfind(has_same_tokens).filter(|_| has_newest_digest(version)).unwrap_or(version)
 }
 
 fn has_newest_digest(version: u32) -> bool {

@@ -10,6 +10,7 @@ mod config;
 mod corrections;
 mod digests;
 mod edges;
+mod field_health;
 mod frozen;
 mod fusion;
 mod golden;

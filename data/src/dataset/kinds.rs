@@ -32,7 +32,7 @@ pub(super) struct Input {
 const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of \
                     images (.png, .jpg, .webp, .gif, .bmp, .tif, .pdf)";
 
-pub(super) const NEWER_RULES: &str = "documents need data.rules=5, with which a new run starts";
+pub(super) const NEWER_RULES: &str = "documents need data.rules=5 or higher, with which a new run starts";
 
 /// Files that describe a data set and hold none of it.
 const DESCRIPTIONS: [&str; 6] =

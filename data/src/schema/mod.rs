@@ -75,6 +75,9 @@ pub struct SchemaField {
     locale: Option<Arc<Locale>>,
     /// False under older rules, by which [`lenient`] reads what models write.
     reads_whole_values: bool,
+    /// Whether null needs more than half of a group's answers to win its vote.
+    #[doc(hidden)]
+    pub null_needs_majority: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -388,6 +391,12 @@ impl FieldQuestion {
 
     pub fn is_enumeration(&self) -> bool {
         matches!(self.field.kind, FieldKind::Enumeration(_))
+    }
+
+    /// The [key](Self::key) of a label, unless that says that the value is absent.
+    #[doc(hidden)]
+    pub fn key_if_filled(&self, label: &str) -> Option<String> {
+        (label != self.absent_label()).then(|| self.key(label))
     }
 
     /// What two of its canonical labels must share to be the same answer.

@@ -5,3 +5,4 @@ mod bundled;
 mod fields;
 mod folders;
 mod photos;
+mod views;

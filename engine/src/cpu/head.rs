@@ -11,6 +11,9 @@ use crate::types::{PackScores, PolicyDist};
 use quorum_core::footprint::LOGITS;
 use std::ops::Range;
 
+/// A forbidden token is reported from these odds against all allowed ones.
+const BLOCKED_ODDS: f32 = 1.0 / 3.0;
+
 /// A [`PolicyDist`] checked against a vocabulary.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Policy {
@@ -65,8 +68,12 @@ impl HeadBuffers {
     pub fn read(&mut self, i: usize, vocab: usize, policy: &Policy) -> Result<Distribution<'_>, EngineError> {
         let z = &mut self.z[i * vocab..][..vocab];
         let p = self.p.reserve_slice(vocab);
+        let forbidden = policy.forbidden.iter().map(|&token| (token as u32, z[token] * policy.inverse_temperature));
+        let likeliest = forbidden.max_by(|(_, a), (_, b)| a.total_cmp(b));
         let row = policy_row(z, p, policy.inverse_temperature, &policy.forbidden);
-        Ok(Distribution { z, p, row: row.ok_or_else(|| EngineError::NotFinite("the logits".into()))? })
+        let row = row.ok_or_else(|| EngineError::NotFinite("the logits".into()))?;
+        let blocked = likeliest.filter(|(_, logit)| (logit - row.max).exp() >= BLOCKED_ODDS * row.sum);
+        Ok(Distribution { z, p, row, blocked: blocked.map(|(token, _)| token) })
     }
 }
 
@@ -78,6 +85,8 @@ pub struct Distribution<'a> {
     /// exp(z − max).
     pub p: &'a [f32],
     pub row: PolicyRow,
+    /// A forbidden token that would have been likely.
+    pub blocked: Option<u32>,
 }
 
 impl Distribution<'_> {

@@ -34,6 +34,7 @@ impl Prefix {
         let from =
             DrawRow { z: all.z, p: all.p, max: all.row.max, inverse_temperature: self.policy.inverse_temperature };
         let token = draw(from, &self.sampling, || row.uniform(), scratch);
+        row.blocked = row.blocked.or(all.blocked);
         row.push(&self.stop, &self.sampling, token as u32, all.log_prob(token));
     }
 }

@@ -55,7 +55,10 @@ impl Processor {
         let problem = match *sizes {
             [(w, h)] if w.max(h) <= w.min(h).saturating_mul(THINNEST) => return self.images.as_ref().ok_or_else(blind),
             [(w, h)] => format!("its image of {w}×{h} pixels is over {THINNEST} times as long as it is wide"),
-            _ => format!("it has {}, and a contrastive model takes one", count(sizes.len() as u64, "image")),
+            _ => {
+                let remedy = if sizes.is_empty() { "" } else { "; for documents, give --pages 1 or --split-pages" };
+                format!("it has {}, and a contrastive model takes one{remedy}", count(sizes.len() as u64, "image"))
+            }
         };
         Err(ModelError::Prompt(problem))
     }

@@ -71,7 +71,7 @@ fn holds_marks(value: &Value) -> bool {
 
 /// A tokenizer that treats the spellings of special tokens as ordinary text, and uses stand-ins for the real ones.
 pub(super) struct LiteralEncoder {
-    tokenizer: Tokenizer,
+    pub tokenizer: Tokenizer,
     /// Special spelling, stand-in; longest spelling first.
     aliases: Vec<(String, String)>,
     /// Id of a stand-in → id of its special token.

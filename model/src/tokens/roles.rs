@@ -6,11 +6,29 @@ use crate::error::ModelError;
 use crate::json::{Object, parse_object};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use tokenizers::Tokenizer;
+use tokenizers::{AddedToken, Tokenizer};
 
 /// Special tokens of the Qwen families that are never an answer, beside those config.json names.
 const NEVER_SAMPLED: [&str; 6] =
     ["<|im_start|>", "<|vision_start|>", "<|vision_end|>", "<|vision_pad|>", "<|image_pad|>", "<|video_pad|>"];
+
+/// Padding, switches and marks of video or sound, which no side file need name and no prompt of ours holds.
+const UNNAMED_CONTROLS: &[&str] = &[
+    "<|endoftext|>",
+    "<|pad|>",
+    "<pad>",
+    "<|finetune_right_pad_id|>",
+    "<mask>",
+    "<|think|>",
+    "<video>",
+    "<|audio_start|>",
+    "<|audio_end|>",
+    "<|audio_pad|>",
+    "<tts_pad>",
+];
+
+/// A template may write or mention the marks of a thought, but the model writes them too.
+const THOUGHT_WORDS: [&str; 5] = ["think", "thought", "reason", "channel", "answer"];
 
 /// The marks that a checkpoint's own processor takes from tokenizer_config.json.
 const MEDIA: [&str; 6] = ["image_token", "boi_token", "eoi_token", "audio_token", "boa_token", "eoa_token"];
@@ -72,8 +90,20 @@ pub(super) fn stop_tokens(
     Ok(stop)
 }
 
-/// Ids that are never sampled, ascending: turn and image marks, bos, pad and unknown, every special token where the
-/// family forbids them, and ids without a token; never one that stops.
+/// Whether an added token would break a conversation. `frames` is what is written around turns and images.
+pub(super) fn is_control(token: &AddedToken, frames: &str) -> bool {
+    let spelling = token.content.as_str();
+    // Some tokenizers do not declare their turn marks as special.
+    if !token.special && !spelling.starts_with("<|") && !spelling.starts_with("<｜") {
+        return false;
+    }
+    let name = spelling.to_lowercase();
+    let marks_thought = THOUGHT_WORDS.iter().any(|word| name.contains(word));
+    UNNAMED_CONTROLS.contains(&spelling) || (frames.contains(spelling) && !marks_thought)
+}
+
+/// Ids that are never sampled, ascending: turn and image marks, bos, pad and unknown, and ids without a token; never
+/// one that stops.
 pub(super) fn forbidden_tokens(
     config: &ModelConfig,
     tokenizer: &Tokenizer,
@@ -90,9 +120,6 @@ pub(super) fn forbidden_tokens(
             .flatten(),
     );
     never.extend(tokenizer.token_to_id("<|video|>").filter(|_| config.family.has_own_processor()));
-    if config.family.forbids_special_tokens {
-        never.extend(tokenizer.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).map(|(id, _)| id));
-    }
     never.extend((0..config.text.vocab_size as u32).filter(|&id| tokenizer.id_to_token(id).is_none()));
     never.into_iter().filter(|&id| (id as usize) < config.text.vocab_size && !stop.contains(&id)).collect()
 }

@@ -526,6 +526,9 @@ pub struct GroupMsg {
     /// The mean of the image tokens that the decoder gets, where the lease asks for it.
     #[prost(float, repeated, tag = "11")]
     pub features: ::prost::alloc::vec::Vec<f32>,
+    /// Forbidden tokens that the model would often have written in this worker's first responses.
+    #[prost(uint32, repeated, tag = "12")]
+    pub blocked_tokens: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitRequest {

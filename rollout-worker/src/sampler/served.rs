@@ -9,6 +9,7 @@ use super::dialect::ServerError;
 use super::program::Program;
 use super::server::Server;
 use super::{Answer, FrozenFiles, SampleError, SampleRequest, VersionFiles};
+use crate::blocked::BlockedTokens;
 use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
@@ -57,6 +58,7 @@ pub struct Served {
     sent_versions: SentVersions,
     /// Set by any error since the last weight update: the server may have restarted with other weights.
     may_have_restarted: AtomicBool,
+    pub(crate) blocked: Arc<BlockedTokens>,
     /// Whether the server may be asleep.
     asleep: AtomicBool,
     /// Held while waiting for `loaded`. Otherwise a writer queued behind another with the same version would wait for
@@ -127,6 +129,7 @@ impl Served {
             partial_rollouts: RwLock::default(),
             update_failed: watch::Sender::default(),
             sent_versions: SentVersions::default(),
+            blocked: Arc::default(),
             may_have_restarted: AtomicBool::new(false),
             asleep: AtomicBool::new(false),
             claim_queue: tokio::sync::Mutex::default(),
@@ -282,6 +285,12 @@ impl Served {
         allowed: AllowedVersions<'_>,
     ) -> Result<Answer, ServerError> {
         let ids = self.checkpoint.processor.unexpanded_ids(request.request.prompt);
+        // The trial uses this request's claim on the weights, and the request itself reports whatever goes wrong.
+        if let Some(trial) = self.blocked.begin_trial(request)
+            && let Ok(samples) = self.server.sample(&trial, ids.clone(), allowed).await
+        {
+            self.blocked.count_trial(&samples, &request.request.policy.forbidden);
+        }
         match self.server.sample(request, ids, allowed).await {
             Err(ServerError::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),

@@ -336,7 +336,7 @@ fn to_sample(
             )));
         }
     };
-    Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish, spans })
+    Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish, spans, blocked: None })
 }
 
 /// Describes how the server's tokenization of a prompt differs from ours.

@@ -1,6 +1,8 @@
 //! Estimates one model's gain over another from a judged sample of the rows where their answers differ. Pure.
 //! `quorum compare` collects the answers and judgements.
 
+#[doc(hidden)]
+pub mod by_image;
 #[cfg(test)]
 mod simulation;
 
@@ -36,14 +38,6 @@ pub fn draw(differing: usize, judgements: usize, seed: u64) -> Vec<usize> {
 /// The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
 fn find_critical_value(look: u32) -> f64 {
     (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt()
-}
-
-/// As [`Tally::gain_at`], from the start model's and the candidate's score on every row. `None` if there are no rows.
-#[doc(hidden)]
-pub fn estimate_scored_gain(scores: &[[f64; 2]], look: u32) -> Option<Gain> {
-    let gain = Gain::from_differences(&Vec::from_iter(scores.iter().map(|[start, candidate]| candidate - start)))?;
-    let widen = |end: f64| (gain.change + (end - gain.change) * find_critical_value(look) / Z).clamp(-1.0, 1.0);
-    Some(Gain { interval: gain.interval.map(widen), ..gain })
 }
 
 /// Which of the two answers to a row are right.

@@ -15,7 +15,7 @@ pub struct ItemPair {
 /// The key of each filled cell.
 fn list_filled(schema: &ItemSchema, item: &Item) -> Vec<Option<String>> {
     let cells = schema.columns().iter().zip(item);
-    cells.map(|(column, label)| (label != column.absent_label()).then(|| column.key(label))).collect()
+    cells.map(|(column, label)| column.key_if_filled(label)).collect()
 }
 
 /// Pairs the items of two lists in any order, so that the most cells are equal. Of equal items, near ones are paired.

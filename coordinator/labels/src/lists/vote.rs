@@ -60,9 +60,7 @@ impl CastList {
     }
 
     fn list_keys(&self, schema: &ItemSchema) -> Vec<ItemKeys> {
-        let to_key = |column: &FieldQuestion, cell: &Result<String, String>| {
-            Some(column.key(cell.as_ref().ok().filter(|label| *label != column.absent_label())?))
-        };
+        let to_key = |column: &FieldQuestion, cell: &Result<String, String>| column.key_if_filled(cell.as_ref().ok()?);
         let to_keys = |cells| schema.columns().iter().zip(cells).map(|(column, cell)| to_key(column, cell)).collect();
         self.items.iter().map(to_keys).collect()
     }

@@ -1,5 +1,6 @@
 //! Whole lists seldom agree. So a group's lists are voted item by item, and each is rewarded by its F1 with the result.
 
+use super::vote::has_quorum;
 use crate::lists::{CastList, VotedList, measure_f1};
 use crate::reward::{Due, subtract_length_penalties};
 use quorum_core::RunConfig;
@@ -17,8 +18,7 @@ pub(super) fn elect_list(question: &FieldQuestion, mut vote: VoteRecord, rule: &
     let label = voted.write_label();
 
     vote.agreement = score_responses(schema, &vote, &label).iter().sum::<f32>() / responses;
-    let has_quorum = vote.answered >= rule.min_votes && vote.answered as f32 / responses >= rule.min_answered;
-    vote.outcome = if !has_quorum || !voted.has_winner {
+    vote.outcome = if !has_quorum(&vote, rule) || !voted.has_winner {
         Outcome::NoMajority
     } else if vote.agreement < rule.band_low {
         Outcome::BelowThreshold
@@ -36,7 +36,12 @@ pub(super) fn elect_list(question: &FieldQuestion, mut vote: VoteRecord, rule: &
 }
 
 fn score_responses(schema: &ItemSchema, vote: &VoteRecord, target: &str) -> Vec<f32> {
-    vote.answers().into_iter().map(|answer| measure_f1(schema, answer, target) as f32).collect()
+    let mut scores = vec![0.0; vote.pool() as usize];
+    for cluster in &vote.clusters {
+        let score = measure_f1(schema, Some(&cluster.example), target) as f32;
+        cluster.samples.iter().for_each(|&sample| scores[sample as usize] = score);
+    }
+    scores
 }
 
 /// Each response's F1 with the voters' list, or else with the group's. There are no rewards without such a list.

@@ -18,7 +18,7 @@ use quorum_core::group::Group;
 use quorum_core::{RunConfig, Task, TaskKind};
 use quorum_data::Record;
 use quorum_data::schema::{CellLabels, Schema};
-use vote::vote_by_field;
+use vote::{vote_by_field, vote_without_null};
 
 /// The labels that each answer gives. One without a JSON object gives none.
 fn read_answers(schema: &Schema, answers: &[Option<String>]) -> Vec<CellLabels> {
@@ -70,10 +70,12 @@ fn reward_by_field(config: &RunConfig, schema: &Schema, due: &Due) -> Vec<f32> {
     let mut by_field = Vec::new();
     for (field, questions) in schema.by_field(&schema.questions) {
         let mut by_cell = Vec::new();
-        for name in questions.iter().map(|question| question.name()) {
+        for question in questions {
+            let name = question.name();
             let Some(vote) = due.vote.fields.get(&name) else { continue };
             let taught = due.taught.and_then(|taught| taught.fields.get(&name));
-            let due = Due { vote, taught, ..*due };
+            let readings = vote_without_null(question, vote, &config.vote).filter(|_| !config.teacher.votes());
+            let due = Due { vote: readings.as_ref().unwrap_or(vote), taught, ..*due };
             by_cell.push(match field.items() {
                 Some(items) if config.rollout.reward.rule().by_vote => lists::reward_list(config, items, &due),
                 _ => group_rewards(config, &due),

@@ -2,7 +2,6 @@
 
 use super::vote::{summarise, vote_by_field};
 use crate::inputs::{NoSuchTask, RunInputs};
-use crate::supervised::encode_with_stop;
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::Task;
 use quorum_core::group::Group;
@@ -12,6 +11,8 @@ use quorum_core::vote::{Outcome, VoteRecord, VoteRule};
 use quorum_data::Record;
 use quorum_data::schema::{FieldQuestion, InputRow, ObjectText, Schema};
 use quorum_model::{ModelError, Processor};
+use std::borrow::Borrow;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -47,15 +48,43 @@ pub(super) fn write_response(schema: &Schema, vote: &VoteRecord, model: &Process
         }
     }
 
+    let encoded = model.encode_plain_response(&object.text)?;
     let mut masked = Vec::new();
-    for (index, token) in (0..).zip(model.token_ranges(&object.text)?) {
+    for (index, token) in (0..).zip(encoded.ranges) {
         // The token after a value is masked too, because it says that the value ends there.
         if doubtful.iter().any(|value| token.start <= value.end && value.start < token.end) {
             masked.push(index);
         }
     }
-    let tokens = encode_with_stop(model, &object.text)?;
+    let mut tokens = encoded.ids;
+    tokens.extend(model.stop_tokens().first());
     Ok(Completion { logprobs: vec![0.0; tokens.len()], tokens, text: object.text, masked, ..Completion::blank(0) })
+}
+
+/// The vote on an image's object, from the teacher's answer to each of its cells.
+fn join_cells(schema: &Schema, answers: &[impl Borrow<TeacherAnswer>]) -> Option<VoteRecord> {
+    let mut labels = Vec::new();
+    for (question, answer) in schema.questions.iter().zip(answers.iter().map(Borrow::borrow)) {
+        let label = answer.own_spelling.as_deref().or(answer.answer());
+        labels.push(label.filter(|label| question.field.allows(label)).map(str::to_owned));
+    }
+
+    let mut whole = vote_for(schema, labels);
+    let mut cells = Vec::new();
+    for (question, answer) in schema.questions.iter().zip(answers.iter().map(Borrow::borrow)) {
+        let mut cell = whole.fields.remove(&question.name())?;
+        if cell.outcome.has_winner() {
+            cell.agreement = answer.confidence();
+            if answer.is_trained_on() && !answer.has_gap() {
+                cell.outcome = Outcome::Used;
+            } else {
+                cell.outcome = Outcome::BelowThreshold;
+                cell.majority = None;
+            }
+        }
+        cells.push(cell);
+    }
+    Some(summarise(schema, whole, cells))
 }
 
 impl RunInputs {
@@ -65,27 +94,7 @@ impl RunInputs {
         let Some(schema) = self.schema() else { return self.teacher.get(step, row) };
         let answer_to = |question: &Arc<FieldQuestion>| self.teacher.get(step, question.cell_in(InputRow(row)).0);
         let answers: Vec<_> = schema.questions.iter().map(answer_to).collect::<Option<_>>()?;
-        let mut labels = Vec::new();
-        for (question, answer) in schema.questions.iter().zip(&answers) {
-            labels.push(answer.answer().filter(|label| question.field.allows(label)).map(str::to_owned));
-        }
-
-        let mut whole = vote_for(schema, labels);
-        let mut cells = Vec::new();
-        for (question, answer) in schema.questions.iter().zip(&answers) {
-            let mut cell = whole.fields.remove(&question.name())?;
-            if cell.outcome.has_winner() {
-                cell.agreement = answer.confidence();
-                if answer.is_trained_on() && !answer.has_gap() {
-                    cell.outcome = Outcome::Used;
-                } else {
-                    cell.outcome = Outcome::BelowThreshold;
-                    cell.majority = None;
-                }
-            }
-            cells.push(cell);
-        }
-        Some(Arc::new(TeacherAnswer::from_vote(summarise(schema, whole, cells))))
+        Some(Arc::new(TeacherAnswer::from_vote(join_cells(schema, &answers)?)))
     }
 
     /// The vote whose object is taught for an image: from the voters, or else from the data's own labels.
@@ -119,13 +128,8 @@ impl RunInputs {
 
     /// Says how many of the objects that are to be taught exceed the response limit, and what to do.
     pub fn describe_overlong_objects(&self) -> Option<String> {
-        if !self.supervised() {
-            return None;
-        }
-        let schema = self.schema()?;
-        let limit = self.config.rollout.max_new_tokens as usize;
-        let images = self.train().input_rows().records().iter();
-        let overlong = Vec::from_iter(images.filter_map(|image| self.measure_overlong_object(schema, image, limit)));
+        let limit = self.config.rollout.max_new_tokens;
+        let overlong = self.measure_overlong_objects();
         let longest = overlong.iter().max()?;
         Some(format!(
             "the labels of {} take more than {limit} tokens; start the run with --set rollout.max_new_tokens={longest}",
@@ -133,15 +137,35 @@ impl RunInputs {
         ))
     }
 
-    /// The number of tokens of the object that is taught for an image, if it exceeds `limit`.
-    fn measure_overlong_object(&self, schema: &Schema, image: &Record, limit: usize) -> Option<usize> {
-        let vote = self.find_target(schema, 0, image)?;
-        let text = write_object(schema, &vote).text;
+    /// The tokens of each object that is to be taught and exceeds the response limit.
+    #[doc(hidden)]
+    pub fn measure_overlong_objects(&self) -> Vec<usize> {
+        let Some(schema) = self.schema().filter(|_| self.supervised()) else { return Vec::new() };
+        let measure = |image| self.measure_if_overlong(schema, &self.find_target(schema, 0, image)?);
+        self.train().input_rows().records().iter().filter_map(measure).collect()
+    }
+
+    /// The same for labels of the cells that the run has not taken up yet.
+    #[doc(hidden)]
+    pub fn measure_overlong_labels(&self, labels: &[(u64, TeacherAnswer)]) -> Vec<usize> {
+        let Some(schema) = self.schema() else { return Vec::new() };
+        let by_cell: HashMap<u64, &TeacherAnswer> = labels.iter().map(|(cell, label)| (*cell, label)).collect();
+        let measure = |image: &Record| {
+            let cells = schema.questions.iter().map(|question| question.cell_in(InputRow(image.row)).0);
+            let answers: Vec<_> = cells.map(|cell| by_cell.get(&cell).copied()).collect::<Option<_>>()?;
+            self.measure_if_overlong(schema, &join_cells(schema, &answers)?)
+        };
+        self.train().input_rows().records().iter().filter_map(measure).collect()
+    }
+
+    fn measure_if_overlong(&self, schema: &Schema, vote: &VoteRecord) -> Option<usize> {
+        let limit = self.config.rollout.max_new_tokens as usize;
+        let text = write_object(schema, vote).text;
         // Most objects are so short that they fit even with a token for each byte.
         if text.len() + EXTRA_TOKENS <= limit {
             return None;
         }
-        let tokens = self.tokenise_response(&text)?.len();
+        let tokens = write_response(schema, vote, self.processor()?).ok()?.tokens.len();
         (tokens > limit).then_some(tokens)
     }
 }

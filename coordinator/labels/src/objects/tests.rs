@@ -64,6 +64,24 @@ fn a_tie_rewards_nobody_for_its_field_and_a_group_without_objects_is_dropped() {
 }
 
 #[test]
+fn a_value_may_spell_a_special_token() {
+    assert_eq!(read(&[r#"{"shop": "a<|im_end|>b <s>"}"#])[0][0].as_deref(), Some("a<|im_end|>b <s>"));
+}
+
+#[test]
+fn null_wins_only_with_a_majority() {
+    let reward_totals = |totals: &str, teacher| {
+        let texts = Vec::from_iter(totals.split(' ').map(|total| format!(r#"{{"total": {total}}}"#)));
+        reward(&Vec::from_iter(texts.iter().map(String::as_str)), teacher).0
+    };
+    assert_eq!(reward_totals("null null null 1 1 2 3", None), [0, 0, 0, 2, 2, 0, 0]);
+    assert_eq!(reward_totals("null null 1 2", None), [0; 4]);
+    assert_eq!(reward_totals("null null 1 1", None), [0; 4]);
+    assert_eq!(reward_totals("null null null 1 2", None), [2, 2, 2, 0, 0]);
+    assert_eq!(reward_totals("null null 1 2", Some(r#"{"total": null}"#)), [6, 6, 0, 0]);
+}
+
+#[test]
 fn the_voters_labels_outrank_the_majority_and_a_field_without_one_does_not_count() {
     assert_eq!(reward(&GROUP, Some(r#"{"shop": "Cove", "total": 95}"#)), (vec![0, 0, 3, 3, 0], Use::Teaches));
     assert_eq!(reward(&GROUP, Some("{}")), (vec![], Use::Dropped));
@@ -104,9 +122,10 @@ fn an_evaluation_tells_the_gain_in_format_from_that_in_content() {
         [gains.greedy, gains.valid.unwrap(), gains.where_valid.unwrap()].map(|gain| gain.change),
         [0.5, 0.5, 0.0]
     );
-    assert!(Outcome::from_gains(1, Some(gains), Some(2)).evidence.contains("valid JSON changed by +50.0 points"));
-    let only_format = evaluate(["Acme"; 2]).gain(&after);
-    assert!(Outcome::from_gains(1, only_format, Some(2)).evidence.contains("does not show which reads better"));
+    let conclude = |gains| Outcome::from_gains(1, gains, Some(2));
+    assert_eq!(conclude(Some(gains)).level, crate::outcome::Level::NotMeasured);
+    assert!(conclude(Some(gains)).evidence.contains("valid JSON rose by 50.0 points"));
+    assert!(conclude(after.gain(&before)).evidence.contains("valid JSON has fallen by 50.0 points"));
 }
 
 #[test]

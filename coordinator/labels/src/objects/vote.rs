@@ -1,8 +1,8 @@
 //! The votes on the cells of a group of objects, and their summary.
 
 use super::lists::elect_list;
-use quorum_core::vote::{Cluster, Outcome, VoteRecord, VoteRule, vote};
-use quorum_data::schema::{CellLabels, Schema};
+use quorum_core::vote::{Cluster, Outcome, TiePolicy, VoteRecord, VoteRule, vote};
+use quorum_data::schema::{ABSENT, CellLabels, FieldQuestion, Schema};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -11,15 +11,44 @@ pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &Vote
     let vote_on_cell = |at: usize| {
         let labels = Vec::from_iter(samples.iter().map(|labels| labels[at].clone()));
         let question = &schema.questions[at];
-        elect_list(question, vote_by_key(&labels, |label| question.key(label), rule), rule)
+        let vote = vote_by_key(&labels, |label| question.key(label), rule);
+        match vote_without_null(question, &vote, rule) {
+            Some(VoteRecord { majority, outcome, agreement, .. }) => {
+                VoteRecord { majority, outcome, agreement, ..vote }
+            }
+            None => elect_list(question, vote, rule),
+        }
     };
     let objects = Vec::from_iter(samples.iter().map(|labels| schema.to_object(labels)));
     let whole = vote_by_key(&objects, str::to_owned, rule);
     summarise(schema, whole, (0..schema.questions.len()).map(vote_on_cell).collect())
 }
 
+/// Null gathers all of its samples in one cluster, while unsure readings scatter. So if it leads without a majority,
+/// the readings vote among themselves. `None` if the `vote` stands.
+pub(super) fn vote_without_null(question: &FieldQuestion, vote: &VoteRecord, rule: &VoteRule) -> Option<VoteRecord> {
+    let at = vote.clusters.iter().position(|cluster| cluster.example == ABSENT)?;
+    let nulls = vote.votes(at);
+    let readings_scatter = vote.clusters.len() > 2;
+    let leads_without_majority = nulls == vote.votes(0) && 2 * nulls <= vote.answered && readings_scatter;
+    if !question.field.null_needs_majority || !leads_without_majority || !has_quorum(vote, rule) {
+        return None;
+    }
+    let mut readings = vote.clone();
+    readings.clusters.remove(at);
+    Some(readings.recounted(&VoteRule { min_votes: 1, min_answered: 0.0, ..rule.clone() }))
+}
+
+/// Whether enough responses have an answer, whatever they say.
+pub(super) fn has_quorum(vote: &VoteRecord, rule: &VoteRule) -> bool {
+    let quorum_alone = VoteRule { tie: TiePolicy::First, band_low: 0.0, ..rule.clone() };
+    vote.recounted(&quorum_alone).outcome != Outcome::NoMajority
+}
+
 /// Votes on answers that are the same if their keys are. The order of the answers does not matter.
 fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &VoteRule) -> VoteRecord {
+    let count = |spelling: &str| answers.iter().flatten().filter(|answer| *answer == spelling).count();
+    let rank = |spelling: &str| (Reverse(count(spelling)), spelling.len());
     let mut by_key: BTreeMap<String, Cluster> = BTreeMap::new();
     for (sample, answer) in (0..).zip(answers) {
         let Some(answer) = answer else { continue };
@@ -30,8 +59,8 @@ fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &
             unit: String::new(),
         });
         cluster.samples.push(sample);
-        // The shortest spelling stands for the cluster, and of those the first in the alphabet.
-        if (answer.len(), answer) < (cluster.example.len(), &cluster.example) {
+        // The commonest spelling stands for the cluster, then the shortest, and then the first in the alphabet.
+        if (rank(answer), answer) < (rank(&cluster.example), &cluster.example) {
             cluster.example.clone_from(answer);
         }
     }

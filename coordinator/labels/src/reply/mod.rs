@@ -54,7 +54,9 @@ pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> 
             schema.fields.iter().filter_map(|field| Some((field.name.clone(), field.find_in(&object)?.clone())));
         return Ok(ReplyFields { values: values.collect(), faults: Vec::new() });
     }
-    let text = strip_markup(reply);
+    // In a reply that is nothing but an object, whatever looks like markup is a part of a value.
+    let is_bare = serde_json::from_str::<Map<String, Value>>(reply).is_ok();
+    let text = if is_bare { reply.to_owned() } else { strip_markup(reply) };
     let Some(mut fields) = schema.read_reply(&text) else { return Err(describe_no_object(&text)) };
     let has_values = |fields: &ReplyFields| !fields.values.values().all(Value::is_null);
     let preface = text.split('{').next().unwrap_or_default().trim();

@@ -54,7 +54,7 @@ fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, thread
     }
     let name = |answer: usize| pool.answers.name(answer);
     let suspects = Vec::from_iter(fuser.suspects.iter().map(|suspect| suspect.with_names(name)));
-    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules.keeps_spellings());
+    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules);
 
     let disputed = pool.rows.iter().filter(|row| row.is_disputed());
     Weighed {

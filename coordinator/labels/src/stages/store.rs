@@ -7,6 +7,7 @@ use crate::scores::{Scores, vote_alone};
 use crate::table::{Pool, RevisedLabel, Row, Table, spell};
 use crate::teacher_answer::{Ballot, Pooled, Response, TeacherAnswer};
 use quorum_core::answer::Grader;
+use quorum_core::fusion::voter::Voter;
 use quorum_core::pool::{Candidate, PseudoLabel};
 use quorum_core::spelling::mode;
 use quorum_core::vote::{Cluster, Outcome, VoteRecord};
@@ -28,9 +29,14 @@ struct Sampled<'a> {
 /// # Errors
 /// A label cannot be tokenised.
 pub(crate) fn to_teacher_answers(table: &Table) -> Result<Vec<(u64, TeacherAnswer)>, NoSuchTask> {
+    let voters = Voter::all(table.config).unwrap_or_default();
+    let student = voters.iter().position(|voter| voter.is_start).filter(|_| table.config.pool.counts_spellings());
     let mut all = Vec::new();
     for pool in &table.pools {
-        let writer = Writer { table, pool, sampled: collect_sampled(pool) };
+        let is_text = pool.open_field().is_some_and(|field| field.is_free_text());
+        let student = student.filter(|_| is_text);
+        let own_spellings = student.map(|voter| pool.list_usual_spellings(voter)).unwrap_or_default();
+        let writer = Writer { table, pool, sampled: collect_sampled(pool), student, own_spellings };
         for row in &pool.rows {
             all.push((row.record.row, writer.write(row)?));
         }
@@ -61,6 +67,9 @@ struct Writer<'a> {
     table: &'a Table<'a>,
     pool: &'a Pool<'a>,
     sampled: HashMap<usize, Sampled<'a>>,
+    /// The voter that is taught its own spellings, and its usual ones.
+    student: Option<usize>,
+    own_spellings: HashMap<usize, &'a str>,
 }
 
 impl Writer<'_> {
@@ -92,7 +101,19 @@ impl Writer<'_> {
             pool: Some(pooled),
             known: row.known.as_ref().map(|known| known.label.clone()),
             item_shares: row.item_shares.clone(),
+            own_spelling: self.find_own_spelling(row),
         })
+    }
+
+    /// A person's label is taught as they wrote it.
+    fn find_own_spelling(&self, row: &Row) -> Option<String> {
+        let student = self.student.filter(|_| !row.is_by_person())?;
+        let answer = match &row.known {
+            Some(known) => known.answer?,
+            None => row.label_free.first()?.0,
+        };
+        let spelling = row.find_spelling(student, answer).or(self.own_spellings.get(&answer).copied())?;
+        (spelling != self.name(row, answer)).then(|| spelling.to_owned())
     }
 
     /// Makes the row's label the majority of its vote, unless the row keeps the teacher's own answer.

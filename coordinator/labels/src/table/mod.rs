@@ -3,6 +3,7 @@
 
 mod answers;
 mod restore;
+mod spellings;
 mod values;
 
 pub(crate) use answers::{Answers, NO_ANSWER};
@@ -184,15 +185,16 @@ impl<'a> Pool<'a> {
         question.field.is_open().then_some(&*question.field)
     }
 
-    /// Gives each row the image features and, with `keeps_spellings`, the spellings of its most trusted voters.
-    pub fn follow_trusted_voters(&mut self, weights: &[f32], suspects: &[Suspect<String>], keeps_spellings: bool) {
+    /// Gives each row the image features of its most trusted voter, and its own spellings.
+    pub fn follow_trusted_voters(&mut self, weights: &[f32], suspects: &[Suspect<String>], rules: &PoolSection) {
+        let counts_voters = rules.counts_spellings() && self.open_field().is_some();
         self.weights = weights.to_vec();
         self.seeing_share = self.sum_seeing_weights(weights, suspects);
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
-            if keeps_spellings && !self.answers.is_exact() && self.values.lists.is_none() {
-                row.choose_spellings(weights, &self.answers);
+            if rules.keeps_spellings() && !self.answers.is_exact() && self.values.lists.is_none() {
+                row.choose_spellings(weights, &self.answers, counts_voters);
             }
         }
     }
@@ -291,26 +293,6 @@ impl<'a> Row<'a> {
             let answer = answers.number_by_key(key, &cluster.example);
             self.own.push((answer, cluster.samples.len() as f32 / vote.pool() as f32));
             self.spellings.push((answer, cluster.example.clone()));
-        }
-    }
-
-    /// Of each answer, takes the spelling with the most weighted support in this row.
-    fn choose_spellings(&mut self, weights: &[f32], answers: &Answers) {
-        let mut support = BTreeMap::<usize, BTreeMap<&str, f32>>::new();
-        for (voter, weight) in weights.iter().enumerate().take(self.ballots.len()) {
-            let numbered = &self.ballots[voter].answers;
-            let spelled = &self.stored.ballots[voter].answers;
-            for (&(answer, probability), (spelling, _)) in numbered.iter().zip(spelled) {
-                let by_spelling = support.entry(answer).or_default();
-                *by_spelling.entry(spelling).or_default() += weight * probability;
-            }
-        }
-        for (answer, spellings) in support {
-            if let Some((best, _)) = spellings.into_iter().max_by(|(_, a), (_, b)| a.total_cmp(b))
-                && best != answers.name(answer)
-            {
-                self.spellings.push((answer, best.to_owned()));
-            }
         }
     }
 

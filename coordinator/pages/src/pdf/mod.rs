@@ -18,13 +18,14 @@ use hayro::{PixmapSettings, RenderCache, RenderSettings};
 use image::{DynamicImage, RgbaImage};
 use std::sync::{Arc, OnceLock};
 
-/// Pixels for each point, which gives 150 dpi.
-const USUAL_SCALE: f32 = 150.0 / 72.0;
+pub const USUAL_DPI: f32 = 150.0;
+/// Pixels for each point.
+const USUAL_SCALE: f32 = USUAL_DPI / 72.0;
 /// Bounds on the shorter side in pixels, since a scan's page can have any size in points.
-const NARROWEST: f32 = 1240.0;
-const WIDEST: f32 = 2480.0;
+pub const NARROWEST: f32 = 1240.0;
+pub const WIDEST: f32 = 2480.0;
 /// A very long page is drawn narrower, but never so narrow that its print is lost.
-const LONGEST: f32 = 24_000.0;
+pub const LONGEST: f32 = 24_000.0;
 const ILLEGIBLE: f32 = 400.0;
 
 /// Follows each fault that another renderer may get past.

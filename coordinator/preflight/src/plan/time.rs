@@ -137,7 +137,7 @@ impl Job<'_> {
         if !config.data.schema.is_empty() {
             return Some(
                 "this is MM-UPT's full training, which needs a model that writes the JSON object already; add --voter \
-                 to learn from other models, or --recipe mm_upt_lora for a small budget"
+                 to learn from other models, or --recipe mm_upt_views for a small budget"
                     .to_owned(),
             );
         }
@@ -156,8 +156,8 @@ impl Job<'_> {
         let takes =
             |time: Option<TimePlan>| time.map(|time| format!(" ({} here)", about(time.seconds))).unwrap_or_default();
         Some(format!(
-            "{why}: add --recipe adapt{}, or --voter to learn from another model. Without either, this is MM-UPT's \
-             full training for models that reason{}",
+            "{why}: add --recipe adapt{}, or --voter to learn from another model. To read words or codes, use --recipe \
+             mm_upt_views. Without these, this is MM-UPT's full training for models that reason{}",
             takes(adapt.as_ref().and_then(timed)),
             takes(own.cloned().or_else(|| timed(config)))
         ))

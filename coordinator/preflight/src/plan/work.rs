@@ -121,8 +121,9 @@ impl<'a> Asked<'a> {
         let sampled = amounts.training_leases as f64;
         let group = amounts.group_size;
         let mut sampling = self.sampling(sampled * views, sampled * group as f64, length, together(c, group)).to_vec();
+        let augmented = if c.view.fixed { unseen(sampled, train) } else { sampled };
         sampling.push(
-            self.tower(unseen(sampled, train) * f64::from(taught == 0.0 || !is_cached) + sampled * (views - 1.0)),
+            self.tower(unseen(sampled, train) * f64::from(taught == 0.0 || !is_cached) + augmented * (views - 1.0)),
         );
 
         // A backward pass costs one forward pass for the activations, and another for the weights unless only adapters

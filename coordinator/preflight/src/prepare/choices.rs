@@ -1,6 +1,7 @@
 //! Whether the questions of a run can be scored as its settings ask.
 
 use super::PrepareError;
+use super::label_limit::can_fit_labels;
 use quorum_data::Dataset;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;
@@ -16,7 +17,9 @@ pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         return Ok(());
     }
-    if let Some(why) = inputs.describe_overlong_objects() {
+    if let Some(why) = inputs.describe_overlong_objects()
+        && !can_fit_labels(inputs)
+    {
         return unfit(format!("data.train: {why}"));
     }
     let without = |data: &Dataset| {
@@ -35,7 +38,7 @@ pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
     let Some(processor) = inputs.processor().filter(|_| c.teacher.scores) else { return Ok(()) };
     let most = c.rollout.max_new_tokens as usize;
     for name in c.data.choices.iter().flat_map(|names| names.first()) {
-        let tokens = processor.encode_text(name)?.len() + FRAME_TOKENS;
+        let tokens = processor.encode_response(name)?.len() + FRAME_TOKENS;
         if tokens > most {
             return unfit(format!(
                 "--choices: `{name}` does not fit in a response of {most} tokens; shorten it, or --set \

@@ -110,6 +110,27 @@ impl ReplaySources {
     }
 }
 
+/// Refuses a source that could give no row, before the run is created.
+pub(super) fn check_replay(config: &RunConfig, train: &[Record], model_sees: bool) -> Result<(), PrepareError> {
+    if config.replay_rows() == 0 {
+        return Ok(());
+    }
+    let sources = ReplaySources::open(config)?;
+    let has_images = |record: &Record| !record.images.is_empty();
+    for (name, file) in config.replay.sources.iter().zip(&sources.files) {
+        let obstacle = if !model_sees && file.iter().flatten().all(has_images) {
+            "asks about images, and the model takes none; give a file of general questions instead, with --set \
+             'replay.sources=[\"FILE\"]'"
+        } else if file.is_none() && !train.iter().any(has_images) {
+            "asks about the training images, and the data has none; give --set 'replay.sources=[\"bundled\"]'"
+        } else {
+            continue;
+        };
+        return Err(PrepareError::Unfit(format!("replay.sources: `{name}` {obstacle}, or --set replay.share=0")));
+    }
+    sources.choose(config, train).map(drop)
+}
+
 fn open_bundled(questions: &Questions, config: &RunConfig) -> Result<Vec<Record>, PrepareError> {
     let path = questions.unpack(&config.cache).map_err(|error| {
         PrepareError::Unfit(format!("cannot unpack the bundled questions: {error}; set cache.dir to a writable folder"))

@@ -65,6 +65,7 @@ pub(super) fn open_inputs(
         let (fitted, notes) = fit(config, train.input_rows().len() as u64);
         config = fitted;
         input_notes.extend(notes);
+        super::general::check_replay(&config, train.input_rows().records(), checkpoint.config.sees())?;
     }
     let questions = match &test {
         Some(test) if train.is_empty() => test,

@@ -78,7 +78,7 @@ impl<'a> Ruler<'a> {
             prompt = if other.tokens > prompt.tokens { other } else { prompt };
         }
         let response = match (followed, &record.response) {
-            (Followed::Given, Some(text)) => self.processor.encode_text(text)?.len() + 1,
+            (Followed::Given, Some(text)) => self.processor.encode_response(text)?.len() + 1,
             (Followed::Evaluated, _) => self.config.eval_tokens() as usize,
             _ => self.config.rollout.max_new_tokens as usize,
         };

@@ -10,6 +10,8 @@ pub mod fit;
 pub mod general;
 mod identity;
 mod inputs;
+#[doc(hidden)]
+pub mod label_limit;
 pub mod labelled_run;
 pub mod lengths;
 mod model;

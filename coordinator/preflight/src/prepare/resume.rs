@@ -2,6 +2,7 @@
 
 use crate::prepare::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
+use crate::prepare::label_limit::IMPLIED_LIMIT;
 use crate::prepare::model::Hashes;
 use quorum_core::config::{self, RunConfig};
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
@@ -113,13 +114,17 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);
     }
+    // Older runs did not store the model's context length.
+    let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
+    let requested_limit = fit_positions(now.clone(), positions).0.rollout.max_new_tokens;
+    if stored.meta.get(IMPLIED_LIMIT) == Some(&requested_limit.to_string()) {
+        now.rollout.max_new_tokens = then.rollout.max_new_tokens;
+    }
     let digest = config::digest(&then);
     if digest == config::digest(&now) {
         return Ok(now);
     }
     let questions = stored.meta.get("train_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
-    // Older runs did not store the model's context length.
-    let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
     let now = fit(fit_positions(now, positions).0, questions).0;
     if digest == config::digest(&now) {
         return Ok(now);

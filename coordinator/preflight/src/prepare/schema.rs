@@ -24,7 +24,7 @@ pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
         (!config.pool.keeps_spellings(), "--schema needs today's pool.rules; remove that setting"),
         (
             config.teacher.votes() && !config.teacher.has_voters(),
-            "with --schema, pseudo-labels come from voters; give --voter, or use --recipe mm_upt_lora",
+            "with --schema, pseudo-labels come from voters; give --voter, or use --recipe mm_upt_views",
         ),
         (
             uses_labels,

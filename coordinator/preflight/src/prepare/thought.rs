@@ -10,7 +10,8 @@ pub(super) fn fit_thought(config: &mut RunConfig, processor: &Processor) -> Opti
     config.vote.open_thought = false;
     let prompt = processor.render_prompt(None, "?", 0).ok()?;
     let close = opened_thought(&prompt).filter(|_| config.vote.behaviours().knows_open_thoughts)?;
-    let is_special = |ids: Vec<u32>| ids.len() == 1 && processor.decode(&ids, true).is_ok_and(|text| text.is_empty());
+    let is_special =
+        |ids: Vec<u32>| ids.len() == 1 && processor.decode_response(&ids).is_ok_and(|text| text.is_empty());
     if processor.encode_text(close).is_ok_and(is_special) {
         return Some(format!(
             "{close} is a special token and is missing from decoded responses, so answers in unfinished thoughts \

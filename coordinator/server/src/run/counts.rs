@@ -2,7 +2,7 @@
 //! Every counter is initialised to zero, because one that first appears with an event hides that event from rates.
 
 use quorum_core::group::Group;
-use quorum_core::health::GRAVE;
+use quorum_core::health::{GRAVE, GRAVE_FOR_FIELDS};
 use quorum_core::metric;
 use quorum_core::vote::Outcome;
 use quorum_labels::inputs::RunInputs;
@@ -28,7 +28,7 @@ pub(super) fn begin(inputs: &RunInputs, dir: &RunDir, newest_checkpoint: Option<
     for outcome in Outcome::ALL {
         zero(metric::VOTE_GROUPS.with([TRAIN, outcome.label()]));
     }
-    for rule in GRAVE {
+    for rule in GRAVE.into_iter().chain(GRAVE_FOR_FIELDS) {
         zero(metric::COORDINATOR_SENTINEL_TRIPS.with([rule]));
     }
     zero(metric::COORDINATOR_LEASES_GRANTED.with([]));

@@ -1,6 +1,7 @@
 //! Feeds the sentinel with the run's committed steps and evaluations. The module `sentinel` acts on its assessment.
 
 use quorum_core::config::RunConfig;
+use quorum_core::health::fields::FieldShares;
 use quorum_core::health::{Point, Probe, Sentinel};
 use quorum_labels::evaluate::Evaluation;
 use quorum_labels::inputs::RunInputs;
@@ -20,15 +21,18 @@ impl Guard {
     pub fn begin(recovery: &Recovery, inputs: &RunInputs) -> Self {
         let mut guard = Self { sentinel: Sentinel::default(), named: recovery.good_checkpoint };
         let probes = probes(&recovery.evaluations, inputs);
-        recovery.points.iter().zip(0..).for_each(|(point, step)| guard.add(*point, step, &probes, &inputs.config));
+        for (step, point) in recovery.points.iter().enumerate() {
+            let fields = recovery.field_shares.get(step).cloned().unwrap_or_default();
+            guard.add(*point, fields, step as u64, &probes, &inputs.config);
+        }
         guard
     }
 
     /// Adds the committed `step` (from 0). Evaluations of later versions are ignored, as they did not exist when it was
     /// first committed.
-    pub fn add(&mut self, point: Point, step: u64, probes: &[Probe], config: &RunConfig) {
+    pub fn add(&mut self, point: Point, fields: FieldShares, step: u64, probes: &[Probe], config: &RunConfig) {
         let known: Vec<Probe> = probes.iter().filter(|probe| probe.version <= step).copied().collect();
-        self.sentinel.add(point, &known, config);
+        self.sentinel.add_with_fields(point, fields, &known, config);
     }
 }
 
@@ -53,7 +57,7 @@ mod tests {
         let all = [probe(0, 0.8), probe(20, 0.5)];
         let mut guard = Guard { sentinel: Sentinel::default(), named: None };
         let mut bad = |step| {
-            guard.add(point, step, &all, &RunConfig::default());
+            guard.add(point, FieldShares::default(), step, &all, &RunConfig::default());
             guard.sentinel.bad().is_some()
         };
         assert_eq!((0..30).find(|step| bad(*step)), Some(20));

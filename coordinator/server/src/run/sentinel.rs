@@ -5,6 +5,7 @@ use super::actor::Actor;
 use super::command::{Committing, RunEnd};
 use super::guard::probes;
 use quorum_core::config::{OnTrip, RunConfig};
+use quorum_core::health::fields::FieldShares;
 use quorum_core::health::{Level, Point, Reason, rollback};
 use quorum_core::text::count;
 use quorum_core::{metric, shell};
@@ -18,7 +19,7 @@ impl Actor {
     pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
         let point = Point::from_metrics(metrics);
         let probes = probes(&self.evaluations, &self.inputs);
-        self.guard.add(point, step, &probes, &self.inputs.config);
+        self.guard.add(point, FieldShares::from_metrics(metrics), step, &probes, &self.inputs.config);
         let patience = self.inputs.config.sentinel.patience;
         if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
             metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);

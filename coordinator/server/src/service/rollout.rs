@@ -16,12 +16,14 @@ use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::rollout_server::Rollout;
 use quorum_proto::v1::{self, SubmitOutcome};
 use quorum_scheduler::{Grant, Refusal, Task, TopUp};
+use std::sync::{Arc, Once};
 use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
 pub(super) struct RolloutService {
     pub shared: Shared,
     pub names: Names,
+    pub blocked_warning: Arc<Once>,
 }
 
 /// Why a submission is rejected.
@@ -103,6 +105,9 @@ impl RolloutService {
         let inputs = &self.shared.material;
         let mut message =
             submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
+        if let Some(warning) = inputs.describe_blocked_tokens(&message.blocked_tokens) {
+            self.blocked_warning.call_once(|| quorum_cluster::logging::notify(&format!("warning: {warning}")));
+        }
         let scores = std::mem::take(&mut message.scores);
         let features = std::mem::take(&mut message.features);
         let group = Group::try_from(message).map_err(Unfit::group)?;

@@ -19,6 +19,7 @@ use quorum_core::config::ClusterSection;
 use quorum_proto::v1::cluster_server::ClusterServer;
 use quorum_proto::v1::learner_server::LearnerServer;
 use quorum_proto::v1::rollout_server::RolloutServer;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -88,7 +89,11 @@ pub fn serve(
     let members = ClusterService { shared: shared.clone(), look: look.clone(), names: names.clone() };
     let router = builder
         .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
-        .add_service(guarded!(RolloutServer, RolloutService { shared: shared.clone(), names }, limit))
+        .add_service(guarded!(
+            RolloutServer,
+            RolloutService { shared: shared.clone(), names, blocked_warning: Arc::new(Once::new()) },
+            limit
+        ))
         .add_service(guarded!(LearnerServer, LearnerService(shared.clone()), limit));
     let incoming = Incoming::new(Listener::new(sockets.grpc, ListenerKind::Calls));
     let signal = |mut seen: watch::Receiver<bool>| async move {

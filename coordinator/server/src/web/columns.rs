@@ -1,6 +1,7 @@
 //! The metrics of all steps as columns, read from the ledger once and then appended to.
 
 use quorum_core::health::Point;
+use quorum_core::health::fields::FieldShares;
 use quorum_store::ledger::StepRow;
 use quorum_store::record::step_metrics::{AGREEMENT_BY_FIELD, METRICS, TIMINGS, field_of};
 use serde_json::{Map, Number, Value};
@@ -15,6 +16,7 @@ pub struct Columns {
     columns: BTreeMap<String, Vec<Option<f64>>>,
     /// Input of the health assessment.
     points: Vec<Point>,
+    pub(super) field_shares: Vec<FieldShares>,
     /// SHA-256 of the newest version.
     digest: String,
 }
@@ -46,6 +48,7 @@ impl Columns {
         let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap_or_default();
         let metrics = parse(&row.metrics);
         let timings = parse(&row.timings);
+        self.field_shares.push(FieldShares::from_metrics(&metrics));
         self.points.push(Point::from_metrics(&metrics));
         let at = self.steps.len();
         self.steps.push(row.step);

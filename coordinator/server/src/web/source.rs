@@ -10,7 +10,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
-use quorum_core::health::{Health, Probe, assess};
+use quorum_core::health::{Health, Probe, assess_with_fields};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Browser, LedgerError};
@@ -272,5 +272,5 @@ fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Health {
         }
     }
     probes.sort_by_key(|probe| probe.version);
-    assess(columns.points(), &probes, config)
+    assess_with_fields(columns.points(), &columns.field_shares, &probes, config)
 }

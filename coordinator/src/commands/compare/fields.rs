@@ -1,14 +1,12 @@
 //! With a schema, both models write an object for each image, and they are compared cell by cell.
 
-use super::accuracy::estimate_accuracies;
-use super::cells::{FieldCells, ValidObjects, field_name};
+use super::accuracy::JudgedRows;
+use super::cells::list_caveats;
 use super::pairs::Comparison;
-use super::sample::Sample;
 use crate::answers::results::Mean;
 use crate::answers::rows::Row;
+use quorum_data::Dataset;
 use quorum_data::schema::{InputRow, Schema};
-use quorum_data::{Dataset, Record};
-use quorum_labels::comparison::{Tally, estimate_scored_gain};
 use quorum_labels::evaluate::Gain;
 use quorum_labels::inputs::RunInputs;
 use serde::Serialize;
@@ -40,14 +38,8 @@ impl Comparison {
         candidate_rows: &[Row],
         trained_on: &HashSet<u64>,
     ) -> anyhow::Result<Self> {
-        self.valid = Some(ValidObjects::count(schema, start_rows, candidate_rows));
-        for field in &schema.fields {
-            self.fields.push(FieldCells {
-                name: field.name.clone(),
-                is_list: field.items().is_some(),
-                ..FieldCells::default()
-            });
-        }
+        self.fields = schema.fields.iter().map(|field| field.name.clone()).collect();
+        self.field_caveats = list_caveats(schema, start_rows, candidate_rows);
         let [start, candidate] = [start_rows, candidate_rows].map(|images| {
             let mut rows = split_into_cells(schema, images);
             // A cell without a label is not compared by labels, and was not skipped for that.
@@ -76,26 +68,22 @@ fn split_into_cells(schema: &Schema, images: &[Row]) -> Vec<Row> {
 }
 
 /// The result on each field, from a finished sample.
-pub(super) fn conclude(comparison: &Comparison, sample: &Sample) -> Vec<FieldResult> {
-    comparison.fields.iter().map(|field| conclude_field(comparison, sample, field)).collect()
+pub(super) fn conclude(judged: &JudgedRows) -> Vec<FieldResult> {
+    let results = judged.comparison.fields.iter().map(|name| conclude_field(name, &judged.select_field(name)));
+    results.filter(|result| result.rows > 0).collect()
 }
 
-fn conclude_field(comparison: &Comparison, sample: &Sample, field: &FieldCells) -> FieldResult {
-    let is_in_field = |record: &Record| field_name(record) == Some(&field.name);
-    let differing = comparison.pairs.iter().filter(|pair| is_in_field(&pair.record)).count();
-    let sampled = sample.pairs().iter().filter(|pair| is_in_field(&pair.record));
-    let judgements = sampled.filter_map(|pair| sample.judgement(pair));
-    let tally = Tally::from_sample(field.cells, differing, judgements);
-    let [start_accuracy, candidate_accuracy] = estimate_accuracies(&field.labelled, &sample.judge);
-    let scored = estimate_scored_gain(&field.labelled, 1).filter(|_| comparison.scores_lists(&sample.judge));
+fn conclude_field(name: &str, judged: &JudgedRows) -> FieldResult {
+    let tally = judged.tally();
+    let [start_accuracy, candidate_accuracy] = judged.estimate_accuracies();
     FieldResult {
-        name: field.name.clone(),
+        name: name.to_owned(),
         rows: tally.rows,
         differing: tally.differing,
         judged: tally.judged,
         wins: tally.wins,
         losses: tally.losses,
-        gain: scored.unwrap_or(tally.gain_at(1)),
+        gain: judged.estimate_gain(1),
         start_accuracy,
         candidate_accuracy,
     }

@@ -25,6 +25,7 @@ use crate::forms::page::Page;
 use crate::options::RunOptions;
 use anyhow::Context;
 use page::Conclude;
+use quorum_core::TaskKind;
 use quorum_store::rundir::compared::{COMPARE, Comparisons};
 use sample::{JudgeKind, Sample};
 use sheet::Sheet;
@@ -104,6 +105,21 @@ pub(super) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<
     let result = result::conclude(&options.run_dir, &comparison, &sample)?;
     let text = if options.json { serde_json::to_string_pretty(&result)? + "\n" } else { result.to_text() };
     quorum_output::print::show(&text)
+}
+
+/// Compares a finished run by the labels of the rows that its own test used, and stores the result as its outcome.
+pub(super) fn measure_reading(run_dir: &Path, training: &RunOptions) -> anyhow::Result<()> {
+    let options = CompareOptions { run_dir: run_dir.to_owned(), by_labels: true, ..CompareOptions::default() };
+    let (history, config) = crate::runs::stored::read_run(run_dir)?;
+    let run = RunOptions { int8: config.model.int8, ..training.without_settings() };
+    let mut sides = Sides::open(&run, &options)?;
+    let tested = history.evals.iter().filter(|answer| answer.purpose == TaskKind::EvalGreedy.name());
+    sides.keep_rows(&tested.map(|answer| answer.row).collect());
+
+    let _lock = lock_comparisons(run_dir)?;
+    let comparison = sides.answer_and_pair()?;
+    let sample = Sample::open(&comparison, JudgeKind::Labels, None, None)?;
+    result::conclude(run_dir, &comparison, &sample).map(drop)
 }
 
 /// Creates and locks the run's comparisons folder.

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, value_parser};
 use std::path::PathBuf;
 
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(group(ArgGroup::new("judge").args(["http", "csv", "judge_url", "by_labels"])))]
 pub struct CompareOptions {
     /// Run directory. --data names the held-out questions. Default: the run's test data.

@@ -1,9 +1,10 @@
 //! Puts the result of a comparison into words.
 
-use super::pairs::Comparison;
+use super::accuracy::JudgedRows;
 use super::sample::JudgeKind;
 use quorum_core::text::count;
 use quorum_labels::comparison::Tally;
+use quorum_labels::comparison::by_image::describe_shortfall;
 use quorum_labels::outcome::{Level, Outcome};
 
 pub(super) fn describe_unfinished(judged: u64, sample_size: usize) -> Outcome {
@@ -19,10 +20,23 @@ pub(super) fn describe_unfinished(judged: u64, sample_size: usize) -> Outcome {
 }
 
 /// `look` counts this judge's results on these models, from 1. Each further one widens the interval.
-pub(super) fn describe_finished(comparison: &Comparison, judge: &JudgeKind, tally: Tally, look: u32) -> Outcome {
+pub(super) fn describe_finished(judged: &JudgedRows, look: u32) -> Outcome {
+    let comparison = judged.comparison;
+    let tally = judged.tally();
     let compares_pseudo_labels = comparison.checkpoint.is_none();
-    let gain = comparison.estimate_gain(judge, tally, look);
-    let questions = count(tally.rows, if compares_pseudo_labels { "training question" } else { "held-out question" });
+    let gain = judged.estimate_gain(look);
+    let mut questions =
+        count(tally.rows, if compares_pseudo_labels { "training question" } else { "held-out question" });
+    let mut more = tally.more(look);
+    let mut advice = tally.advice(look);
+    if comparison.valid.is_some() {
+        let images = judged.count_images();
+        questions = format!("{} of {}", count(tally.rows, "value"), count(images, "held-out image"));
+        if tally.differing > 0 && tally.judged == tally.differing {
+            more = describe_shortfall(judged.estimate_gain(look + 1), images);
+            advice = format!("about {more} would narrow this down");
+        }
+    }
     let headline = match &comparison.checkpoint {
         Some(weights) => {
             let steps = count(weights.step, "step");
@@ -30,13 +44,13 @@ pub(super) fn describe_finished(comparison: &Comparison, judge: &JudgeKind, tall
         }
         None => format!("the pseudo-labels' accuracy is {gain} points from the start model's, on {questions}"),
     };
-    let evidence = list_evidence(comparison, judge, tally, look).join("; ");
+    let evidence = list_evidence(judged, look).join("; ");
 
-    let mut outcome = Outcome::measured(gain, &questions, &tally.more(look));
+    let mut outcome = Outcome::measured(gain, &questions, &more);
     outcome.evidence = format!("{}; {evidence}", outcome.evidence);
     outcome.line = format!("{headline}; {evidence}");
     if outcome.level == Level::CannotTell {
-        outcome.line += &format!("; {}", tally.advice(look));
+        outcome.line += &format!("; {advice}");
     }
     if compares_pseudo_labels {
         outcome.finding.insert_str(0, "the pseudo-labels' ");
@@ -47,16 +61,18 @@ pub(super) fn describe_finished(comparison: &Comparison, judge: &JudgeKind, tall
         }
     }
     if tally.differing == 0 {
-        outcome.next = tally.advice(look);
+        outcome.next = advice;
     }
     outcome
 }
 
 /// The judgements, followed by the caveats that apply.
-fn list_evidence(comparison: &Comparison, judge: &JudgeKind, tally: Tally, look: u32) -> Vec<String> {
-    let mut evidence = vec![describe_judgements(judge, tally)];
+fn list_evidence(judged: &JudgedRows, look: u32) -> Vec<String> {
+    let comparison = judged.comparison;
+    let mut evidence = vec![describe_judgements(judged.judge, judged.tally())];
     if comparison.trained_on > 0 {
-        evidence.push(format!("the training data holds {} of the questions", comparison.trained_on));
+        let rows = if comparison.valid.is_some() { "values" } else { "questions" };
+        evidence.push(format!("the training data holds {} of the {rows}", comparison.trained_on));
     }
     if comparison.repeated > 0 {
         let repeated = count(comparison.repeated as u64, "repeated row");
@@ -64,8 +80,18 @@ fn list_evidence(comparison: &Comparison, judge: &JudgeKind, tally: Tally, look:
     }
     if let Some(valid) = &comparison.valid {
         evidence.push(valid.describe());
+        if let [Some(start), Some(trained)] = judged.estimate_accuracies()
+            && valid.start_asked_by_field
+        {
+            evidence.push(format!(
+                "that way it reads {:.1} % right, against {:.1} %",
+                100.0 * start.mean,
+                100.0 * trained.mean
+            ));
+        }
     }
-    if comparison.scores_lists(judge) {
+    evidence.extend_from_slice(&comparison.field_caveats);
+    if judged.scores_lists() {
         evidence.push("a list counts by the F1 of its cells, and the better one wins".to_owned());
     }
     if look > 1 {

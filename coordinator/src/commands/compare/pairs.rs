@@ -1,12 +1,13 @@
 //! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
-use super::cells::{FieldCells, ValidObjects, field_name};
+use super::cells::ValidObjects;
 use crate::answers::rows::Row;
 use crate::forms::sheet::LETTERS;
 use anyhow::ensure;
 use quorum_cluster::logging::notify;
 use quorum_core::answer::Grader;
 use quorum_core::text::count;
+use quorum_data::schema::SchemaField;
 use quorum_data::{Record, without_images};
 use quorum_labels::comparison::{Judgement, differ};
 use quorum_labels::inputs::RunInputs;
@@ -16,6 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 const ITEM_LETTERS: usize = 12;
 
@@ -95,6 +97,17 @@ fn present_answer(answer: Option<&str>) -> &str {
     }
 }
 
+/// A row that both sides responded to. With a schema, it is one cell of an image.
+#[derive(Debug)]
+pub(super) struct ComparedRow {
+    pub row: u64,
+    pub image: u64,
+    pub field: Option<Arc<SchemaField>>,
+    pub differs: bool,
+    /// The start model's and the candidate's, if it has a label: 0 or 1, or the F1 of a list.
+    pub scores: Option<[f64; 2]>,
+}
+
 /// Two sets of answers to the same rows.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
@@ -107,20 +120,19 @@ pub(super) struct Comparison {
     pub candidate_file: PathBuf,
     /// None for pseudo-labels.
     pub checkpoint: Option<Weights>,
-    /// Number of rows that both sides answered; `trained_on` counts those that are also in the training data.
-    pub rows: usize,
+    pub rows: Vec<ComparedRow>,
+    /// How many of them are also in the training data.
     pub trained_on: usize,
     /// Number of rows for which either side has no response.
     pub skipped: usize,
     /// Number of rows that are left out because they repeat an earlier one.
     pub repeated: usize,
-    /// The start model's and the candidate's score on each row that has a label: 0 or 1, or the F1 of a list.
-    pub labelled: Vec<[f64; 2]>,
     /// The rows that differ, in order.
     pub pairs: Vec<Pair>,
-    /// With a schema, whose cells are then the rows.
-    pub fields: Vec<FieldCells>,
+    /// The names of the schema's fields.
+    pub fields: Vec<String>,
     pub valid: Option<ValidObjects>,
+    pub field_caveats: Vec<String>,
 }
 
 impl Comparison {
@@ -154,9 +166,8 @@ impl Comparison {
             self.add_row(&grader, record, [start.clone(), candidate.clone()]);
         }
 
-        self.fields.retain(|field| field.cells > 0);
-        ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.start_file.display());
-        self.skipped = candidate_rows.len().saturating_sub(self.rows + self.repeated);
+        ensure!(!self.rows.is_empty(), "no row was answered by both; see `error` in {}", self.start_file.display());
+        self.skipped = candidate_rows.len().saturating_sub(self.rows.len() + self.repeated);
         self.warn_of_missing_answers(unanswered);
         Ok(self)
     }
@@ -164,18 +175,13 @@ impl Comparison {
     /// Counts a row that both sides responded to, and keeps it as a pair if their answers differ.
     fn add_row(&mut self, grader: &Grader, record: Record, answers: [Option<String>; 2]) {
         let labelled = score_by_label(grader, &record, &answers);
-        self.rows += 1;
-        self.labelled.extend(labelled);
-        if let Some(field) = self.fields.iter_mut().find(|field| field_name(&record) == Some(&field.name)) {
-            field.cells += 1;
-            field.labelled.extend(labelled);
-        }
-
         let [start, candidate] = answers.each_ref().map(Option::as_deref);
         let differs = match &record.field {
             Some(question) => start.map(|answer| question.key(answer)) != candidate.map(|answer| question.key(answer)),
             None => differ(grader, start, candidate),
         };
+        let field = record.field.as_ref().map(|question| question.field.clone());
+        self.rows.push(ComparedRow { row: record.row, image: record.input_row().0, field, differs, scores: labelled });
         if differs {
             self.pairs.push(Pair::new(record, answers, labelled.map(judge_by_scores)));
         }
@@ -190,10 +196,10 @@ impl Comparison {
             ));
         }
         // With a schema, the outcome says how many responses are valid.
-        if 2 * unanswered > self.rows && self.valid.is_none() {
+        if 2 * unanswered > self.rows.len() && self.valid.is_none() {
             notify(&format!(
                 "warning: in {unanswered} of {} rows a response has no answer, which counts as wrong; see {}",
-                self.rows,
+                self.rows.len(),
                 self.candidate_file.display()
             ));
         }

@@ -1,6 +1,6 @@
 //! The result of a sample, as text and JSON. A finished sample's result becomes the outcome of its checkpoint.
 
-use super::accuracy::estimate_accuracies;
+use super::accuracy::JudgedRows;
 use super::cells::ValidObjects;
 use super::fields::{self, FieldResult};
 use super::outcome::{describe_finished, describe_unfinished};
@@ -10,7 +10,6 @@ use crate::answers::results::Mean;
 use crate::runs::json::read_json;
 use quorum_cluster::logging::notify;
 use quorum_core::text::hanging;
-use quorum_labels::comparison::Tally;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::outcome::Outcome;
@@ -64,15 +63,16 @@ pub(super) struct ComparisonResult {
 
 /// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
 pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample) -> anyhow::Result<ComparisonResult> {
-    let tally = Tally::from_sample(comparison.rows, comparison.pairs.len(), sample.judgements());
+    let judged = JudgedRows::from_sample(comparison, sample);
+    let tally = judged.tally();
     let is_finished = sample.is_finished();
-    let look = if is_finished { Some(save_result(run_dir, comparison, sample, tally)?) } else { None };
+    let look = if is_finished { Some(save_result(run_dir, comparison, sample)?) } else { None };
     let outcome = match look {
-        Some(look) => describe_finished(comparison, &sample.judge, tally, look).in_run(run_dir),
+        Some(look) => describe_finished(&judged, look).in_run(run_dir),
         None => describe_unfinished(tally.judged, sample.pairs().len()),
     };
 
-    let [start_accuracy, candidate_accuracy] = estimate_accuracies(&comparison.labelled, &sample.judge);
+    let [start_accuracy, candidate_accuracy] = judged.estimate_accuracies();
     let (judge, judge_model) = match &sample.judge {
         JudgeKind::Person => ("person", None),
         JudgeKind::Model(model) => ("model", Some(model.clone())),
@@ -83,10 +83,10 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
     Ok(ComparisonResult {
         outcome: outcome.with_forgetting(forgetting.as_ref()),
         forgetting,
-        gain: look.map(|look| comparison.estimate_gain(&sample.judge, tally, look)),
+        gain: look.map(|look| judged.estimate_gain(look)),
         wins: is_finished.then_some(tally.wins),
         losses: is_finished.then_some(tally.losses),
-        rows: comparison.rows,
+        rows: comparison.rows.len(),
         differing: comparison.pairs.len(),
         sample: sample.pairs().len(),
         judged: tally.judged,
@@ -104,29 +104,27 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
         start_answers: comparison.start_file.clone(),
         candidate_answers: comparison.candidate_file.clone(),
         judgements: sample.file.clone(),
-        fields: if is_finished { fields::conclude(comparison, sample) } else { Vec::new() },
+        fields: if is_finished { fields::conclude(&judged) } else { Vec::new() },
         valid_json: comparison.valid,
     })
 }
 
 /// Saves a finished sample as the run's newest result.
 /// Returns its look number (for repeated testing), which an identical result keeps.
-fn save_result(run_dir: &Path, comparison: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
+fn save_result(run_dir: &Path, comparison: &Comparison, sample: &Sample) -> anyhow::Result<u32> {
     let mut results = Comparisons::read(run_dir)?;
     let judge = sample.judge.name();
+    let mut judged = JudgedRows::from_sample(comparison, sample);
     let mut seed = sample.seed;
     let by_labels = sample.judge == JudgeKind::Labels;
     if by_labels {
-        if tally.judged < tally.differing {
+        if sample.judgements().count() < comparison.pairs.len() {
             notify("note: this is the result of a sample; the run's own outcome counts all labels");
         }
-        tally = Tally::from_sample(
-            comparison.rows,
-            comparison.pairs.len(),
-            comparison.pairs.iter().filter_map(|pair| pair.labelled),
-        );
+        judged = JudgedRows::from_all_labels(comparison);
         seed = 0;
     }
+    let tally = judged.tally();
 
     // The folder ends with the name of the models, so other rows or settings are a further look at them.
     let models = comparison.folder.rsplit('/').next();
@@ -147,7 +145,7 @@ fn save_result(run_dir: &Path, comparison: &Comparison, sample: &Sample, mut tal
 
     let folder = comparison.folder.clone();
     let checkpoint = comparison.checkpoint.clone();
-    let outcome = describe_finished(comparison, &sample.judge, tally, look);
+    let outcome = describe_finished(&judged, look);
     results.0.push(Compared { folder, checkpoint, judge, seed, tally, look, outcome });
     results.write(run_dir)?;
     if let Err(error) = refresh_report(run_dir, &results) {

@@ -3,6 +3,7 @@
 
 use super::answers::{self, AskedQuestions};
 use super::candidate::Candidate;
+use super::cells::{ValidObjects, fill_in_objects};
 use super::options::CompareOptions;
 use super::overlap;
 use super::pairs::Comparison;
@@ -13,9 +14,11 @@ use crate::general::forgetting;
 use crate::models::checkpoint;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
+use crate::runs::runtime::run_interruptibly;
 use crate::runs::scratch::make_eval_config;
 use crate::runs::stored;
 use crate::runs::subrun::Subruns;
+use crate::voters::start_model;
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
@@ -26,6 +29,7 @@ use quorum_labels::inputs::{Model, RunInputs};
 use quorum_model::Checkpoint;
 use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
+use quorum_preflight::prepare::unlabelled_data;
 use quorum_preflight::prepare::unusual::describe_data;
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::COMPARE;
@@ -36,6 +40,8 @@ use std::path::{Path, PathBuf};
 
 /// The start model's answers, which all candidates share. The file lies beside their directories.
 const START_ANSWERS: &str = "start.jsonl";
+/// The same, with the objects that it could not write put together from its answers to single fields.
+const START_ANSWERS_BY_FIELD: &str = "start-by-field.jsonl";
 
 /// The file of `--start-answers`, and its rows.
 struct GivenAnswers {
@@ -48,7 +54,7 @@ pub(super) struct Sides {
     run_dir: PathBuf,
     history: History,
     queried: QueriedModel,
-    subruns: Subruns,
+    options: RunOptions,
     /// The run's settings, with the compared data as `data.train`.
     config: RunConfig,
     data: Dataset,
@@ -103,12 +109,12 @@ impl Sides {
             given = Some(GivenAnswers { file: file.clone(), rows });
         }
         let run_dir = run_dir.clone();
-        let subruns = Subruns::new(&run, options.workers);
+        let options = RunOptions { workers: options.workers.unwrap_or(run.workers).max(1), ..run };
         Ok(Self {
             run_dir,
             history,
             queried,
-            subruns,
+            options,
             config,
             data,
             cells,
@@ -118,6 +124,14 @@ impl Sides {
             given,
             has_described_data: false.into(),
         })
+    }
+
+    /// Compares only these rows of the data.
+    pub fn keep_rows(&mut self, rows: &HashSet<u64>) {
+        self.records.retain(|record| rows.contains(&record.row));
+        if let Some(cells) = &mut self.cells {
+            cells.retain(|cell| rows.contains(&cell.input_row().0));
+        }
     }
 
     pub fn inputs(&self) -> Inputs {
@@ -156,7 +170,7 @@ impl Sides {
     }
 
     /// Generates both sides' answers unless they are cached, and pairs them.
-    pub fn answer_and_pair(mut self) -> anyhow::Result<Comparison> {
+    pub fn answer_and_pair(self) -> anyhow::Result<Comparison> {
         let eval_config = make_eval_config(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
         let start_model = self.history.meta.get("model_files");
@@ -171,14 +185,14 @@ impl Sides {
         let dir = root.join(&folder);
         let start_file =
             if self.given.is_some() { dir.join("start-given.jsonl") } else { dir.with_file_name(START_ANSWERS) };
-        let start = match self.given.take() {
+        let mut start = match &self.given {
             Some(given) => {
                 answers::write(&start_file, &given.rows)?;
-                given.rows
+                given.rows.clone()
             }
             None => answers::load_or_generate(&start_file, |work| {
                 let known = asked.find_earlier_answers(&root, Path::new(START_ANSWERS));
-                self.ask_start_model(known, work)
+                self.complete_answers(known, work, || self.prepare_start_model("answers"))
             })?,
         };
 
@@ -194,8 +208,8 @@ impl Sides {
             }
         }
 
-        let comparison = Comparison {
-            data: self.config.data.train,
+        let mut comparison = Comparison {
+            data: self.config.data.train.clone(),
             start_file,
             candidate_file,
             checkpoint: self.candidate.checkpoint().cloned(),
@@ -203,6 +217,7 @@ impl Sides {
             folder,
             ..Comparison::default()
         };
+        start = self.check_format(&mut comparison, start, &candidate)?;
         let inputs = RunInputs::new(eval_config, String::new(), self.data, None, Model::default());
         if let Some(cells) = &self.cells
             && let Some(schema) = cells.schema()
@@ -212,14 +227,45 @@ impl Sides {
         comparison.pair_rows(&inputs, self.records, &start, &candidate, &self.trained_on)
     }
 
-    fn ask_start_model(&self, known: HashMap<u64, Row>, work: &Path) -> anyhow::Result<Vec<Row>> {
-        self.complete_answers(known, work, || {
-            let path = &self.config.model.path;
-            let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-            checkpoint::check_start_model(&self.run_dir, &self.history, path, &model, "compare")?;
-            notify("the start model answers");
-            Ok(self.config.clone())
+    /// With a schema, counts the valid objects. If a gain would lie in those, the `start` model is asked field by
+    /// field. Returns its answers.
+    fn check_format(
+        &self,
+        comparison: &mut Comparison,
+        start: Vec<Row>,
+        candidate: &[Row],
+    ) -> anyhow::Result<Vec<Row>> {
+        let Some(schema) = self.cells.as_ref().and_then(Dataset::schema) else { return Ok(start) };
+        let valid = comparison.valid.insert(ValidObjects::count(schema, &start, candidate));
+        if !valid.has_gained() {
+            return Ok(start);
+        }
+        valid.start_asked_by_field = true;
+        comparison.start_file.set_file_name(START_ANSWERS_BY_FIELD);
+        if self.given.is_some() {
+            // The user may give another file next time.
+            comparison.start_file.set_file_name(format!("{}-{START_ANSWERS_BY_FIELD}", digest_json(&json!(start))));
+        }
+        answers::load_or_generate(&comparison.start_file, |work| {
+            let config = self.prepare_start_model("answers field by field, because it often writes no valid JSON")?;
+            // All judges share the file, so the cells without a label are asked too.
+            let mut cells = unlabelled_data(&make_eval_config(&config, work))?;
+            let images: HashSet<u64> = self.records.iter().map(|record| record.row).collect();
+            cells.retain(|cell| images.contains(&cell.input_row().0));
+            let options = self.options.clone();
+            let work = work.to_owned();
+            let labels = run_interruptibly(move || start_model::read_cells(&config, cells, &options, &work))?;
+            Ok(fill_in_objects(schema, start, &labels))
         })
+    }
+
+    /// Checks that the start model's files are unchanged, and says what it `does`.
+    fn prepare_start_model(&self, does: &str) -> anyhow::Result<RunConfig> {
+        let path = &self.config.model.path;
+        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
+        checkpoint::check_start_model(&self.run_dir, &self.history, path, &model, "compare")?;
+        notify(&format!("the start model {does}"));
+        Ok(self.config.clone())
     }
 
     /// Adds the answers that are not `known`.
@@ -230,15 +276,16 @@ impl Sides {
         work: &Path,
         prepare_model: impl FnOnce() -> anyhow::Result<RunConfig>,
     ) -> anyhow::Result<Vec<Row>> {
+        let subruns = Subruns::new(&self.options, None);
         let open = Vec::from_iter(self.records.iter().filter(|record| !known.contains_key(&record.row)).cloned());
         if open.len() == self.data.len() {
             self.has_described_data.set(true);
-            return generate_answers(&self.subruns, &prepare_model()?, 0, work);
+            return generate_answers(&subruns, &prepare_model()?, 0, work);
         }
         if !open.is_empty() {
             let mut config = prepare_model()?;
             config.data = write_questions(&open, &config.data, work)?;
-            for answered in generate_answers(&self.subruns, &config, 0, work)? {
+            for answered in generate_answers(&subruns, &config, 0, work)? {
                 // These answers are numbered by their position among the open questions.
                 if let Ok(position) = usize::try_from(answered.row)
                     && let Some(record) = open.get(position)
@@ -253,8 +300,8 @@ impl Sides {
             if let Some(answered) = known.remove(&input.row) {
                 let Row { row, id, image, question, .. } = input;
                 rows.push(Row { row, id, image, question, ..answered });
-            } else if self.candidate.checkpoint().is_some() {
-                // A checkpoint is compared on all of the data, so its files also list the rows that cannot be asked.
+            } else if self.candidate.checkpoint().is_some() && self.records.len() == self.data.len() {
+                // If all of the data is compared, the files also list the rows that cannot be asked.
                 rows.push(input);
             }
         }

@@ -44,7 +44,7 @@ pub(super) struct Response {
 
 impl Response {
     fn from_message(message: v1::CompletionMsg, processor: &Processor) -> Self {
-        let decode = |token| processor.decode(&[token], true).unwrap_or_default();
+        let decode = |token| processor.decode_response(&[token]).unwrap_or_default();
         Self {
             first_word_probability: compute_first_word_probability(&message, decode),
             is_truncated: message.finish == v1::Finish::Length as i32,

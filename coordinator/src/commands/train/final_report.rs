@@ -1,11 +1,13 @@
-//! The report at the end of training, with the check for forgetting.
+//! The report at the end of training, with the gain in reading and the check for forgetting.
 
+use crate::commands::compare;
 use crate::general::forgetting;
 use crate::options::RunOptions;
 use crate::show::{Report, Style, print, report, table};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::outcome::Level;
 use quorum_preflight::prepare::general::checks_at_end;
 use quorum_store::ledger::{Ledger, supervised_per_step};
 use quorum_store::record::skipped;
@@ -25,19 +27,21 @@ pub(super) async fn write_and_print_report(
     Ok(())
 }
 
-/// Writes the report, and adds the check for forgetting if one is due. A stop signal gives up the check alone.
+/// Writes the report, and adds the measurements that are due. A stop signal gives up only those.
 async fn write_checked_report(inputs: &RunInputs, dir: &RunDir, options: &RunOptions) -> anyhow::Result<Report> {
     let report = write_report(inputs, dir)?;
     let config = &inputs.config;
     let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty();
     let is_check_due = is_trained && checks_at_end(config) && forgetting::is_applicable(config);
-    if !is_check_due {
+    // A test gives no outcome if its gain lies in the format of a schema's objects.
+    let is_reading_due = is_trained && report.eval.gain.is_some() && report.outcome.level == Level::NotMeasured;
+    if !is_check_due && !is_reading_due {
         return Ok(report);
     }
 
     // The workers of such a run have left, and this machine may be far too small for the model.
     if options.workers == 0 || !options.engine_url.is_empty() {
-        if report.forgetting.is_none() {
+        if is_check_due && report.forgetting.is_none() {
             logging::notify("note: the check for forgetting needs local workers; `quorum compare` runs it");
         }
         return Ok(report);
@@ -50,10 +54,19 @@ async fn write_checked_report(inputs: &RunInputs, dir: &RunDir, options: &RunOpt
         options: options.clone(),
         workers: None,
     };
+    let measure = move || {
+        if is_reading_due && let Err(error) = compare::measure_reading(&request.run_dir, &request.options) {
+            logging::notify(&format!("warning: cannot ask the start model field by field: {error:#}"));
+        }
+        if is_check_due {
+            request.check_or_warn();
+        }
+    };
+    let what = if is_reading_due { "the comparison" } else { "the check for forgetting" };
     let mut stop = StopSignals::watch()?;
     tokio::select! {
-        checked = tokio::task::spawn_blocking(move || request.check_or_warn()) => checked?,
-        _ = stop.next() => logging::notify("stopped the check for forgetting; `quorum compare` repeats it"),
+        checked = tokio::task::spawn_blocking(measure) => checked?,
+        _ = stop.next() => logging::notify(&format!("stopped {what}; `quorum compare` repeats it")),
     }
     write_report(inputs, dir)
 }

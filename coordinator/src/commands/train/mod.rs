@@ -26,7 +26,9 @@ use quorum_server::service::{Sockets, bind};
 use quorum_server::trace::TraceOptions;
 use quorum_store::mirror::{self, Bucket, Mirror};
 use quorum_store::rundir::ENDPOINTS;
-use setup::{add_sampling_notes, build_request, check_flags, open_voters_if_new, suggest_better_recipe};
+use setup::{
+    add_sampling_notes, build_request, check_flags, fit_limit_to_labels, open_voters_if_new, suggest_better_recipe,
+};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -75,6 +77,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         };
         sockets = bind(&prepared.material.config.cluster)?;
     }
+    prepared = fit_limit_to_labels(prepared).await?;
     replay::attach(&mut prepared, &replay_sources)?;
     add_sampling_notes(options, &mut prepared);
 

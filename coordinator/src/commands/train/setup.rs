@@ -13,7 +13,7 @@ use quorum_labels::inputs::RunInputs;
 use quorum_model::{Arithmetic, ModelConfig};
 use quorum_preflight::plan::Model;
 use quorum_preflight::plan::time::{Job, runs_on_cpus};
-use quorum_preflight::prepare::{Prepared, RunRequest};
+use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_server::launcher;
 use quorum_store::mirror::{self, Bucket};
 use std::path::Path;
@@ -94,7 +94,21 @@ pub(super) fn open_voters_if_new(
     if !config.teacher.has_voters() || request.resume.is_some() {
         return Ok(None);
     }
+    options.check_start_voter(config)?;
     Voters::open(config, options).map(Some)
+}
+
+/// Opens the run again with a higher response limit, if its labels need one.
+pub(super) async fn fit_limit_to_labels(mut prepared: Prepared) -> anyhow::Result<Prepared> {
+    let Some(config) = label_limit::raise_limit(&prepared).await? else { return Ok(prepared) };
+    let mut notes = std::mem::take(&mut prepared.notes);
+    notes.push(format!(
+        "responses of at most {} tokens instead of {}, because the labels are long (rollout.max_new_tokens)",
+        config.rollout.max_new_tokens, prepared.material.config.rollout.max_new_tokens
+    ));
+    let request = RunRequest { resume: Some(prepared.dir.path().to_owned()), ..RunRequest::default() };
+    drop(prepared);
+    Ok(Prepared { notes, ..prepare(&request, config).await? })
 }
 
 /// Prints a note if another recipe suits this model, data and machine better.

@@ -8,6 +8,9 @@ use quorum_core::text::count;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use std::fmt::Write;
 
+/// Rounding that leaves this share of an update needs no warning.
+pub(crate) const ENOUGH_RETAINED: f64 = 0.9;
+
 pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Results\n");
     if let Some(loss) = describe_rounding_loss(config, facts) {
@@ -69,7 +72,7 @@ fn write_accuracy_table(out: &mut String, before: &EvalMetrics, after: &EvalMetr
 
 /// A warning with advice, if rounding to bf16 loses more than a tenth of the update.
 pub(crate) fn describe_rounding_loss(config: &RunConfig, facts: &Facts) -> Option<String> {
-    let percent = 100.0 * facts.update_kept.filter(|retained| *retained < 0.9)?;
+    let percent = 100.0 * facts.update_kept.filter(|retained| *retained < ENOUGH_RETAINED)?;
     let advice = match (config.train.lora.rank, config.train.precision) {
         (0, Precision::Bf16) => {
             "as in the run's own evaluations; to keep all of it for further training, export with --dtype f32"
@@ -82,6 +85,10 @@ pub(crate) fn describe_rounding_loss(config: &RunConfig, facts: &Facts) -> Optio
 
 /// Explains how much of the gain is sharpening: sampling more often the answers that the model already preferred.
 pub fn sharpening(gains: &Gains) -> String {
+    if gains.valid.is_some_and(|valid| valid.change > 0.0) {
+        return "**Source of the gain.** The table counts invalid JSON as wrong, so it includes a gain in format."
+            .into();
+    }
     let greedy = 100.0 * gains.greedy.change;
     let mean = 100.0 * gains.mean.change;
     let is_significant = gains.greedy.interval[0] > 0.0;

@@ -1,6 +1,7 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
 use super::facts::Facts;
+use super::pages::{IGNORED_ORIENTATION, render_call, render_reader};
 use super::text::quote;
 use quorum_core::RunConfig;
 use quorum_data::schema::Schema;
@@ -23,11 +24,20 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
                  hold.\n\n";
     }
     if !facts.adapter {
-        let media = if facts.images { " --limit-mm-per-prompt '{\"image\": 4}'" } else { "" };
+        let images = if config.data.schema.is_empty() { 4 } else { config.data.max_pages };
+        let media =
+            if facts.images { format!(" --limit-mm-per-prompt '{{\"image\": {images}}}'") } else { String::new() };
         // vLLM would round the weights to 16 bits.
         let dtype = if facts.dtype == "float32" { " --dtype float32" } else { "" };
         let command = fenced("sh", &format!("vllm serve THIS_DIRECTORY{media}{dtype}"));
         *out += &format!("Served with an OpenAI-compatible API (ask with `temperature` 0):\n\n{command}\n");
+        write_markup_note(out, config, "ask with `skip_special_tokens` set to false");
+    }
+}
+
+fn write_markup_note(out: &mut String, config: &RunConfig, remedy: &str) {
+    if config.data.behaviours().own_markup && config.data.schema.is_empty() {
+        *out += &format!("Servers drop tags and boxes that are special tokens. To keep them, {remedy}.\n\n");
     }
 }
 
@@ -38,6 +48,10 @@ fn write_gguf_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     for note in &facts.serving_notes {
         *out += &format!("{note}\n\n");
     }
+    if facts.images {
+        *out += &format!("**Warning:** {IGNORED_ORIENTATION}\n\n");
+    }
+    write_markup_note(out, config, "start `llama-server` with `--special`");
     for warning in &facts.serving_warnings {
         *out += &format!("**Warning:** {warning}.\n\n");
     }
@@ -48,7 +62,7 @@ fn write_gguf_section(out: &mut String, config: &RunConfig, facts: &Facts) {
     );
 }
 
-fn render_question(config: &RunConfig) -> String {
+pub(super) fn render_question(config: &RunConfig) -> String {
     if let Some(schema) = Schema::from_section(&config.data) {
         return schema.prompt();
     }
@@ -73,7 +87,8 @@ const VISION_SNIPPETS: ExampleSnippets = ExampleSnippets {
     processor: "AutoProcessor",
     variables: "path, image",
     image: r#""IMAGE.png", "#,
-    user_content: r#"[{"type": "image", "path": image}, {"type": "text", "text": question + suffix}]"#,
+    user_content: r#"[{"type": "image", "image": page} for page in pages]
+             + [{"type": "text", "text": question + suffix}]"#,
     system_content: r#"[{"type": "text", "text": system}]"#,
 };
 
@@ -107,17 +122,22 @@ fn render_example(config: &RunConfig, facts: &Facts) -> String {
         system += &format!("messages.insert(0, {{\"role\": \"system\", \"content\": {system_content}}})\n");
     }
 
+    let reader = if facts.images { render_reader(&config.data) } else { String::new() };
+    let pages = if facts.images { render_call(&config.data, "image") } else { String::new() };
+    let skips_markup = if config.data.behaviours().own_markup { "False" } else { "True" };
     let tokens = config.eval_tokens();
     format!(
         r#"{peft}from transformers import {model}, {processor}
-
+{reader}
 {variables}, question, suffix = "THIS_DIRECTORY", {image}{question}, {suffix}
 processor = {processor}.from_pretrained(path)
 model = {model}.from_pretrained({weights}, dtype="auto", device_map="auto")
-{load_adapter}messages = [{{"role": "user", "content": {user_content}}}]
+{load_adapter}{pages}messages = [{{"role": "user", "content": {user_content}}}]
 {system}inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
                                        return_dict=True, return_tensors="pt").to(model.device)
 out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)
-print(processor.decode(out[0, inputs["input_ids"].shape[1]:], skip_special_tokens=True))"#
+ends = model.generation_config.eos_token_id
+tokens = [token for token in out[0, inputs["input_ids"].shape[1]:].tolist() if token not in ends]
+print(processor.decode(tokens, skip_special_tokens={skips_markup}))"#
     )
 }

@@ -3,6 +3,7 @@
 use crate::ledger::{CheckpointRow, EvalRow, History, LedgerError, Write};
 use quorum_core::config::{MOST_LAG, RunConfig};
 use quorum_core::health::Point;
+use quorum_core::health::fields::FieldShares;
 use quorum_core::task::TaskKind;
 use quorum_labels::evaluate::{Evaluation, Graded};
 use quorum_labels::fusion::Fusion;
@@ -101,6 +102,8 @@ pub struct Recovery {
     pub checkpoints: Vec<CheckpointRow>,
     /// Metrics of the committed steps.
     pub points: Vec<Point>,
+    #[doc(hidden)]
+    pub field_shares: Vec<FieldShares>,
     /// Steps of the last good checkpoint of a run that the sentinel ended.
     pub good_checkpoint: Option<u64>,
     pub seconds: f64,
@@ -164,6 +167,9 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         evaluations.entry(row.version).or_default().add(row.slot, row.row, kind, outcome);
     }
     let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
+    let metrics = history.steps.iter().map(|step| serde_json::from_str(&step.metrics).unwrap_or_default());
+    let (points, field_shares) =
+        metrics.map(|line| (Point::from_metrics(&line), FieldShares::from_metrics(&line))).unzip();
     Ok(Recovery {
         evaluations,
         taught: history
@@ -172,11 +178,8 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
             .collect::<Result<_, _>>()?,
         spelled,
         checkpoints: history.checkpoints(),
-        points: history
-            .steps
-            .iter()
-            .map(|s| Point::from_metrics(&serde_json::from_str(&s.metrics).unwrap_or_default()))
-            .collect(),
+        points,
+        field_shares,
         good_checkpoint: history.meta.get("good_checkpoint").and_then(|steps| steps.parse().ok()),
         seconds: history.seconds,
         samples: history.samples + supervised,

@@ -2,6 +2,7 @@
 
 pub mod escape;
 mod event;
+mod field_metrics;
 pub mod hook;
 pub mod images;
 pub mod lines;

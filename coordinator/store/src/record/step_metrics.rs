@@ -134,6 +134,7 @@ pub fn measure_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64
         // group out.
         let surprise = |g: &Group| g.completions.iter().flat_map(|c| &c.logprobs).map(|l| -f64::from(*l)).sum();
         put("entropy_sampled", mean(sum(&surprise), tokens));
+        super::field_metrics::measure_fields(&full, &mut put);
     }
     if from != Responses::Data {
         votes(&full, &mut put);

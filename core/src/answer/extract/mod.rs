@@ -9,7 +9,8 @@ use super::{RULES, prose};
 use crate::rules::VoteRules;
 use serde::{Deserialize, Serialize};
 
-const THOUGHTS: [(&str, &str); 2] = [("<think>", "</think>"), ("<thinking>", "</thinking>")];
+const THOUGHTS: [(&str, &str); 3] =
+    [("<think>", "</think>"), ("<thinking>", "</thinking>"), ("<|channel>", "<channel|>")];
 
 /// Where to look for the answer. By default, only the last balanced box or `<answer>` tag counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +56,9 @@ pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> 
             number.or_else(|| rule.whole.then(|| text.to_owned()))
         }
     };
-    found.map(|s| s.trim().to_owned()).filter(|s| !s.is_empty())
+    // Qwen's marks around a name or a box are a part of the response, but not of the answer.
+    let grounding = pattern!(r"<\|(?:object_ref|box|quad)_(?:start|end)\|>");
+    found.map(|s| grounding.replace_all(&s, "").trim().to_owned()).filter(|s| !s.is_empty())
 }
 
 /// Lower-cases answer tags and restores the missing backslash of `\boxed`.
@@ -113,6 +116,13 @@ mod tests {
 
     fn with(phrase: bool, last_number: bool, text: &str) -> Option<String> {
         extract(text, &ExtractRule { phrase, last_number, whole: false })
+    }
+
+    #[test]
+    fn gemmas_thoughts_and_qwens_grounding_marks_are_no_part_of_an_answer() {
+        assert_eq!(boxed("<|channel>thought\n\\boxed{3}"), None);
+        let response = "<|channel>thought\nA dog?<channel|><|object_ref_start|>cat<|object_ref_end|>";
+        assert_eq!(extract(response, &ExtractRule { whole: true, ..ExtractRule::default() }).as_deref(), Some("cat"));
     }
 
     #[test]

@@ -14,9 +14,8 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
-    /// Version of the rules of fusion, these steps and known labels. 4 departs from a plain majority only on clear
-    /// evidence. 3 can fall below it on rare answers, and spreads even a single known label. 2 can also harm small
-    /// pools, and 1 corrects the prior without any check. Stored runs keep theirs.
+    /// Version of the rules of fusion, these steps and known labels, from 1 to 5. Those before 4 can fall below a plain
+    /// majority. Stored runs keep theirs.
     pub rules: u32,
 }
 

@@ -85,7 +85,7 @@ impl Default for RolloutSection {
     }
 }
 
-/// `[view]`: image augmentation, which MM-UPT does not use.
+/// `[view]`: image augmentation.
 /// Sample i of a group sees view `i % count`, and view 0 is the original image.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -95,7 +95,7 @@ pub struct AugmentationSection {
     pub count: u32,
     /// Largest shift, as a share of the side; 0 to 0.5.
     pub shift: f32,
-    /// Largest rotation, degrees; 0 to 180. Keep it 0 for images with text, tables or diagrams that must stay upright.
+    /// Largest rotation, degrees; 0 to 180. Keep it small for text, tables and diagrams.
     pub rotate: f32,
     /// Largest relative change of scale; 0 to 0.5.
     pub scale: f32,
@@ -103,11 +103,15 @@ pub struct AugmentationSection {
     pub contrast: f32,
     /// Steps over which augmentation ramps up to full strength; 0 = no ramp. Does not apply to a voting teacher.
     pub ramp_steps: u64,
+    /// A view may cut off the image's edges. With false, it shrinks the image until all of it fits.
+    pub crop: bool,
+    /// Each epoch uses the same views, so that a frozen tower's cache serves them.
+    pub fixed: bool,
 }
 
 impl Default for AugmentationSection {
     fn default() -> Self {
-        Self { count: 1, shift: 0.04, rotate: 8.0, scale: 0.08, contrast: 0.1, ramp_steps: 0 }
+        Self { count: 1, shift: 0.04, rotate: 8.0, scale: 0.08, contrast: 0.1, ramp_steps: 0, crop: true, fixed: false }
     }
 }
 

@@ -78,6 +78,7 @@ impl<'a> FieldReader<'a> {
             limits: ValueLimits::default(),
             locale: self.locale.clone(),
             reads_whole_values: self.rules.whole_values,
+            null_needs_majority: self.rules.null_needs_majority,
         };
         if self.rules.whole_values {
             self.read_limits(&mut field, &merged.variant);

@@ -117,7 +117,8 @@ async fn versions(kind: ServerKind) {
     groups.iter().for_each(|group| is_of_the_policy(group));
     let tokens = |sample: usize| &groups[0].completions[sample].tokens;
     assert_ne!(tokens(0), tokens(2), "samples of one view differ");
-    assert!((2..=3).contains(&stub.inside().loaded.len()), "each version is handed over when it is needed");
+    let loaded = stub.inside().loaded.clone();
+    assert!((2..=3).contains(&loaded.len()), "each version is handed over when it is needed: {loaded:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]

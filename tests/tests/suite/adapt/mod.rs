@@ -9,6 +9,7 @@ mod forgetting;
 mod gguf;
 mod int8;
 mod lists;
+mod markup;
 mod replay;
 mod review;
 mod shop;

@@ -119,3 +119,17 @@ fn a_source_that_cannot_be_replayed_is_refused() {
     project.refuses(&format!("{line} {checked}"), "that the check for forgetting does not use");
     project.refuses(&format!("{line} --set objective.kind=grpo"), "replay.share needs objective.kind");
 }
+
+#[test]
+fn a_source_without_usable_questions_is_refused_before_the_run_begins() {
+    let project = Project::new();
+    std::fs::write(project.at("text.jsonl"), "{\"question\": \"1 + 1?\", \"response\": \"two\"}\n".repeat(4)).unwrap();
+    let line = "train --data text.jsonl --set objective.kind=sft --set run.steps=1 --set replay.share=0.33 --workers 1";
+    let text_model =
+        format!("{line} --model {}", quorum_tests::repository().join("tests/fixtures/qwen3_text").display());
+    project.refuses(&format!("{line} --model model --out run"), "`own` asks about the training images");
+    project.refuses(&format!("{text_model} --out run"), "give a file of general questions");
+    project.refuses(&format!("{text_model} --out run --set replay.sources=[\"bundled\"]"), "the model takes none");
+    assert!(!project.at("run").exists());
+    assert!(project.train("run", &format!("{text_model} --set replay.sources=[\"text.jsonl\"]")).is_string());
+}

@@ -148,8 +148,15 @@ impl Style {
         let mut changed = image::load_from_memory(&image.bytes)?.into_rgb8();
         match self {
             Self::Speckled(rotate_degrees) => {
-                let turn =
-                    AugmentationConfig { count: 2, shift: 0.0, rotate_degrees, scale: 0.0, contrast: 0.0, noise: 0.0 };
+                let turn = AugmentationConfig {
+                    count: 2,
+                    shift: 0.0,
+                    rotate_degrees,
+                    scale: 0.0,
+                    contrast: 0.0,
+                    noise: 0.0,
+                    crop: true,
+                };
                 changed = augmentation::apply(&changed, 1, &turn, draw.below(1 << 31) as u64);
                 changed.pixels_mut().filter(|_| draw.uniform() < 0.12).for_each(|pixel| pixel.0 = [255; 3]);
             }

@@ -8,11 +8,13 @@ use quorum_data::{Dataset, Limits, decode};
 const IMAGES: usize = 16;
 /// Grey levels per histogram bin.
 const STEP: u8 = 8;
+/// Scans are often skewed by as much.
+const HARMLESS_DEGREES: f32 = 3.0;
 
 /// Warns if augmentations rotate images that look like text or diagrams.
 pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     let augmentation = &c.view;
-    if augmentation.count < 2 || augmentation.rotate <= 0.0 {
+    if augmentation.count < 2 || augmentation.rotate <= HARMLESS_DEGREES {
         return None;
     }
     let limits = Limits::from(&c.data);

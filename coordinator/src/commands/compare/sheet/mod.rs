@@ -97,7 +97,8 @@ fn import_judgements(file: &Path, rows: &[SheetRow], sample: &mut Sample) -> any
             (Some(pair), None) if sample.is_judged(pair.saved) => cleared_lines.push(line),
             (None, Some(_)) => bail!(
                 "--csv {path}, line {line}: item {item:?} is not of this comparison; restore the cell, or give the \
-                 checkpoint, data and settings that the file was written for"
+                 checkpoint, data and settings that the file was written for. If the compared answers have changed, \
+                 name a new file"
             ),
             (_, None) => {}
         }

@@ -312,8 +312,9 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
 }
 
 async fn generate(stub: Stub, body: Value, translate: fn(Value) -> Value) -> Response {
-    // The log-prob probe is not a leased prompt, so it consumes no fault.
-    let fault = if body["sampling_params"]["logprobs"] == 3 { None } else { stub.inside().faults.pop_front() };
+    // The probes of log-probs and of forbidden tokens forbid nothing. They answer no lease, so they consume no fault.
+    let is_probe = body["sampling_params"]["logit_bias"].as_object().is_none_or(|bias| bias.is_empty());
+    let fault = if is_probe { None } else { stub.inside().faults.pop_front() };
     let refused = |status, message: &str| (status, Json(json!({"error": {"message": message}}))).into_response();
     while fault == Some(Fault::Slow) && stub.inside().slow {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;

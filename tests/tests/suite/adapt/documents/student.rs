@@ -44,9 +44,10 @@ fn a_list_is_taught_and_reinforced_and_a_killed_run_of_each_ends_with_the_same_w
     let project = project();
     let teach = format!(
         "train --model model {SHARED} --voter right.jsonl --set optim.learning_rate=1e-2 --set run.steps=40 \
-         --set checkpoint.every=10"
+         --set checkpoint.every=10 --test right.jsonl --set eval.questions=3 --set eval.samples=1"
     );
     let taught = project.train("taught", &teach);
+    assert!(project.read("taught/report.json").contains("of 3 held-out images"), "{}", project.read("taught.log"));
     project.kill_after(12, "killed", &teach);
     assert_eq!(project.train("killed", &teach), taught);
     project.output_of("answer taught --data docs --to answers.jsonl");

@@ -1,8 +1,10 @@
 //! `--schema`: several fields an image, from every kind of voter.
 
+mod collapse;
 mod corrections;
 mod majority;
 mod student;
+mod texts;
 mod whole_values;
 
 use super::Project;

@@ -51,6 +51,8 @@ fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_los
         assert_eq!(group.contains("left out of the loss"), i == 0, "{group}");
     }
     assert_ne!(project.train("unmasked", &format!("{TRAIN} {VOTED}")), whole);
+    project.output_of("extend whole --steps 10 --workers 1");
+    assert_eq!(project.lines("whole/metrics.jsonl").len(), 10);
 }
 
 #[test]
@@ -70,7 +72,7 @@ fn a_student_is_evaluated_compared_and_exported_by_field() {
     let after = &report["eval"]["after"];
     assert_eq!(json!([after["greedy"], after["valid"], after["n"]]), json!([0.75, 1.0, 6]));
     assert_eq!(json!([after["fields"][0]["greedy"], after["fields"][1]["greedy"]]), json!([1.0, 0.5]));
-    assert!(report["outcome"]["evidence"].as_str().unwrap().contains("does not show which reads better"), "{report}");
+    assert!(report["outcome"]["evidence"].as_str().unwrap().contains("was asked field by field"), "{report}");
 
     project.output_of("answer run --data photos --samples 2 --to answers.jsonl");
     assert_eq!(column(&project, "answers.jsonl", "c"), json!(COLOURS.repeat(4)));
@@ -91,7 +93,17 @@ fn a_student_is_evaluated_compared_and_exported_by_field() {
         [&found, &found["fields"][0], &found["fields"][1]].map(wins),
         [json!([12, 9]), json!([6, 6]), json!([6, 3])]
     );
-    assert_eq!(found["valid_json"], json!({"images": 6, "start": 0, "candidate": 6, "both": 0}));
+    let valid = json!({"images": 6, "start": 0, "candidate": 6, "both": 0, "start_asked_by_field": true});
+    assert_eq!(found["valid_json"], valid);
+    assert_eq!(found["outcome"]["line"], report["outcome"]["line"]);
+    assert!(found["outcome"]["line"].as_str().unwrap().contains("every image the same value for `n`"), "{found}");
+
+    // By the start model's own labels, which are all wrong, it is the better reader although it writes no JSON.
+    project.output_of("label test.jsonl --schema schema.json --voter model --set data.tiles=false --to own.jsonl");
+    let own = project.lines("own.jsonl").into_iter().map(|line| json!({"image": line["image"], "c": line["c"]}));
+    fs::write(project.at("colours.jsonl"), String::from_iter(own.map(|line| format!("{line}\n")))).unwrap();
+    let found = project.json("compare run --data colours.jsonl --by-labels --json");
+    assert_eq!(json!([found["start_accuracy"]["mean"], found["gain"]["change"]]), json!([1.0, -1.0]));
 
     project.output_of("export run --dtype f32 --to trained");
     let prompt = project.read("trained/prompt.txt");
