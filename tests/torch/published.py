@@ -1,0 +1,72 @@
+"""Published checkpoints respond as in transformers, before and after a step. Downloads 4 GB the first time."""
+
+import json
+import shutil
+
+import pytest
+import torch
+from cards import run_example
+from PIL import Image, ImageDraw
+from runs import coordinator, sets
+from transformers import AutoModelForImageTextToText, AutoProcessor
+
+DESCRIBE = "Describe this image."
+GRANITE = "ibm-granite/granite-docling-258M"
+QUESTIONS = {
+    "HuggingFaceTB/SmolVLM-256M-Instruct": DESCRIBE,
+    "HuggingFaceTB/SmolVLM-500M-Instruct": DESCRIBE,
+    "HuggingFaceTB/SmolVLM2-500M-Video-Instruct": DESCRIBE,
+    GRANITE: "Convert this page to docling.",
+}
+TOKENS = 24
+# Random rewards give a gradient whatever the model says.
+ONE_STEP = ["run.steps=1", "rollout.reward=random", "rollout.group_size=6", "optim.warmup_steps=0"]
+ONE_STEP += ["optim.learning_rate=1e-3", "forgetting.check=false", "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"]
+
+
+def draw_page(file):
+    """So wide that it has one row of four tiles."""
+    page = Image.new("RGB", (1000, 240), "white")
+    ImageDraw.Draw(page).text((40, 40), "Invoice 2041\nThree desk lamps, 119.85 in all", "black", font_size=56)
+    page.save(file)
+    return page
+
+
+def respond_with_transformers(name, page, tiles):
+    processor = AutoProcessor.from_pretrained(name, do_image_splitting=tiles)
+    model = AutoModelForImageTextToText.from_pretrained(name, dtype=torch.float32)
+    messages = [{"role": "user", "content": [{"type": "image"}, {"type": "text", "text": QUESTIONS[name]}]}]
+    prompt = processor.apply_chat_template(messages, add_generation_prompt=True)
+    inputs = processor(text=prompt, images=[page], return_tensors="pt")
+    assert inputs["pixel_values"].shape[1] == (5 if tiles else 1)
+    tokens = model.generate(**inputs, do_sample=False, max_new_tokens=TOKENS, use_cache=True)
+    return processor.decode(tokens[0, inputs["input_ids"].shape[1] :]).removesuffix(processor.tokenizer.eos_token).strip()
+
+
+def respond_with_quorum(to, *arguments):
+    done = coordinator("answer", *arguments, "--to", to)
+    assert "forbidden" not in done.stderr
+    return json.loads(to.read_text())["response"]
+
+
+@pytest.mark.parametrize("tiles", [False, True])
+@pytest.mark.parametrize("name", QUESTIONS)
+def test_greedy_responses(tmp_path, name, tiles):
+    data = tmp_path / "pages"
+    data.mkdir()
+    page = draw_page(data / "page.png")
+    options = ["--model", name, "--data", data, "--question", QUESTIONS[name], "--short-answers"]
+    options += sets(f"data.tiles={json.dumps(tiles)}", f"rollout.max_new_tokens={TOKENS}")
+    start = respond_with_quorum(tmp_path / "start.jsonl", *options)
+    assert start == respond_with_transformers(name, page, tiles)
+    assert start.startswith("<doctag>") == (name == GRANITE)
+
+    run = tmp_path / "run"
+    coordinator("train", *options, "--recipe", "mm_upt_lora", *sets(*ONE_STEP), "--workers=1", "--out", run)
+    assert json.loads((run / "metrics.jsonl").read_text())["grad_norm"] > 0
+    export = tmp_path / "export"
+    coordinator("export", run, "--dtype", "f32", "--to", export)
+    exported, _ = run_example(export, data / "page.png")
+    shutil.rmtree(export)
+    print(f"{start!r} became {exported!r}")
+    assert exported == respond_with_quorum(tmp_path / "trained.jsonl", run, "--data", data)
