@@ -11,7 +11,7 @@ import csv
 import os
 from pathlib import Path
 
-from grading import compare_marks, normalise
+from grading import compare_marks, score
 from questions import TEST, VALIDATION, Row, copy_words, read_lines, write_questions
 from work import Work, to_flags
 
@@ -30,7 +30,7 @@ def lay_out(words: Path, to: Path) -> None:
 def mark_answers(work: Work, model: str, split: str) -> list[bool]:
     truths = read_lines(work.data / f"{split}.truth.jsonl")
     pairs = zip(work.answer(model, split), truths, strict=True)
-    return [normalise(response) == normalise(truth["answer"][0]) for response, truth in pairs]
+    return [score(response, truth, fruit=[]) for response, truth in pairs]
 
 
 def measure(work: Work, model: str, split: str) -> Row:

@@ -17,8 +17,8 @@ mod words;
 
 #[doc(hidden)]
 pub use child::draw_if_asked;
-pub use parent::read_words;
 #[doc(hidden)]
+pub use parent::read_words;
 #[doc(hidden)]
 pub use pdf::{LONGEST, NARROWEST, USUAL_DPI, WIDEST};
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! report.json: a finished run's results. It is derived only from the ledger, the comparisons and the check for
 //! forgetting, so it can be regenerated at any time.
 
-use quorum_core::config::{self};
+use quorum_core::config;
 use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, assess_with_fields};
 use quorum_labels::evaluate::{EvalMetrics, Gains};

@@ -30,17 +30,16 @@ impl ValidObjects {
         let valid_rows = |rows: &[Row]| HashSet::<u64>::from_iter(rows.iter().filter(is_valid).map(|row| row.row));
         let valid_in_start = valid_rows(start);
         let valid_in_candidate = valid_rows(candidate);
+        let images = candidate.iter().filter(|row| row.response.is_some()).count();
+        let both = valid_in_start.intersection(&valid_in_candidate).count();
+        let gain = (valid_in_candidate.len() as f64 - valid_in_start.len() as f64) / images as f64;
         Self {
-            images: candidate.iter().filter(|row| row.response.is_some()).count(),
+            images,
             start: valid_in_start.len(),
             candidate: valid_in_candidate.len(),
-            both: valid_in_start.intersection(&valid_in_candidate).count(),
-            start_asked_by_field: false,
+            both,
+            start_asked_by_field: is_gain_in_format(gain, both > 0),
         }
-    }
-
-    pub fn has_gained(&self) -> bool {
-        is_gain_in_format((self.candidate as f64 - self.start as f64) / self.images as f64, self.both > 0)
     }
 
     /// Describes the counts, for the outcome's evidence.

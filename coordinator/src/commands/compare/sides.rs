@@ -237,10 +237,9 @@ impl Sides {
     ) -> anyhow::Result<Vec<Row>> {
         let Some(schema) = self.cells.as_ref().and_then(Dataset::schema) else { return Ok(start) };
         let valid = comparison.valid.insert(ValidObjects::count(schema, &start, candidate));
-        if !valid.has_gained() {
+        if !valid.start_asked_by_field {
             return Ok(start);
         }
-        valid.start_asked_by_field = true;
         comparison.start_file.set_file_name(START_ANSWERS_BY_FIELD);
         if self.given.is_some() {
             // The user may give another file next time.
