@@ -26,7 +26,7 @@ use lineage::Descent;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// What the column `error` says of a row whose label is "none of these".
 pub const NO_ANSWER_FITS: &str = "no answer fits";
@@ -62,10 +62,9 @@ impl LabelsFile {
     /// The labels' file of a run, if it is there.
     ///
     /// # Errors
-    /// It cannot be read, or it is not the run's.
+    /// It cannot be read, it is not the run's, or only its lists are there.
     pub fn open(run: &StoredRun) -> Result<Option<Self>, PrepareError> {
-        let is_there = |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
-        let Some(path) = run.labels_file().filter(is_there) else { return Ok(None) };
+        let Some(path) = run.labels_file() else { return Ok(None) };
         let unusable = |why: String| {
             PrepareError::Unfit(format!(
                 "cannot tell what was changed in {}: {why}; mend that, or rename the file so that a review writes a \
@@ -75,6 +74,9 @@ impl LabelsFile {
         };
         let data = &run.config.data;
         let schema = if data.schema.is_empty() { None } else { Some(Schema::load(&data.into()).map_err(unusable)?) };
+        if !has_content(&path) {
+            return check_no_list_is_left(&path, schema.as_ref()).map(|()| None);
+        }
         let table = Table::read(&path, schema).map_err(|error| unusable(error.to_string()))?;
         let revisions = Revisions::load(run)?;
         let descents = lineage::trace(&table, &revisions).map_err(unusable)?;
@@ -96,4 +98,24 @@ impl LabelsFile {
             Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], history })
         })
     }
+}
+
+fn has_content(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)
+}
+
+/// The file of a list may hold corrections, and cannot be read without the CSV file of its `documents`.
+fn check_no_list_is_left(documents: &Path, schema: Option<&Schema>) -> Result<(), PrepareError> {
+    let is_csv = documents.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
+    let lists = schema.filter(|_| is_csv).map(Schema::list_tables).unwrap_or_default();
+    let files = lists.iter().map(|list| list.locate_beside(documents)).filter(|file| has_content(file));
+    let names = Vec::from_iter(files.map(|file| shell::path(&file))).join(", ");
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(PrepareError::Unfit(format!(
+        "cannot tell what was changed in {names}, because {} is missing or empty; put it back, or rename {names} to \
+         go on without those changes",
+        shell::path(documents)
+    )))
 }

@@ -160,6 +160,19 @@ fn an_old_copy_of_a_corrected_list_differs_from_typing_its_values_again() {
 }
 
 #[test]
+fn an_edited_list_is_not_ignored_when_its_documents_are_gone() {
+    let project = label("out.csv");
+    fs::write(project.at("out.items.csv"), project.read("out.items.csv").replace("168.4", "111.5")).unwrap();
+    fs::write(project.at("out.csv"), "").unwrap();
+    project.refuses("export out.csv.run --to lost.jsonl", "out.csv is missing or empty");
+    fs::remove_file(project.at("out.csv")).unwrap();
+    project.refuses("export out.csv.run --to lost.jsonl", "out.csv is missing or empty");
+
+    fs::rename(project.at("out.items.csv"), project.at("aside.csv")).unwrap();
+    assert_eq!(list_amounts(&run_to_line(&project, "export out.csv.run").0)[1], 168.4);
+}
+
+#[test]
 fn the_form_shows_lost_rows_and_places_and_saves_all_or_nothing() {
     let project = label("out.jsonl");
     let (page, form) = open_form(&project, "out.jsonl");
