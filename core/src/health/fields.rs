@@ -17,8 +17,14 @@ pub const FIELD_RULES: [&str; 3] = ["absent_field", "one_value", "valid_json"];
 /// Many fields are looked at after every step, so two standard errors would often be reached by chance.
 const STANDARD_ERRORS: f64 = 3.0;
 const NOTABLE_CHANGE: f64 = 0.15;
+/// A smaller change is notable if the share has grown or shrunk by this factor. A value that is sampled in a quarter
+/// of the responses makes only 6 % of the pairs alike, yet it can be the greedy answer for every image.
+const NOTABLE_FACTOR: f64 = 3.0;
+const SMALLEST_NOTABLE_CHANGE: f64 = 0.05;
 const GRAVE_CHANGE: f64 = 0.3;
 const NOTABLE_LOSS_OF_FORMAT: f64 = 0.05;
+/// Fewer steps do not show how much a share varies.
+const FEWEST_STEPS: f64 = 4.0;
 const MOST_NAMED: usize = 8;
 
 /// One step's shares by field, under their names in metrics.jsonl.
@@ -33,11 +39,35 @@ impl FieldShares {
     }
 }
 
-/// A share, and the number of groups that it was measured on.
+/// The mean of a share over some steps.
 #[derive(Clone, Copy, Default)]
 struct MeasuredShare {
     share: f64,
     groups: f64,
+    steps: f64,
+    /// The sum of the steps' squared deviations from the mean, each weighted by its groups.
+    squared_deviations: f64,
+}
+
+impl MeasuredShare {
+    fn add_step(&mut self, share: f64, groups: f64) {
+        let deviation = share - self.share;
+        self.steps += 1.0;
+        self.groups += groups;
+        self.share += deviation * (groups / self.groups);
+        self.squared_deviations += groups * deviation * (share - self.share);
+    }
+
+    /// The variance of the mean, from the scatter of the steps. It is raised for a small sample, so that three standard
+    /// errors are about as rare as Student's t makes them.
+    fn estimate_variance(self) -> f64 {
+        if self.steps < FEWEST_STEPS {
+            return f64::INFINITY;
+        }
+        let degrees_of_freedom = self.steps - 1.0;
+        let caution = (1.0 + 3.0 / degrees_of_freedom).powi(2);
+        caution * self.squared_deviations / degrees_of_freedom / self.groups
+    }
 }
 
 /// A share at the start and now.
@@ -48,21 +78,26 @@ struct ShareChange {
 }
 
 impl ShareChange {
-    /// The change, or 0 if chance explains it. The responses of one group count as one.
+    /// The change, or 0 if chance explains it. At worst, the responses of one group count as one. Guesses are
+    /// independent of each other, so their steps scatter much less than that.
     fn measure_rise(self, standard_errors: f64) -> f64 {
         let rise = self.now.share - self.start.share;
         let mean = self.start.share.midpoint(self.now.share);
-        let variance = mean * (1.0 - mean) * (1.0 / self.start.groups + 1.0 / self.now.groups);
-        if rise.abs() >= standard_errors * variance.sqrt() { rise } else { 0.0 }
+        let at_worst = mean * (1.0 - mean) * (1.0 / self.start.groups + 1.0 / self.now.groups);
+        let observed = self.start.estimate_variance() + self.now.estimate_variance();
+        if rise.abs() >= standard_errors * at_worst.min(observed).sqrt() { rise } else { 0.0 }
     }
 
     fn judge_rise(self) -> Option<Level> {
         let rise = self.measure_rise(STANDARD_ERRORS);
-        level(Level::Collapsing, rise >= GRAVE_CHANGE && self.now.share >= 0.5, rise >= NOTABLE_CHANGE)
+        let has_multiplied = self.now.share >= NOTABLE_FACTOR * self.start.share;
+        let notable = if has_multiplied { SMALLEST_NOTABLE_CHANGE } else { NOTABLE_CHANGE };
+        level(Level::Collapsing, rise >= GRAVE_CHANGE && self.now.share >= 0.5, rise >= notable)
     }
 
     fn judge_fall(self) -> Option<Level> {
-        (self.measure_rise(STANDARD_ERRORS) <= -NOTABLE_CHANGE).then_some(Level::Watch)
+        let reversed = Self { start: self.now, now: self.start };
+        reversed.judge_rise().and(Some(Level::Watch))
     }
 }
 
@@ -130,9 +165,7 @@ fn average_shares<'a>(steps: impl Iterator<Item = (&'a Point, &'a FieldShares)>)
     for (point, fields) in steps {
         let Some(groups) = point.groups else { continue };
         for (metric, share) in &fields.0 {
-            let mean = means.entry(metric).or_default();
-            mean.groups += groups;
-            mean.share += (share - mean.share) * (groups / mean.groups);
+            means.entry(metric).or_default().add_step(*share, groups);
         }
     }
     means
@@ -141,8 +174,8 @@ fn average_shares<'a>(steps: impl Iterator<Item = (&'a Point, &'a FieldShares)>)
 fn judge_format(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let Some((start, now)) = pair(head, tail, |point| point.valid) else { return };
     let change = ShareChange {
-        start: MeasuredShare { share: start, groups: groups(head) },
-        now: MeasuredShare { share: now, groups: groups(tail) },
+        start: MeasuredShare { share: start, groups: groups(head), ..MeasuredShare::default() },
+        now: MeasuredShare { share: now, groups: groups(tail), ..MeasuredShare::default() },
     };
     let has_fallen = change.measure_rise(2.0) <= -NOTABLE_LOSS_OF_FORMAT;
     let text = format!("valid JSON has fallen from {} to {} of the sampled responses", percent(start), percent(now));

@@ -38,6 +38,16 @@ fn a_field_that_changes_is_named() {
 }
 
 #[test]
+fn a_small_rise_counts_only_if_it_stands_out_from_the_scatter_of_the_steps() {
+    let judge = |late: [f64; 3]| {
+        let share = |step: u64| (if step < 10 { [0.01, 0.03, 0.02] } else { late })[step as usize % 3];
+        follow(|step| json!({"alike_by_field/n": share(step)})).0.level
+    };
+    assert_eq!(judge([0.09, 0.12, 0.15]), Level::Watch);
+    assert_eq!(judge([0.0, 0.0, 0.36]), Level::Healthy);
+}
+
+#[test]
 fn the_chance_order_of_the_images_seldom_gives_a_warning() {
     let warns = |&run: &u64| {
         let mut stream = Stream::named("absent", &[run]);
