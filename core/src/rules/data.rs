@@ -4,7 +4,7 @@ pub(crate) const NEWEST: u32 = 6;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
 /// no run can have begun with it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataRules {
     /// Directories: splits go by their exact names or by the card, every format counts, and so does the hub's shared
     /// store of blobs.
@@ -40,6 +40,9 @@ pub struct DataRules {
     /// Null wins a group's vote on a field only with more than half of the answers.
     #[doc(hidden)]
     pub null_needs_majority: bool,
+    /// In a group's vote on a field, the commonest spelling stands for the answers that agree.
+    #[doc(hidden)]
+    pub counts_spellings: bool,
     /// The response limit that a schema implies rises if the labels need more.
     #[doc(hidden)]
     pub fits_limit_to_labels: bool,
@@ -62,6 +65,7 @@ impl DataRules {
             documents: version >= 5,
             own_markup: version >= 6,
             null_needs_majority: version >= 6,
+            counts_spellings: version >= 6,
             fits_limit_to_labels: version >= 6,
         }
     }

@@ -73,11 +73,8 @@ pub struct SchemaField {
     behaviour: Behaviour,
     limits: ValueLimits,
     locale: Option<Arc<Locale>>,
-    /// False under older rules, by which [`lenient`] reads what models write.
-    reads_whole_values: bool,
-    /// Whether null needs more than half of a group's answers to win its vote.
-    #[doc(hidden)]
-    pub null_needs_majority: bool,
+    /// Without `whole_values`, [`lenient`] reads what models write.
+    rules: DataRules,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -304,7 +301,7 @@ impl SchemaField {
     /// # Errors
     /// It is a list or an object where one value belongs, or has a tag that the schema lacks.
     pub fn split(&self, value: &Value) -> Result<Vec<String>, String> {
-        if self.reads_whole_values { self.split_whole(value) } else { lenient::split(self, value) }
+        if self.reads_whole_values() { self.split_whole(value) } else { lenient::split(self, value) }
     }
 
     /// As [`Self::split`], by the newest rules.
@@ -336,7 +333,12 @@ impl SchemaField {
     /// False under the older rules that a stored run may have.
     #[doc(hidden)]
     pub fn reads_whole_values(&self) -> bool {
-        self.reads_whole_values
+        self.rules.whole_values
+    }
+
+    #[doc(hidden)]
+    pub fn rules(&self) -> DataRules {
+        self.rules
     }
 
     /// Whether its values can be written in several ways, among which a [`ColumnFormat`] chooses.
@@ -401,7 +403,7 @@ impl FieldQuestion {
 
     /// What two of its canonical labels must share to be the same answer.
     pub fn key(&self, label: &str) -> String {
-        if self.field.is_free_text() && !self.field.reads_whole_values {
+        if self.field.is_free_text() && !self.field.reads_whole_values() {
             return lenient::text_key(label);
         }
         self.field.behaviour.key(label)

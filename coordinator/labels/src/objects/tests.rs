@@ -69,6 +69,21 @@ fn a_value_may_spell_a_special_token() {
 }
 
 #[test]
+fn a_stored_run_keeps_the_shortest_spelling_and_loses_markup() {
+    let elect = |rules: u32, shops: &[&str]| {
+        let mut data = RunConfig::default().data;
+        data.schema = r#"{"properties": {"shop": {"type": "string"}}}"#.into();
+        data.rules = rules;
+        let schema = Schema::load(&(&data).into()).unwrap();
+        let answers = Vec::from_iter(shops.iter().map(|shop| Some(json!({"shop": shop}).to_string())));
+        let vote = vote_by_field(&schema, &read_answers(&schema, &answers), &VoteRule::default());
+        vote.fields["shop"].clusters[0].example.clone()
+    };
+    assert_eq!([5, 6].map(|rules| elect(rules, &["ACME", "Acme", "Acme"])), ["ACME", "Acme"]);
+    assert_eq!([5, 6].map(|rules| elect(rules, &["a<|im_end|>"])), ["a", "a<|im_end|>"]);
+}
+
+#[test]
 fn null_wins_only_with_a_majority() {
     let reward_totals = |totals: &str, teacher| {
         let texts = Vec::from_iter(totals.split(' ').map(|total| format!(r#"{{"total": {total}}}"#)));
@@ -126,6 +141,8 @@ fn an_evaluation_tells_the_gain_in_format_from_that_in_content() {
     assert_eq!(conclude(Some(gains)).level, crate::outcome::Level::NotMeasured);
     assert!(conclude(Some(gains)).evidence.contains("valid JSON rose by 50.0 points"));
     assert!(conclude(after.gain(&before)).evidence.contains("valid JSON has fallen by 50.0 points"));
+    let never_valid = conclude(evaluate(["Acme"; 2]).gain(&after));
+    assert!(never_valid.finding.contains("does not show whether it reads better"), "{never_valid:?}");
 }
 
 #[test]

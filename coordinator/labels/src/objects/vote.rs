@@ -11,7 +11,10 @@ pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &Vote
     let vote_on_cell = |at: usize| {
         let labels = Vec::from_iter(samples.iter().map(|labels| labels[at].clone()));
         let question = &schema.questions[at];
-        let vote = vote_by_key(&labels, |label| question.key(label), rule);
+        let mut vote = vote_by_key(&labels, |label| question.key(label), rule);
+        if question.field.rules().counts_spellings {
+            vote.clusters.iter_mut().for_each(|cluster| take_commonest_spelling(cluster, &labels));
+        }
         match vote_without_null(question, &vote, rule) {
             Some(VoteRecord { majority, outcome, agreement, .. }) => {
                 VoteRecord { majority, outcome, agreement, ..vote }
@@ -31,7 +34,7 @@ pub(super) fn vote_without_null(question: &FieldQuestion, vote: &VoteRecord, rul
     let nulls = vote.votes(at);
     let readings_scatter = vote.clusters.len() > 2;
     let leads_without_majority = nulls == vote.votes(0) && 2 * nulls <= vote.answered && readings_scatter;
-    if !question.field.null_needs_majority || !leads_without_majority || !has_quorum(vote, rule) {
+    if !question.field.rules().null_needs_majority || !leads_without_majority || !has_quorum(vote, rule) {
         return None;
     }
     let mut readings = vote.clone();
@@ -47,8 +50,6 @@ pub(super) fn has_quorum(vote: &VoteRecord, rule: &VoteRule) -> bool {
 
 /// Votes on answers that are the same if their keys are. The order of the answers does not matter.
 fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &VoteRule) -> VoteRecord {
-    let count = |spelling: &str| answers.iter().flatten().filter(|answer| *answer == spelling).count();
-    let rank = |spelling: &str| (Reverse(count(spelling)), spelling.len());
     let mut by_key: BTreeMap<String, Cluster> = BTreeMap::new();
     for (sample, answer) in (0..).zip(answers) {
         let Some(answer) = answer else { continue };
@@ -59,8 +60,8 @@ fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &
             unit: String::new(),
         });
         cluster.samples.push(sample);
-        // The commonest spelling stands for the cluster, then the shortest, and then the first in the alphabet.
-        if (rank(answer), answer) < (rank(&cluster.example), &cluster.example) {
+        // The shortest spelling stands for the cluster, and then the first in the alphabet.
+        if (answer.len(), answer) < (cluster.example.len(), &cluster.example) {
             cluster.example.clone_from(answer);
         }
     }
@@ -70,6 +71,16 @@ fn vote_by_key(answers: &[Option<String>], key: impl Fn(&str) -> String, rule: &
     let answered = answers.iter().flatten().count() as u32;
     let missing = answers.len() as u32 - answered;
     VoteRecord { clusters, answered, missing, ..vote(&[], rule) }.recounted(rule)
+}
+
+fn take_commonest_spelling(cluster: &mut Cluster, answers: &[Option<String>]) {
+    let mut counts = BTreeMap::<&String, usize>::new();
+    for spelling in cluster.samples.iter().flat_map(|&sample| &answers[sample as usize]) {
+        *counts.entry(spelling).or_default() += 1;
+    }
+    if let Some((spelling, _)) = counts.into_iter().min_by_key(|&(spelling, count)| (Reverse(count), spelling.len())) {
+        cluster.example.clone_from(spelling);
+    }
 }
 
 /// Adds the votes on the cells to that on the whole objects, which then has their mean agreement. It has a winner if

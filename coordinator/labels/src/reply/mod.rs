@@ -55,7 +55,8 @@ pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> 
         return Ok(ReplyFields { values: values.collect(), faults: Vec::new() });
     }
     // In a reply that is nothing but an object, whatever looks like markup is a part of a value.
-    let is_bare = serde_json::from_str::<Map<String, Value>>(reply).is_ok();
+    let keeps_markup = schema.fields.iter().all(|field| field.rules().own_markup);
+    let is_bare = keeps_markup && serde_json::from_str::<Map<String, Value>>(reply).is_ok();
     let text = if is_bare { reply.to_owned() } else { strip_markup(reply) };
     let Some(mut fields) = schema.read_reply(&text) else { return Err(describe_no_object(&text)) };
     let has_values = |fields: &ReplyFields| !fields.values.values().all(Value::is_null);

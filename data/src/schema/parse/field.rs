@@ -77,8 +77,7 @@ impl<'a> FieldReader<'a> {
             behaviour,
             limits: ValueLimits::default(),
             locale: self.locale.clone(),
-            reads_whole_values: self.rules.whole_values,
-            null_needs_majority: self.rules.null_needs_majority,
+            rules: self.rules,
         };
         if self.rules.whole_values {
             self.read_limits(&mut field, &merged.variant);

@@ -125,7 +125,7 @@ impl ColumnFormat {
             let weigh = |source: usize| sources.weigh_with_others(source, own[source], &formats);
             formats = (0..columns.len()).map(weigh).collect();
         }
-        if !field.reads_whole_values {
+        if !field.reads_whole_values() {
             for (format, lenient) in formats.iter_mut().zip(LenientFormat::infer_each(field, columns)) {
                 format.lenient = lenient;
             }

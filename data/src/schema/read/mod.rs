@@ -236,7 +236,7 @@ impl FieldQuestion {
     /// The canonical label that a text gives: a listed name, `yes` or `no`, a number with a decimal point, an ISO date,
     /// the text itself, or [`ABSENT`]. `None` if it is no value of the field's type.
     pub fn read(&self, text: &str, format: ColumnFormat) -> Option<String> {
-        if !self.field.reads_whole_values {
+        if !self.field.reads_whole_values() {
             return lenient::read(self, text, format.lenient);
         }
         match self.interpret(text, format) {
