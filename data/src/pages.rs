@@ -40,14 +40,14 @@ impl DocumentFormat {
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PageSelection {
     /// Empty for all pages.
-    ranges: Vec<PageRange>,
+    pub ranges: Vec<PageRange>,
 }
 
 /// Pages count from 1, and `None` is the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-struct PageRange {
-    from: Option<u32>,
-    to: Option<u32>,
+pub struct PageRange {
+    pub from: Option<u32>,
+    pub to: Option<u32>,
 }
 
 impl PageSelection {

@@ -12,6 +12,7 @@ from runs import ROOT, TORCH, coordinator, free_port, sets
 
 PORTS = sets("cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0")
 ORIENTATION = 0x0112
+XMP = 700
 
 
 def lay_out(tmp_path, model):
@@ -73,3 +74,7 @@ def test_the_card_sees_what_training_saw(tmp_path, monkeypatch):
     drawn = Image.open(next(tmp_path.glob("cache/pages/*/*/2.image")))
     assert page.size == pytest.approx(drawn.size, abs=1)
     assert np.corrcoef([np.ravel(one.convert("L").resize((100, 140))) for one in (page, drawn)])[0, 1] > 0.95
+
+    for tags, size in [({ORIENTATION: 6}, (40, 60)), ({XMP: b'<a tiff:Orientation="6"/>'}, (60, 40))]:
+        Image.new("RGB", (60, 40)).save(tmp_path / "scan.tif", tiffinfo=tags)
+        assert [page.size for page in variables["read_pages"](tmp_path / "scan.tif")] == [size]

@@ -1,6 +1,7 @@
 //! The Python with which the card's examples read a file as the run did.
 
 use quorum_core::config::DataSection;
+use quorum_data::pages::{PageRange, PageSelection};
 use quorum_pages::{LONGEST, NARROWEST, USUAL_DPI, WIDEST};
 
 pub(super) const IGNORED_ORIENTATION: &str = "llama.cpp and Ollama ignore a photograph's EXIF orientation, and take no \
@@ -27,6 +28,7 @@ def read_tiff(image):
         tags = dict(frame.tag_v2)
         if tags.get(254, 0) & 4 or frame.width < full:  # A mask or a thumbnail.
             continue
+        frame.getexif()[274] = tags.get(274, 1)  # An orientation in XMP does not count.
         page = frame.copy()  # Pillow turns it upright.
         if page.mode.startswith("I;16"):
             levels = numpy.asarray(page)
@@ -56,15 +58,16 @@ def read_pages(file):
 }
 
 fn render_selection(data: &DataSection) -> String {
-    if matches!(data.pages.trim(), "" | "all") {
+    let ranges = PageSelection::parse(&data.pages).unwrap_or_default().ranges;
+    if ranges.is_empty() {
         return String::new();
     }
-    let render_page = |page: &str| page.trim().parse::<u32>().map_or("len(pages)".to_owned(), |page| page.to_string());
-    let render_range = |range: &str| match range.split_once('-') {
-        Some((from, to)) => format!("{} <= n <= {}", render_page(from), render_page(to)),
-        None => format!("n == {}", render_page(range)),
+    let render_page = |page: Option<u32>| page.map_or("len(pages)".to_owned(), |page| page.to_string());
+    let render_range = |range: &PageRange| match range.from == range.to {
+        true => format!("n == {}", render_page(range.from)),
+        false => format!("{} <= n <= {}", render_page(range.from), render_page(range.to)),
     };
-    let condition = Vec::from_iter(data.pages.split(',').map(render_range)).join(" or ");
+    let condition = Vec::from_iter(ranges.iter().map(render_range)).join(" or ");
     format!("    if len(pages) > 1:\n        pages = [page for n, page in enumerate(pages, 1) if {condition}]\n")
 }
 
