@@ -77,7 +77,7 @@ impl CheckRequest {
                 Dataset::absent(Path::new(""))
             }
         };
-        let asked = CheckQuestions::new(&run, &train, &self.options)?;
+        let asked = CheckQuestions::new(&run, &train, &self.options.engine_url)?;
         if stored_check.is_some_and(|check| check.questions == asked.digest) {
             return Ok(());
         }
@@ -181,14 +181,14 @@ struct CheckQuestions {
 }
 
 impl CheckQuestions {
-    fn new(run: &RunConfig, train: &Dataset, options: &RunOptions) -> anyhow::Result<Self> {
+    fn new(run: &RunConfig, train: &Dataset, servers: &[String]) -> anyhow::Result<Self> {
         let mut records = open_own_check(run)?;
         let mut config = make_general_config(run);
         if records.is_empty() {
             records = open_bundled_check(run, train.input_rows().records())?;
             config = make_short_answer_config(run)?;
             // These questions need no detail, and tiles cost many times as much. A server's are fixed when it starts.
-            if options.engine_url.is_empty() {
+            if servers.is_empty() {
                 config.data.tiles = false;
                 config.data.max_tiles = 0;
             }
@@ -228,5 +228,22 @@ impl CheckQuestions {
             })
         };
         self.records.iter().zip(start).map(make_question).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bundled_check_has_tiles_only_on_a_server() {
+        let mut run = RunConfig::default();
+        run.data.max_tiles = 4;
+        let find_tiles = |servers: &[String]| {
+            let data = CheckQuestions::new(&run, &Dataset::absent(Path::new("")), servers).unwrap().config.data;
+            data.tiles.then_some(data.max_tiles)
+        };
+        assert_eq!(find_tiles(&[]), None);
+        assert_eq!(find_tiles(&["http://127.0.0.1:8000".into()]), Some(4));
     }
 }

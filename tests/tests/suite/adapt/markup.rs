@@ -22,7 +22,11 @@ fn markup_is_learned_and_exported_and_a_control_tokens_spelling_stays_text() {
     let suppressed = generation["suppress_tokens"].as_array().unwrap();
     assert_eq!([1, 3].map(|id| suppressed.contains(&json!(id))), [true, false]);
 
-    let said = project.output_of("answer run --data rows.jsonl --set data.rules=5 --to older.jsonl");
-    assert_eq!(said.matches("often wants to write `<repo_name>`, which is forbidden").count(), 1, "{said}");
-    assert!(!project.read("older.jsonl").contains("<repo_name>"));
+    for device in ["cpu", "candle-cpu"] {
+        let file = format!("{device}.jsonl");
+        let said = project
+            .output_of(&format!("answer run --data rows.jsonl --set data.rules=5 --device {device} --to {file}"));
+        assert_eq!(said.matches("often wants to write `<repo_name>`, which is forbidden").count(), 1, "{said}");
+        assert!(!project.read(&file).contains("<repo_name>"));
+    }
 }
