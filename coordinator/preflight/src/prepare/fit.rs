@@ -74,14 +74,14 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
 /// Lowers any response limit that leaves no space for a prompt to half the context length.
 /// Returns a note for each change.
 pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<String>) {
-    let max_response = u32::try_from(positions / 2).unwrap_or(u32::MAX).max(1);
     let limits = [
         ("rollout.max_new_tokens", &mut c.rollout.max_new_tokens),
         ("eval.max_new_tokens", &mut c.eval.max_new_tokens),
     ];
     let mut notes = Vec::new();
     for (key, limit) in limits {
-        if *limit as usize >= positions {
+        let max_response = fit_limit(*limit as usize, positions) as u32;
+        if max_response != *limit {
             notes.push(format!(
                 "responses of at most {max_response} tokens instead of {limit}: the model has {positions} positions, \
                  for prompt and response ({key})"
@@ -90,6 +90,11 @@ pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<Stri
         }
     }
     (c, notes)
+}
+
+/// A limit that would leave no room for a prompt becomes half of the model's positions.
+pub(super) fn fit_limit(limit: usize, positions: usize) -> usize {
+    if limit >= positions { (positions / 2).max(1) } else { limit }
 }
 
 #[cfg(test)]

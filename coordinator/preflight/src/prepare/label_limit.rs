@@ -1,6 +1,7 @@
 //! Raises a student's response limit if its labels need more than its schema implies. With voters, the labels are known
 //! only after the run has been created, so this rewrites the stored configuration before the first step.
 
+use super::fit::fit_limit;
 use super::lengths::{Followed, Ruler};
 use super::{PrepareError, Prepared};
 use quorum_core::config::{self, RunConfig};
@@ -16,8 +17,7 @@ const MARGIN_PERCENT: usize = 25;
 /// Whether the limit follows from the schema, rather than from a setting of the user's.
 fn may_raise_limit(inputs: &RunInputs) -> bool {
     let Some(implied) = inputs.schema().map(|schema| schema.max_object_tokens()) else { return false };
-    let fitted = if implied >= inputs.positions() { inputs.positions() / 2 } else { implied };
-    let is_implied = inputs.config.rollout.max_new_tokens as usize == fitted;
+    let is_implied = inputs.config.rollout.max_new_tokens as usize == fit_limit(implied, inputs.positions());
     is_implied && inputs.supervised() && inputs.config.data.behaviours().fits_limit_to_labels
 }
 
