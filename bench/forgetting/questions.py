@@ -1,5 +1,6 @@
 """Lays out the photographs and words, and the questions that every model is asked about them."""
 
+import csv
 import json
 import shutil
 from dataclasses import dataclass
@@ -46,6 +47,15 @@ def read_lines(path: Path) -> list[Row]:
 
 def write_lines(path: Path, rows: list[Row]) -> None:
     path.write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+
+def write_csv(path: Path, rows: list[Row]) -> None:
+    """Writes a table of results, and prints it."""
+    with path.open("w") as file:
+        writer = csv.DictWriter(file, list(max(rows, key=len)), lineterminator="\n")
+        writer.writeheader()
+        writer.writerows(rows)
+    print(path.read_text())
 
 
 def copy_image(file: Path, to: Path, name: str) -> str:

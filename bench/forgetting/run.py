@@ -7,7 +7,6 @@ The same command resumes. It takes about five CPU-hours, and writes a table for 
 """
 
 import argparse
-import csv
 import json
 import os
 from collections.abc import Callable
@@ -15,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from alarms import CHECKED, measure_check
-from questions import Row, lay_out
+from questions import Row, lay_out, write_csv
 from students import TESTED, TUNED, measure_recipe, measure_variant
 from work import ShopWork
 
@@ -36,14 +35,8 @@ PARTS = {
 def write_table(work: ShopWork, name: str, rows: list[str]) -> None:
     files = [work.out / "rows" / f"{name}.{row}.json" for row in rows]
     lines = [json.loads(file.read_text()) for file in files if file.exists()]
-    if not lines:
-        return
-    table = work.out / f"forgetting-{name}.csv"
-    with table.open("w") as file:
-        writer = csv.DictWriter(file, list(max(lines, key=len)), lineterminator="\n")
-        writer.writeheader()
-        writer.writerows(lines)
-    print(table.read_text())
+    if lines:
+        write_csv(work.out / f"forgetting-{name}.csv", lines)
 
 
 def main() -> None:

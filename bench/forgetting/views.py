@@ -7,12 +7,11 @@ The same command resumes. It takes about two CPU-hours, and writes OUT/views-SPL
 """
 
 import argparse
-import csv
 import os
 from pathlib import Path
 
 from grading import compare_marks, score
-from questions import TEST, VALIDATION, Row, copy_words, read_lines, write_questions
+from questions import TEST, VALIDATION, Row, copy_words, read_lines, write_csv, write_questions
 from work import Work, to_flags
 
 # The last words of the folder whose first words are the test.
@@ -53,12 +52,7 @@ def main() -> None:
     work = Work(arguments.out.resolve(), coordinator)
     lay_out(arguments.words, work.data)
     lines = [measure(work, model, arguments.split) for model in arguments.models]
-    table = work.out / f"views-{arguments.split}.csv"
-    with table.open("w") as file:
-        writer = csv.DictWriter(file, list(lines[0]), lineterminator="\n")
-        writer.writeheader()
-        writer.writerows(lines)
-    print(table.read_text())
+    write_csv(work.out / f"views-{arguments.split}.csv", lines)
 
 
 if __name__ == "__main__":
