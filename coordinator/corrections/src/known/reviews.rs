@@ -58,14 +58,20 @@ pub fn labels_to_keep(dir: &Path) -> Result<Option<PathBuf>, PrepareError> {
     Ok(labels.iter().any(is_at_stake).then(|| dir.to_owned()))
 }
 
-/// All labels that a person has given in or to a run, oldest first, as far as they are about rows of `inputs`.
+/// All labels that a person has given in or to a run, oldest first, as far as they are about rows of `inputs`. It
+/// tells the user of any edits that do not count.
 ///
 /// # Errors
 /// They cannot be read.
 pub fn read_review(run: &StoredRun, inputs: &RunInputs) -> Result<Vec<KnownLabel>, PrepareError> {
     let rows = RowIndex::with_wordings(inputs.train(), &run.wordings()?);
-    let file = LabelsFile::open(run).ok().flatten();
-    let mut labels = read_run(run, file, inputs, &rows, &mut Vec::new())?.labels();
+    let mut notes = Vec::new();
+    let file = LabelsFile::open(run).unwrap_or_else(|error| {
+        notes.push(format!("warning: {error}"));
+        None
+    });
+    let mut labels = read_run(run, file, inputs, &rows, &mut notes)?.labels();
+    notes.iter().for_each(|note| quorum_cluster::logging::notify(note));
     labels.retain(|label| rows.by_item(&label.item).is_some());
     Ok(labels)
 }
@@ -193,7 +199,8 @@ impl Reviewed {
             };
             // The notes say why a changed cell did not count.
             notes.insert(0, refusal);
-            return Err(PrepareError::Unfit(notes.join("\n")));
+            let reasons = Vec::from_iter(notes.iter().map(|note| note.trim_start_matches("warning: ")));
+            return Err(PrepareError::Unfit(reasons.join("\n")));
         }
         notes.extend(match inputs.train().schema() {
             Some(_) => warn_of_lost_fields(&labels, rows),

@@ -114,8 +114,8 @@ fn check_no_list_is_left(documents: &Path, schema: Option<&Schema>) -> Result<()
         return Ok(());
     }
     Err(PrepareError::Unfit(format!(
-        "cannot tell what was changed in {names}, because {} is missing or empty; put it back, or rename {names} to \
-         go on without those changes",
+        "cannot tell what was changed in {names}, because {} is missing or empty; put it back, or move {names} \
+         aside until `quorum label` has written the files again",
         shell::path(documents)
     )))
 }

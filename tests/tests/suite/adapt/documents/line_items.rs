@@ -167,6 +167,9 @@ fn an_edited_list_is_not_ignored_when_its_documents_are_gone() {
     project.refuses("export out.csv.run --to lost.jsonl", "out.csv is missing or empty");
     fs::remove_file(project.at("out.csv")).unwrap();
     project.refuses("export out.csv.run --to lost.jsonl", "out.csv is missing or empty");
+    project.refuses(&format!("{LABEL} --voter c.jsonl --to out.csv"), "out.items.csv exists and may hold corrections");
+    let (_, said) = run_to_line(&project, &format!("{LABEL} --voter out.csv.run"));
+    assert!(said.contains("out.csv is missing or empty"), "{said}");
 
     fs::rename(project.at("out.items.csv"), project.at("aside.csv")).unwrap();
     assert_eq!(list_amounts(&run_to_line(&project, "export out.csv.run").0)[1], 168.4);
