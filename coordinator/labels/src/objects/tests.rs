@@ -80,7 +80,7 @@ fn a_stored_run_keeps_the_shortest_spelling_and_loses_markup() {
         vote.fields["shop"].clusters[0].example.clone()
     };
     assert_eq!([5, 6].map(|rules| elect(rules, &["ACME", "Acme", "Acme"])), ["ACME", "Acme"]);
-    assert_eq!([5, 6].map(|rules| elect(rules, &["a<|im_end|>"])), ["a", "a<|im_end|>"]);
+    assert_eq!([5, 6].map(|rules| elect(rules, &["a<s>"])), ["a", "a<s>"]);
 }
 
 #[test]
