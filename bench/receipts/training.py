@@ -9,8 +9,6 @@ from pathlib import Path
 from grading import Z, is_right, normalise
 from work import FIELDS, SCHEMA, SEEING, SMOLVLM, Table, Work, read_table
 
-# On the validation receipts, most labels with a lower confidence are wrong.
-STUDENT = ["vote.band_low=0.45", "train.lora.projector_alpha=64"]
 # Teaches SmolVLM to write its own answers as one object. Without an adapter on the projector, its export can use the
 # cached image features.
 WRITER = ["objective.kind=sft", "run.steps=30", "rollout.prompts_per_step=4", "optim.learning_rate=5e-4"]
@@ -86,7 +84,8 @@ def summarise_fields(model: str, table: Table, truth: Table) -> list[list[object
 
 def train_student(work: Work) -> Path:
     work.label_alone("train")
-    return train(work, "student", ["--model", SMOLVLM, "--data", work.out / "train", *work.list_voters("train")], STUDENT)
+    options: list[str | Path] = ["--recipe", "ensemble_fields", "--model", SMOLVLM, "--data", work.out / "train"]
+    return train(work, "student", [*options, *work.list_voters("train")], [])
 
 
 def measure_student(work: Work, split: str) -> list[list[object]]:

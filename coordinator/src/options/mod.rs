@@ -76,8 +76,9 @@ pub struct RunOptions {
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
     /// Training method: adapt for short answers that recur, mm_upt_views for reading, ensemble_replay or ensemble with
-    /// --voter, mm_upt (the default) or mm_upt_lora for long reasoning. For comparisons: grpo, sft, lmsi, ttrl, scrl,
-    /// evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation. Overrides --config.
+    /// --voter, ensemble_fields with --voter and --schema, mm_upt (the default) or mm_upt_lora for long reasoning. For
+    /// comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation.
+    /// Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// TOML configuration file.

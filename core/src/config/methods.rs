@@ -24,13 +24,14 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 18] = methods![
+const METHODS: [Method; 19] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
     "mm_upt_views" on "digits-grpo",
     "adapt" on "digits",
     "ensemble" on "digits",
     "ensemble_replay" on "digits",
+    "ensemble_fields" on "digits",
     "grpo" on "digits-grpo",
     "sft" on "digits",
     "lmsi" on "digits",

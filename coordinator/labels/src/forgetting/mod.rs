@@ -220,7 +220,7 @@ fn advise(config: &RunConfig) -> &'static str {
         "to forget less, train for fewer steps or lower optim.learning_rate"
     } else if config.replay_rows() > 0 {
         "to forget less, raise replay.share or lower optim.learning_rate"
-    } else if config.teacher.has_voters() {
+    } else if config.teacher.has_voters() && config.data.schema.is_empty() {
         "to forget less, train with --recipe ensemble_replay"
     } else {
         "to forget less, train with --set replay.share=0.33"

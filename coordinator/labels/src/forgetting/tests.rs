@@ -98,6 +98,7 @@ fn the_advice_fits_the_run() {
     };
     assert!(advice(&["teacher.voters=['v']"]).ends_with("--recipe ensemble_replay"));
     assert!(advice(&["teacher.voters=['v']", "recipe=ensemble_replay"]).contains("raise replay.share"));
+    assert!(advice(&["teacher.voters=['v']", "data.schema='{}'"]).contains("--set replay.share="));
     assert!(advice(&["recipe=adapt"]).contains("--set replay.share="));
     assert!(!advice(&["recipe=mm_upt_lora"]).contains("replay"));
 }

@@ -6,7 +6,7 @@ use super::unusual;
 use quorum_core::config::{self, RunConfig};
 
 /// The recipes that also change how answers are read and images are shown.
-const SHORT_ANSWER_RECIPES: [&str; 3] = ["adapt", "ensemble", "ensemble_replay"];
+const SHORT_ANSWER_RECIPES: [&str; 4] = ["adapt", "ensemble", "ensemble_replay", "ensemble_fields"];
 
 /// Whether sampling is truncated, so that log-probs come from a different distribution than the samples.
 pub fn is_biased(config: &RunConfig) -> bool {

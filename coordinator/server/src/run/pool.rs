@@ -4,7 +4,7 @@ use super::actor::Actor;
 use super::error::RunError;
 use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::text::count;
-use quorum_labels::inputs::NoSuchTask;
+use quorum_labels::inputs::{NoSuchTask, RunInputs};
 use quorum_labels::known::Summary;
 use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
 use quorum_labels::scores::low_coverage;
@@ -12,6 +12,7 @@ use quorum_labels::teacher_answer::{Pooled, TeacherAnswer};
 use quorum_scheduler::Phase;
 use quorum_store::ledger::pool_writes;
 use quorum_store::record::voters;
+use std::collections::{BTreeMap, HashSet};
 
 impl Actor {
     /// Pools every complete teacher generation that has no stored pseudo-labels.
@@ -36,6 +37,7 @@ impl Actor {
             self.forgive_stall();
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));
+            warn_of_untaught_fields(&self.inputs, &answers).into_iter().for_each(|note| self.observed.note(note));
             answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
             if let Some(note) = self.inputs.describe_overlong_objects() {
                 self.observed.note(format!("warning: {note}, or they are not trained on"));
@@ -43,6 +45,23 @@ impl Actor {
         }
         Ok(())
     }
+}
+
+/// Names the fields that have no label to train on for most images. A list is as doubtful as its worst cell, so this
+/// can happen although most of its cells are sure.
+fn warn_of_untaught_fields(inputs: &RunInputs, answers: &[(u64, TeacherAnswer)]) -> Option<String> {
+    let images = answers.len() / inputs.train().schema()?.questions.len();
+    let doubtful = answers.iter().filter(|(_, answer)| !answer.is_trained_on() || answer.has_gap());
+    let doubtful: HashSet<u64> = doubtful.map(|(row, _)| *row).collect();
+    let mut untaught = BTreeMap::<String, usize>::new();
+    for cell in inputs.train().records().iter().filter(|cell| doubtful.contains(&cell.row)) {
+        *untaught.entry(cell.field.as_ref()?.name()).or_default() += 1;
+    }
+    untaught.retain(|_, cells| 2 * *cells > images);
+    let names = Vec::from_iter(untaught.keys().map(|name| format!("`{name}`"))).join(", ");
+    let remedy = "add a voter, give --voter-weight start=0 if the model cannot read it, or lower vote.band_low";
+    (!names.is_empty() && inputs.sample_only.is_none())
+        .then(|| format!("warning: most images have no label that is sure enough to teach {names}; {remedy}"))
 }
 
 /// Messages that summarise the stage, and the rows for which parts of it were disabled.

@@ -35,7 +35,7 @@ fn show_groups(project: &Project, run: &str, steps: usize, prompts: usize) -> Ve
 #[test]
 fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_loss() {
     let project = project();
-    let line = format!("{TRAIN} {VOTED} --set vote.band_low=0.5");
+    let line = format!("{TRAIN} {VOTED} --recipe ensemble_fields");
     let whole = project.train("whole", &line);
     let voting = project.start("killed", &line);
     voting.wait_for("the voter", LIMIT, |dir| dir.join("voters/voter-1/ledger.db").exists().then_some(()));
@@ -50,9 +50,18 @@ fn a_killed_student_ends_with_the_same_weights_and_doubtful_fields_leave_the_los
         assert!(group.contains(&format!("trained on: {{\"c\": \"{colour}\", \"n\": 7}}")), "{group}");
         assert_eq!(group.contains("left out of the loss"), i == 0, "{group}");
     }
-    assert_ne!(project.train("unmasked", &format!("{TRAIN} {VOTED}")), whole);
+    assert_ne!(project.train("unmasked", &format!("{line} --set vote.band_low=0")), whole);
     project.output_of("extend whole --steps 10 --workers 1");
     assert_eq!(project.lines("whole/metrics.jsonl").len(), 10);
+}
+
+#[test]
+fn a_field_that_is_seldom_taught_is_named() {
+    let project = project();
+    write_table(&project, "a.csv", "c;n;n_confidence", &["red;7;0.3"; IMAGES]);
+    project.train("run", &format!("{TRAIN} {VOTED} --recipe ensemble_fields --set run.steps=1"));
+    let said = project.read("run.log");
+    assert!(said.contains("sure enough to teach `n`;"), "{said}");
 }
 
 #[test]
