@@ -11,7 +11,15 @@ import os
 from pathlib import Path
 
 from grading import compare_marks, score
-from questions import TEST, VALIDATION, Row, copy_words, read_lines, write_csv, write_questions
+from questions import (
+    TEST,
+    VALIDATION,
+    Row,
+    copy_words,
+    read_lines,
+    write_csv,
+    write_questions,
+)
 from work import Work, to_flags
 
 # The last words of the folder whose first words are the test.
