@@ -51,8 +51,9 @@ def write_lines(path: Path, rows: list[Row]) -> None:
 
 def write_csv(path: Path, rows: list[Row]) -> None:
     """Writes a table of results, and prints it."""
+    widest = max(rows, key=len)
     with path.open("w") as file:
-        writer = csv.DictWriter(file, list(max(rows, key=len)), lineterminator="\n")
+        writer = csv.DictWriter(file, list(widest), lineterminator="\n")
         writer.writeheader()
         writer.writerows(rows)
     print(path.read_text())
