@@ -105,6 +105,8 @@ pub struct PageRequest<'a> {
     pub selection: &'a PageSelection,
     pub max_pages: u32,
     pub max_pixels: u64,
+    /// Whether a PDF's forms and annotations get the checks of `data.rules=7`, which refuse more pages.
+    pub is_strict: bool,
 }
 
 pub struct DrawnDocument {

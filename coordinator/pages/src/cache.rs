@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Raise it whenever a library or this crate draws or refuses any page differently.
-const RENDERER_VERSION: u32 = 4;
+const RENDERER_VERSION: u32 = 5;
 /// A page that takes more bytes as a PNG is a photograph or a scan, and is stored as a JPEG.
 const LARGEST_PNG: usize = 8 << 20;
 const JPEG_QUALITY: u8 = 95;
@@ -26,10 +26,11 @@ pub(crate) struct DocumentCache {
 }
 
 impl DocumentCache {
-    pub fn locate(hash: &str, max_pixels: u64) -> io::Result<Self> {
+    pub fn locate(hash: &str, max_pixels: u64, is_strict: bool) -> io::Result<Self> {
         let root = CacheSection::default().root().ok_or_else(|| io::Error::other("there is no home directory"))?;
-        // The limit decides which pages are refused.
-        let renderer = format!("{RENDERER_VERSION}-{max_pixels}");
+        // The limit and the checks decide which pages are refused.
+        let checks = if is_strict { "strict" } else { "lenient" };
+        let renderer = format!("{RENDERER_VERSION}-{max_pixels}-{checks}");
         Ok(Self { dir: std::path::absolute(root)?.join("pages").join(renderer).join(hash) })
     }
 

@@ -23,7 +23,9 @@ fn run(job: &str) -> io::Result<()> {
     io::stdin().read_to_end(&mut bytes)?;
     renew_limits();
     let opened = match DocumentFormat::detect(&bytes) {
-        Some(DocumentFormat::Pdf) => pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file))),
+        Some(DocumentFormat::Pdf) => {
+            pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file, job.is_strict)))
+        }
         Some(DocumentFormat::Tiff) => tiff::TiffPages::open(&bytes).map(|pages| draw_pages(&job, pages)),
         Some(DocumentFormat::Heic) => Ok(draw_pages(&job, heic::Photograph(&bytes))),
         None => Err("it is no PDF, TIFF or HEIC file; was it downloaded completely?".to_owned()),

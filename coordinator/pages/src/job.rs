@@ -17,6 +17,7 @@ pub(crate) struct Job {
     pub selection: PageSelection,
     pub max_pages: u32,
     pub max_pixels: u64,
+    pub is_strict: bool,
     /// Whether the pages are read for their words, instead of being drawn.
     pub wants_words: bool,
 }

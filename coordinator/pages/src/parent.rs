@@ -30,10 +30,11 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
         return Err(heic::NOT_BUILT.to_owned());
     }
     let job = Job {
-        cache: DocumentCache::locate(request.hash, request.max_pixels).map_err(explain_io)?,
+        cache: DocumentCache::locate(request.hash, request.max_pixels, request.is_strict).map_err(explain_io)?,
         selection: request.selection.clone(),
         max_pages: request.max_pages,
         max_pixels: request.max_pixels,
+        is_strict: request.is_strict,
         wants_words: false,
     };
     if let Lookup::Found(document) = look_up(&job)? {
@@ -49,11 +50,14 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
 /// The words of a PDF's page. They are only a help, so there are none if anything fails.
 pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
     let Some((document, page)) = image.locate_page() else { return Vec::new() };
-    let Ok(cache) = DocumentCache::locate(&document.hash(), max_pixels) else { return Vec::new() };
+    // The words are the same under all rules.
+    let is_strict = true;
+    let Ok(cache) = DocumentCache::locate(&document.hash(), max_pixels, is_strict) else { return Vec::new() };
     if let Some(words) = cache.read_words(page) {
         return words;
     }
-    let job = Job { cache, selection: PageSelection::only(page), max_pages: 1, max_pixels, wants_words: true };
+    let job =
+        Job { cache, selection: PageSelection::only(page), max_pages: 1, max_pixels, is_strict, wants_words: true };
     let Ok(bytes) = document.load() else { return Vec::new() };
     if run_child(&job, &bytes).is_ok_and(|status| !status.success()) {
         // A page that takes too long is not tried again.

@@ -40,6 +40,7 @@ impl<'a> Document<'a> {
             selection: &selection,
             max_pages: options.max_pages,
             max_pixels: options.limits.max_pixels,
+            is_strict: options.rules().checks_all_parts,
         };
         let drawn = pages::draw(&request).map_err(refuse)?;
         Ok(Self { file, is_photograph, page_count: drawn.page_count, pages: drawn.pages, options })

@@ -2,10 +2,14 @@
 
 use quorum_data::schema::read_month;
 
-pub(super) fn may_be_formatted_from(shown: &str, value: &str) -> bool {
+/// `script` is the text of the field's format script, of which only Acrobat's own functions are understood.
+pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> bool {
     if value.is_empty() {
         // A script may show a hint or a zero.
-        return keep_digits(shown).trim_matches('0').is_empty();
+        return is_zero(shown);
+    }
+    if !may_share_sign(shown, value, script) {
+        return false;
     }
     if let Ok(number) = value.parse::<f64>()
         && number.is_finite()
@@ -13,8 +17,7 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str) -> bool {
         let without_power = shown.trim_end().trim_end_matches("m2").trim_end_matches("m3");
         return is_rounded_from(without_power, number);
     }
-    let find_month = |text: &str| text.split(|c: char| !c.is_alphabetic()).filter_map(read_month).next_back();
-    if find_month(shown).zip(find_month(value)).is_some_and(|(shown, stored)| shown != stored) {
+    if !may_share_month(shown, value, script) {
         return false;
     }
     let is_rounded = |decimals| is_rounded_from(shown, read_number(value, decimals));
@@ -25,6 +28,55 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str) -> bool {
     has_all(&shown_parts, &stored_parts)
         || has_all(&stored_parts, &shown_parts)
         || list_decimals(value).into_iter().any(is_rounded)
+}
+
+/// The argument with this index, if the script calls the function.
+fn find_argument<'a>(script: &'a str, function: &str, index: usize) -> Option<&'a str> {
+    let (_, call) = script.split_once(function)?;
+    let argument = call.split(',').nth(index)?;
+    Some(argument.trim_matches([' ', '(', '"', '\'']))
+}
+
+fn is_zero(text: &str) -> bool {
+    keep_digits(text).trim_matches('0').is_empty()
+}
+
+fn is_negative(text: &str) -> bool {
+    let mut around_digits = text.split(|c: char| c.is_ascii_digit());
+    let before = around_digits.next().unwrap_or_default();
+    let after = around_digits.next_back().unwrap_or_default();
+    // A hyphen after a letter belongs to a code, such as `INV-12`.
+    let has_minus = before.split_once('-').is_some_and(|(start, _)| !start.ends_with(char::is_alphabetic));
+    has_minus || after.starts_with('-') || before.contains('(') && after.contains(')')
+}
+
+fn may_share_sign(shown: &str, value: &str, script: &str) -> bool {
+    let shows_sign_by_colour = find_argument(script, "AFNumber_Format", 2) == Some("1") || script.contains("color");
+    is_zero(shown) || is_negative(shown) == is_negative(value) || is_negative(value) && shows_sign_by_colour
+}
+
+/// A viewer reads a stored date in the order in which it shows it.
+fn may_share_month(shown: &str, value: &str, script: &str) -> bool {
+    let agree = |is_month_first: bool| {
+        let months = find_month(shown, is_month_first).zip(find_month(value, is_month_first));
+        months.is_none_or(|(shown, stored)| shown == stored)
+    };
+    match find_argument(script, "AFDate_FormatEx", 0) {
+        Some(pattern) => agree(pattern.starts_with('m')),
+        None => agree(true) || agree(false),
+    }
+}
+
+fn find_month(date: &str, is_month_first: bool) -> Option<u32> {
+    if let Some(digits) = date.strip_prefix("D:") {
+        return digits.get(4..6)?.parse().ok();
+    }
+    if let Some(named) = date.split(|c: char| !c.is_alphabetic()).filter_map(read_month).next_back() {
+        return Some(named);
+    }
+    let parts = Vec::from_iter(date.split(['-', '/', '.']).map(|part| part.trim().parse::<u32>().ok()));
+    let [Some(first), Some(second @ 1..=31), _, ..] = parts[..] else { return None };
+    Some(if first <= 12 && (is_month_first || second > 12) { first } else { second })
 }
 
 fn keep_digits(text: &str) -> String {
@@ -50,7 +102,7 @@ fn list_decimals(text: &str) -> Vec<i32> {
     }
 }
 
-/// Signs are not compared, since a format may show one only by its colour.
+/// Signs are not compared.
 fn is_rounded_from(shown: &str, value: f64) -> bool {
     let fits = |value: f64, decimals| (read_number(shown, decimals) - value.abs()).abs() < 0.6 / 10_f64.powi(decimals);
     let is_percentage = shown.contains('%');
@@ -101,8 +153,26 @@ mod tests {
             ("12.50 m2", "12.5", "12.6"),
             ("2:30 pm", "14:30", "15:30"),
         ] {
-            assert!(may_be_formatted_from(shown, current), "{shown} {current}");
-            assert!(!may_be_formatted_from(shown, other), "{shown} {other}");
+            assert!(may_be_formatted_from(shown, current, ""), "{shown} {current}");
+            assert!(!may_be_formatted_from(shown, other, ""), "{shown} {other}");
+        }
+    }
+
+    #[test]
+    fn a_format_keeps_the_sign_and_the_month() {
+        for (script, shown, current, other) in [
+            ("", "03/04/2025", "3/4/25", "04/03/2025"),
+            ("", "15.03.2025", "03/15/2025", "03/16/2025"),
+            ("AFDate_FormatEx(\"dd.mm.yyyy\");", "03.04.2025", "2025-04-03", "2025-03-04"),
+            ("AFDate_FormatEx(\"mmm d, yyyy\");", "Mar 4, 2025", "03/04/2025", "04/03/2025"),
+            ("AFNumber_Format(2, 0, 0, 0)", "5.00", "5", "-5"),
+            ("AFNumber_Format(2, 0, 0, 0)", "-$5.00", "-5", "5"),
+            ("AFNumber_Format(2, 0, 1, 0)", "5.00", "-5", "-6"),
+            ("", "(5,50)", "-5,5", "5,5"),
+            ("", "INV-12", "12", "13"),
+        ] {
+            assert!(may_be_formatted_from(shown, current, script), "{shown} {current}");
+            assert!(!may_be_formatted_from(shown, other, script), "{shown} {other}");
         }
     }
 }

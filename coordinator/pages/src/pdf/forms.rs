@@ -1,6 +1,8 @@
 //! Finds the values of a filled form that would not be drawn. Many scripts store only a value, and leave its
 //! appearance to the viewer.
 
+mod lenient;
+
 use super::damage::read_text;
 use super::formats::may_be_formatted_from;
 use hayro::hayro_syntax::content::TypedIter;
@@ -19,14 +21,14 @@ const MARKS: [&str; 8] = ["Ink", "StrikeOut", "Square", "Circle", "Line", "Polyg
 /// Fields inherit from at most so many parents, which may form a circle.
 const MOST_PARENTS: usize = 32;
 
-pub(super) fn check_annotations(page: &Page, annotations: &[Dict]) -> Result<(), String> {
+pub(super) fn check_annotations(page: &Page, annotations: &[Dict], is_strict: bool) -> Result<(), String> {
     let catalogue: Dict = page.xref().get(page.xref().root_id()).unwrap_or_default();
     let may_be_stale = catalogue.get::<Dict>(b"AcroForm").and_then(|form| form.get(b"NeedAppearances")) == Some(true);
     for annotation in annotations {
         if !shows_mark(annotation) {
             return Err("a note or a mark on it is stored without its appearance".to_owned());
         }
-        if !shows_value(annotation, may_be_stale) {
+        if !shows_value(annotation, may_be_stale, is_strict) {
             let name = inherit_text(annotation, b"T");
             return Err(format!("the value of its form field `{name:.60}` is stored without its appearance"));
         }
@@ -88,10 +90,11 @@ fn decode(text: &[u8]) -> String {
     }
 }
 
-fn shows_value(field: &Dict, may_be_stale: bool) -> bool {
+fn shows_value(field: &Dict, may_be_stale: bool, is_strict: bool) -> bool {
     let kind = find_owner(field, b"FT").get::<Name>(b"FT");
     match kind.as_ref().map(Name::as_str) {
         Some("Tx") if has_flag(field, PASSWORD) => true,
+        Some("Tx" | "Ch") if !is_strict => lenient::shows_value(field, may_be_stale),
         Some("Tx") => shows_text(field, &inherit_text(field, b"V"), may_be_stale),
         Some("Ch") => list_chosen_names(field).iter().any(|name| shows_text(field, name, may_be_stale)),
         Some("Btn") => shows_tick(field),
@@ -103,8 +106,9 @@ fn has_flag(field: &Dict, flag: u32) -> bool {
     find_owner(field, b"Ff").get::<u32>(b"Ff").is_some_and(|flags| flags & flag != 0)
 }
 
-fn has_format(field: &Dict) -> bool {
-    list_family(field).filter_map(|member| member.get::<Dict>(b"AA")).any(|scripts| scripts.contains_key(b"F"))
+fn find_format_script(field: &Dict) -> Option<String> {
+    let action = list_family(field).find_map(|member| member.get::<Dict>(b"AA")?.get::<Dict>(b"F"))?;
+    Some(inherit_text(&action, b"JS"))
 }
 
 /// A choice's value, and any name that its options have for that.
@@ -132,44 +136,69 @@ fn shows_tick(button: &Dict) -> bool {
     !is_chosen || button.get::<Name>(b"AS").is_some_and(|state| state.as_str() == value)
 }
 
+enum Appearance {
+    Missing,
+    /// It draws something that cannot be compared with a value.
+    Unknown,
+    Text(String),
+}
+
+fn read_appearance(annotation: &Dict) -> Appearance {
+    let appearance = annotation.get::<Dict>(b"AP").and_then(|appearances| appearances.get::<Stream>(b"N"));
+    let appearance = appearance.filter(|stream| stream.dict().contains_key(b"BBox"));
+    let Some(Ok(content)) = appearance.map(|stream| stream.decoded()) else { return Appearance::Missing };
+    let mut shown = Vec::new();
+    let mut operations = TypedIter::new(&content);
+    while let Some(operation) = operations.next() {
+        if matches!(operation, TypedInstruction::XObject(_)) {
+            return Appearance::Unknown;
+        }
+        shown.extend(read_text(&operation));
+    }
+    // Control characters show that the font has codes of its own.
+    if shown.iter().any(|code| code.is_ascii_control() && !code.is_ascii_whitespace()) {
+        return Appearance::Unknown;
+    }
+    Appearance::Text(shown.into_iter().map(char::from).collect())
+}
+
 /// An appearance that `may_be_stale` must show this very value. Any other need only show some text.
 fn shows_text(annotation: &Dict, value: &str, may_be_stale: bool) -> bool {
     let is_empty = value.trim().is_empty();
     if is_empty && !may_be_stale {
         return true;
     }
-    let appearance = annotation.get::<Dict>(b"AP").and_then(|appearances| appearances.get::<Stream>(b"N"));
-    let appearance = appearance.filter(|stream| stream.dict().contains_key(b"BBox"));
-    let Some(Ok(content)) = appearance.map(|stream| stream.decoded()) else { return is_empty };
-    let mut shown = Vec::new();
-    let mut operations = TypedIter::new(&content);
-    while let Some(operation) = operations.next() {
-        if matches!(operation, TypedInstruction::XObject(_)) {
-            return true;
-        }
-        shown.extend(read_text(&operation));
-    }
-    // Control characters show that the font has codes of its own.
-    if shown.iter().any(|code| code.is_ascii_control() && !code.is_ascii_whitespace()) {
-        return true;
-    }
-    let shown = String::from_iter(shown.into_iter().map(char::from));
-    let may_hide_zero = has_format(annotation) && value.parse() == Ok(0.0);
+    let shown = match read_appearance(annotation) {
+        Appearance::Missing => return is_empty,
+        Appearance::Unknown => return true,
+        Appearance::Text(shown) => shown,
+    };
+    let may_hide_zero = find_format_script(annotation).is_some() && value.parse() == Ok(0.0);
     if (is_empty || may_hide_zero) && !shown.contains(char::is_alphanumeric) {
         return true;
     }
+    is_legible(&shown, value) && (!may_be_stale || is_current(annotation, &shown, value))
+}
+
+fn is_legible(shown: &str, value: &str) -> bool {
     let has_lost_letters = !value.is_ascii() && shown.matches('?').count() > value.matches('?').count();
-    !shown.trim().is_empty() && !has_lost_letters && (!may_be_stale || is_current(annotation, &shown, value))
+    !shown.trim().is_empty() && !has_lost_letters
+}
+
+/// Keeps the characters that all usual encodings share.
+fn keep_comparable(text: &str) -> String {
+    text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,".contains(c), "")
 }
 
 fn is_current(field: &Dict, shown: &str, value: &str) -> bool {
-    // A script may format the value.
+    let script = find_format_script(field);
+    // Any other script may format a number too.
     let has_scripts = !find_owner(field, b"AA").is_empty();
-    if has_format(field) || has_scripts && value.contains(|c: char| c.is_ascii_digit()) {
-        return may_be_formatted_from(shown, value.trim());
+    if script.is_some() || has_scripts && value.contains(|c: char| c.is_ascii_digit()) {
+        return may_be_formatted_from(shown, value.trim(), &script.unwrap_or_default());
     }
-    let [shown, value] =
-        [shown, value].map(|text| text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,".contains(c), ""));
+    let shown = keep_comparable(shown);
+    let value = keep_comparable(value);
     // A drop-down without a value may show a prompt.
     let may_show_more = !find_owner(field, b"Opt").is_empty() && (value.is_empty() || !has_flag(field, DROP_DOWN));
     shown == value || may_show_more && shown.contains(&value)

@@ -70,18 +70,19 @@ pub(crate) struct PdfPages<'a> {
     file: &'a Pdf,
     cache: RenderCache<'a>,
     substitutes: Substitutes<'a>,
+    is_strict: bool,
 }
 
 impl<'a> PdfPages<'a> {
-    pub fn new(file: &'a Pdf) -> Self {
-        Self { file, cache: RenderCache::new(), substitutes: Substitutes::default() }
+    pub fn new(file: &'a Pdf, is_strict: bool) -> Self {
+        Self { file, cache: RenderCache::new(), substitutes: Substitutes::default(), is_strict }
     }
 
     fn draw_whole(&self, index: usize, scale: f32) -> Result<DynamicImage, String> {
         let page = &self.file.pages()[index];
         damage::check_page(page)?;
-        let annotations = Annotations::from_page(page)?;
-        forms::check_annotations(page, &annotations.shown)?;
+        let annotations = Annotations::from_page(page, self.is_strict)?;
+        forms::check_annotations(page, &annotations.shown, self.is_strict)?;
 
         let first_fault = Arc::new(OnceLock::new());
         let reported = first_fault.clone();

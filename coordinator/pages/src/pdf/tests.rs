@@ -4,7 +4,7 @@ use super::*;
 
 /// The colour of the upper left quarter, which these annotations cover. Layer 4 is on and layer 5 is off. Appearance 6
 /// is black, and appearance 7 shows 42.
-fn draw_annotations(annotations: &[&str]) -> Result<[u8; 3], String> {
+fn draw_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], String> {
     let list = annotations.join(" >> << /Rect [0 50 50 100] ");
     let to_form =
         |content: &str| format!("<< /BBox [0 0 99 99] /Length {} >> stream\n{content}\nendstream", content.len());
@@ -24,7 +24,7 @@ fn draw_annotations(annotations: &[&str]) -> Result<[u8; 3], String> {
         to_form("BT /F 9 Tf (42) Tj ET"),
     );
     let file = open(file.into())?;
-    Ok(PdfPages::new(&file).draw_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
+    Ok(PdfPages::new(&file, is_strict).draw_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
 }
 
 #[test]
@@ -43,11 +43,12 @@ fn highlights_are_painted_and_hidden_layers_are_not() {
         ("/Subtype /Square /QuadPoints [25.5 90 50 90 25.5 60 50 60]", [0; 3]),
         ("/FT /Ch /Ff 131072 /V (a) /Opt [[(a) (42)] [(b) (43)]] /AP << /N 7 0 R >>", [255; 3]),
         ("/FT /Tx /V (0) /AA << /F << >> >> /AP << /N 6 0 R >>", [0; 3]),
+        ("/FT /Tx /V (-42) /AA << /F << /JS (AFNumber_Format(0, 0, 1, 0)) >> >> /AP << /N 7 0 R >>", [255; 3]),
         ("/FT /Tx /V ()", [255; 3]),
         ("/FT /Tx /V () /AP << /N 6 0 R >>", [0; 3]),
         ("/FT /Tx /V 42 /AP << /N 7 0 R >>", [255; 3]),
     ] {
-        assert_eq!(draw_annotations(&[annotation]), Ok(colour), "{annotation}");
+        assert_eq!(draw_annotations(&[annotation], true), Ok(colour), "{annotation}");
     }
 }
 
@@ -62,6 +63,8 @@ fn what_a_viewer_shows_otherwise_is_refused() {
         (&["/FT /Tx /V (Ann) /AA << /K << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/AP << /N 6 0 R >> /OC 5 0 R", "/AP << /N 6 0 R >>"], "hidden layer"),
     ] {
-        assert!(draw_annotations(annotations).unwrap_err().contains(reason), "{annotations:?}");
+        assert!(draw_annotations(annotations, true).unwrap_err().contains(reason), "{annotations:?}");
+        // A run with earlier rules keeps these documents.
+        assert_eq!(draw_annotations(annotations, false).is_ok(), reason != "a mark", "{annotations:?}");
     }
 }
