@@ -207,3 +207,10 @@ def test_nested_floats_of_arrow_keep_their_digits():
     votes = pd.DataFrame({"image": "0.png", "parts": parts})
     schema = {"properties": {"parts": {"type": "array", "items": TOTAL}}}
     assert quorum.label("photos", voters=votes, schema=schema)[0]["parts"] == [{"total": 19.99}]
+
+
+@pytest.mark.parametrize(("given", "meant"), [([19.989999771118164, 2.5], [19.99, 2.5]), ([99.99609375], [99.99609375])])
+def test_floats_that_pandas_has_widened_keep_their_digits(given, meant):
+    votes = pd.DataFrame({"image": "0.png", "parts": [[{"total": total} for total in given]]})
+    schema = {"properties": {"parts": {"type": "array", "items": TOTAL}}}
+    assert quorum.label("photos", voters=votes, schema=schema)[0]["parts"] == [{"total": total} for total in meant]

@@ -1,9 +1,11 @@
 """Keeps the digits that a person sees in a 32-bit float or a decimal, which JSON's numbers would change."""
 
 import json
+import math
 import os
 import struct
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
@@ -11,6 +13,11 @@ from typing import Any
 
 # The names that NumPy, pandas, Polars, Arrow and `datasets` have for the type, in lower case.
 SINGLE_TYPES = {"float32", "float"}
+# Hardly any number that a person writes has so many digits and yet fits 32 bits exactly.
+NOISY_DIGITS = 12
+LARGEST_SINGLE = 3.4e38
+
+FieldPath = tuple[str, ...]
 
 
 class Single(float):
@@ -43,6 +50,38 @@ def convert_array(value: Any) -> Any:
     return mark_singles(value.tolist(), getattr(value, "dtype", None)) if hasattr(value, "tolist") else value
 
 
+def extend_path(path: FieldPath, key: Any) -> FieldPath:
+    return (*path, *str(key).split("."))
+
+
+def list_floats(value: Any, path: FieldPath) -> Iterator[tuple[FieldPath, float]]:
+    value = convert_array(value)
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from list_floats(item, extend_path(path, key))
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from list_floats(item, path)
+    elif isinstance(value, float) and math.isfinite(value):
+        yield path, value
+
+
+def find_widened_fields(rows: Any) -> set[FieldPath]:
+    """The fields whose values show that they once had 32 bits. pandas keeps no types inside an object."""
+    columns = defaultdict(list)
+    for path, number in list_floats(rows, ()):
+        columns[path].append(number)
+    return {path for path, numbers in columns.items() if all(map(fits_single, numbers)) and any(map(is_noisy, numbers))}
+
+
+def fits_single(number: float) -> bool:
+    return abs(number) < LARGEST_SINGLE and struct.unpack("f", struct.pack("f", number)) == (number,)
+
+
+def is_noisy(number: float) -> bool:
+    return not number.is_integer() and len(Decimal(number).as_tuple().digits) >= NOISY_DIGITS
+
+
 @dataclass
 class FieldTypes:
     """Tells a schema's fields of text from its others. Reporting a faulty schema is left to the executable."""
@@ -60,17 +99,22 @@ class FieldTypes:
             return cls()
         return cls(find_root(schema))
 
-    def restore_digits(self, value: Any, path: tuple[str, ...] = ()) -> Any:
+    def restore_digits(self, rows: Any) -> Any:
+        return self.restore_value(rows, (), find_widened_fields(rows))
+
+    def restore_value(self, value: Any, path: FieldPath, widened: set[FieldPath]) -> Any:
         value = convert_array(value)
         if isinstance(value, dict):
-            return {key: self.restore_digits(item, (*path, *str(key).split("."))) for key, item in value.items()}
+            return {key: self.restore_value(item, extend_path(path, key), widened) for key, item in value.items()}
         if isinstance(value, list | tuple):
-            return [self.restore_digits(item, path) for item in value]
+            return [self.restore_value(item, path, widened) for item in value]
+        if isinstance(value, float) and path in widened:
+            value = Single(value)
         if isinstance(value, Decimal) and value.is_finite() and self.is_text(path):
             return format(value, "f")
         return value.shorten() if isinstance(value, Single) else value
 
-    def is_text(self, path: tuple[str, ...]) -> bool:
+    def is_text(self, path: FieldPath) -> bool:
         nodes = self.expand([self.schema])
         for name in path:
             objects = [node["properties"] for node in nodes if isinstance(node.get("properties"), dict)]
