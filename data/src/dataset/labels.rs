@@ -29,17 +29,30 @@ impl Dataset {
             let reason = "with a schema, the labels are columns of the data itself; remove this file".to_owned();
             return Err(DataError::FieldLabels { reason });
         }
-        let found = read(path, &OpenOptions { rules: self.options.rules, ..OpenOptions::default() })?;
-        let labelled = self.records.iter().enumerate().filter_map(|(at, record)| {
-            let labels = found.get(&Key::Row(record.row)).or_else(|| found.get(&Key::Id(record.id.clone()?)))?;
-            Some((at, labels.clone()))
-        });
-        let labelled = labelled.collect();
+        let labelled = self.match_labels(path)?;
         let mut notes = Notes::default();
         letters::assign(&mut self.records, labelled, &self.options, &mut notes);
         self.notes.extend(notes.lines());
         self.digests.take();
         Ok(self.records.iter().filter(|r| r.answer.is_some()).count())
+    }
+
+    /// How many rows have a line in a file of labels.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    #[doc(hidden)]
+    pub fn count_rows_in(&self, labels: &Path) -> Result<usize, DataError> {
+        Ok(self.match_labels(labels)?.len())
+    }
+
+    fn match_labels(&self, path: &Path) -> Result<Vec<(usize, Labels)>, DataError> {
+        let found = read(path, &OpenOptions { rules: self.options.rules, ..OpenOptions::default() })?;
+        let labelled = self.records.iter().enumerate().filter_map(|(at, record)| {
+            let labels = found.get(&Key::Row(record.row)).or_else(|| found.get(&Key::Id(record.id.clone()?)))?;
+            Some((at, labels.clone()))
+        });
+        Ok(labelled.collect())
     }
 }
 

@@ -6,7 +6,6 @@ use crate::runs::contents::{RunContents, load_run};
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::TaskKind;
-use quorum_data::Dataset;
 use quorum_labels::inputs::RunInputs;
 use quorum_store::ledger::{Browser, History};
 use quorum_store::record::images;
@@ -33,17 +32,14 @@ impl RecordedRun {
             refuse_schema(&inputs.config)?;
             std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
             // A run opens for viewing even if its labels are unreadable.
-            Dataset::absent(labels).attach_labels(labels).context("--labels")?;
+            let matched = inputs.train().count_rows_in(labels).context("--labels")?;
+            warn_of_unmeasured(run_dir, matched);
         }
         ensure!(
             !inputs.config.objective.kind.needs_responses(),
             "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
             run_dir.display()
         );
-
-        if labels.is_some() {
-            warn_of_unmeasured(run_dir, &inputs);
-        }
 
         let mut steps = 0..history.committed();
         if !history.open_groups.is_empty() {
@@ -76,8 +72,8 @@ impl RecordedRun {
     }
 }
 
-fn warn_of_unmeasured(run_dir: &Path, inputs: &RunInputs) {
-    if inputs.train().records().iter().all(|record| record.answer.is_none()) {
+fn warn_of_unmeasured(run_dir: &Path, matched_rows: usize) {
+    if matched_rows == 0 {
         notify("warning: no line of --labels has the `id` or the `row` of a row in the run's data");
     } else if run_dir.join(JOURNAL).is_file() {
         notify("warning: these are the labels that the run chose, without the corrections made since");
