@@ -1,6 +1,6 @@
 """An output of `label` that LibreOffice or pandas has opened and saved gives no correction, and one edit gives one.
 
-    pytest tests/resaved.py      # needs soffice, pandas, openpyxl and pillow; QUORUM_BIN has the executables
+    pytest tests/resaved.py      # needs soffice, pandas, openpyxl, xlsxwriter and pillow; QUORUM_BIN has the executables
 """
 
 import json
@@ -70,12 +70,12 @@ def save_with_libreoffice(file, language, detects_special_numbers):
     shutil.move(file.parent / "saved" / file.name, file)
 
 
-def save_with_pandas(file, **options):
+def save_with_pandas(file, engine, **options):
     if file.suffix == ".csv":
         pandas.read_csv(file).to_csv(file, **options)
     else:
         sheets = pandas.read_excel(file, sheet_name=None)
-        with pandas.ExcelWriter(file) as workbook:
+        with pandas.ExcelWriter(file, engine=engine) as workbook:
             for name, sheet in sheets.items():
                 sheet.to_excel(workbook, sheet_name=name, index=False)
 
@@ -85,8 +85,8 @@ SAVERS = {
     "German, special numbers": lambda file: save_with_libreoffice(file, "de-DE", True),
     "English": lambda file: save_with_libreoffice(file, "en-US", False),
     "English, special numbers": lambda file: save_with_libreoffice(file, "en-US", True),
-    "pandas": lambda file: save_with_pandas(file, index=False),
-    "pandas, German with an index": lambda file: save_with_pandas(file, sep=";", decimal=","),
+    "pandas": lambda file: save_with_pandas(file, "openpyxl", index=False),
+    "pandas, German with an index": lambda file: save_with_pandas(file, "xlsxwriter", sep=";", decimal=","),
 }
 
 

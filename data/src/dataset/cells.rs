@@ -174,11 +174,6 @@ impl Cell {
     }
 }
 
-/// Whether floating-point numbers of this size still hold every whole number.
-pub(super) fn is_exact(number: f64) -> bool {
-    number.abs() < f64::from(f64::MANTISSA_DIGITS).exp2()
-}
-
 /// The fault of a cell that holds the wrong thing.
 pub(super) fn wrong(column: &str, reason: &str) -> Fault {
     Fault::new(Fault::BAD_VALUE, format!("column `{column}` {reason}"))

@@ -2,13 +2,13 @@
 //! every such table which cells are values, which are empty and which have failed.
 
 use super::SheetRequest;
-use super::cells::is_exact;
 use super::fields::{Values, read_typed_values, read_values};
 use super::kinds::{Kind, kind_of};
 use super::label_studio::ANNOTATION_ID;
 use super::list_values::read_lists;
 use super::name::{folded, quoted};
 use crate::error::DataError;
+use crate::schema::is_exact;
 use crate::schema::{
     ColumnFormat, DocumentKey, ListTable, Reading, Schema, SchemaField, WrittenCell, plain_text, restore_identifier,
 };

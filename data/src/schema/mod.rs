@@ -19,7 +19,7 @@ mod tests;
 
 pub use cell::{CellNumber, InputRow};
 pub use kinds::{NO_TAGS, text_key};
-pub(crate) use kinds::{plain_text, restore_identifier};
+pub(crate) use kinds::{is_exact, plain_text, restore_identifier};
 pub use list::{
     DocumentKey, EMPTY_LIST, Item, ItemMarks, ItemSchema, ItemShares, ListTable, MOST_ITEMS, WrittenItem, WrittenValue,
     is_disputed,

@@ -229,3 +229,9 @@ fn labels_are_read_from_the_columns_of_the_fields() {
     let ambiguous = read("date", &["2018-12-25", "03/04/18"]).unwrap_err();
     assert!(ambiguous.contains("line 3") && ambiguous.contains("YYYY-MM-DD"), "{ambiguous}");
 }
+
+#[test]
+fn a_tag_with_another_zero_is_another_version() {
+    let schema = Schema::parse(r#"{"properties": {"parts": {"type": "array", "items": {"enum": ["1.1"]}}}}"#).unwrap();
+    assert!(schema.fields[0].split(&json!(["1.10"])).unwrap_err().contains("none of the tags"));
+}

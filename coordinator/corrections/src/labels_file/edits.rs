@@ -1,6 +1,6 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
-use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes};
+use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, refuse_formula};
 use super::lineage::{Descent, has_list_hash};
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
@@ -279,6 +279,9 @@ fn read_label(
 ) -> Result<Option<KnownLabel>, String> {
     let key = rows.find(line.key).unwrap_or(line.key);
     let record = make_record(key);
+    if !vocabulary.answers.contains(text) {
+        refuse_formula(text)?;
+    }
     let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
     let label = match vocabulary.answers.contains(text) && !has_options {
         true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),

@@ -1,7 +1,7 @@
 //! Tells which cells of a field's column a person has changed. A cell that still means what Quorum wrote is none of
 //! them, whichever program saved it.
 
-use super::rewritten::{Rounding, find_rounding, is_best_fit, is_narrowed, is_timestamp, may_become};
+use super::rewritten::{Rounding, find_rounding, is_best_fit, is_timestamp, may_become, narrow};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
@@ -58,18 +58,19 @@ impl CellChange {
             Self::WithoutCentury(text) => {
                 Err(format!("the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"))
             }
-            Self::Typed(text) if question.field.is_free_text() && is_formula(text) => {
-                Err(format!("`{text}` is a formula that was not computed; write its value, or `new: {text}`"))
-            }
+            Self::Typed(text) if question.field.is_free_text() => refuse_formula(text),
             _ => Ok(()),
         }
     }
 }
 
 /// A cell with the text format keeps `=E2` or `=TODAY()` as it was typed.
-fn is_formula(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix('=') else { return false };
-    rest.contains(|c: char| c.is_ascii_alphabetic()) && rest.contains(|c: char| c.is_ascii_digit() || c == '(')
+pub(super) fn refuse_formula(text: &str) -> Result<(), String> {
+    let rest = text.strip_prefix('=').unwrap_or_default();
+    if rest.contains(|c: char| c.is_ascii_alphabetic()) && rest.contains(|c: char| c.is_ascii_digit() || c == '(') {
+        return Err(format!("`{text}` is a formula that was not computed; write its value, or `new: {text}`"));
+    }
+    Ok(())
 }
 
 /// The changes in one column. A file that `has_types` keeps numbers as numbers.
@@ -209,13 +210,15 @@ impl<'a> ChangedCell<'a> {
 struct IntactCells<'a> {
     texts: HashSet<&'a str>,
     shapes: HashSet<String>,
+    fit_32_bits: bool,
 }
 
 impl<'a> IntactCells<'a> {
     fn new(texts: impl Iterator<Item = &'a str>) -> Self {
         let may_change = |text: &&str| find_year(text).is_none_or(|year| year >= FIRST_SPREADSHEET_YEAR);
         let texts = HashSet::from_iter(texts.filter(|text| !text.is_empty()).filter(may_change));
-        Self { shapes: texts.iter().map(|text| to_shape(text)).collect(), texts }
+        let fit_32_bits = texts.iter().all(|text| narrow(text).is_none());
+        Self { shapes: texts.iter().map(|text| to_shape(text)).collect(), texts, fit_32_bits }
     }
 }
 
@@ -265,7 +268,7 @@ impl<'a> ComparedColumn<'a> {
         if was_number && find_rounding(&cell.old_text, cell.text) == Some(Rounding::Float) {
             return if self.has_intact_like(&cell.old_text) { CellChange::Rewritten } else { CellChange::None };
         }
-        if was_number && self.has_types && is_narrowed(&cell.old_text, cell.text) {
+        if was_number && self.has_types && self.may_be_narrowed(cell) {
             return CellChange::Rewritten;
         }
         let is_open = matches!(cell.alone, Reading::Doubtful(_));
@@ -306,6 +309,11 @@ impl<'a> ComparedColumn<'a> {
             }
             typed => typed,
         }
+    }
+
+    /// Whether a program may have cast the column to 32-bit floats.
+    fn may_be_narrowed(&self, cell: &ChangedCell) -> bool {
+        self.intact.fit_32_bits && narrow(&cell.old_text).is_some_and(|narrowed| cell.text.parse() == Ok(narrowed))
     }
 
     /// Reads a cell with two meanings that a program may have saved. `None` if the evidence is for both.

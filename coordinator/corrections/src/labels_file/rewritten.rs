@@ -81,11 +81,10 @@ pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
     }
 }
 
-/// Whether `cell` is what remains of a decimal number that is too long for 32 bits.
-pub(super) fn is_narrowed(written: &str, cell: &str) -> bool {
-    let Ok(old) = written.parse::<f64>() else { return false };
-    let narrowed = (old as f32).to_string().parse::<f64>();
-    old.fract() != 0.0 && narrowed != Ok(old) && narrowed == cell.parse()
+/// What remains of a number in 32 bits, if that is another number.
+pub(super) fn narrow(number: &str) -> Option<f64> {
+    let old: f64 = number.parse().ok()?;
+    (old as f32).to_string().parse().ok().filter(|narrowed| *narrowed != old)
 }
 
 /// The number of significant digits.

@@ -9,6 +9,8 @@ use std::cmp::Ordering;
 const PLACE: char = '\0';
 /// The same for the code `#`, which shows no leading zero.
 const OPTIONAL_PLACE: char = '\u{1}';
+/// The same for the code `@`, which shows the cell's text.
+const TEXT_PLACE: char = '\u{2}';
 
 /// A cell whose format is a part of its value, as it is shown.
 pub(super) struct ShownCell {
@@ -64,15 +66,20 @@ fn show_number(cell: &Cell, format: &str) -> Option<ShownCell> {
     show_code(digits, section).map(|text| ShownCell { text, is_code: true })
 }
 
-/// A number under a format that counts only in a text, such as `"INV-"#`, `###-####` or `0.00`. No digit is lost.
+/// A cell under a format that counts only in a text, such as `"INV-"@`, `###-####` or `0.00`. No digit is lost.
 pub(super) fn show_as_text(cell: &Cell, format: &str) -> Option<String> {
+    let sections = split_sections(format);
+    if let [only] = &sections[..]
+        && only.codes.contains('@')
+    {
+        return (only.mask.trim().len() > 1).then_some(only.mask.replace(TEXT_PLACE, cell.as_str()?));
+    }
     let Cell::Number(digits) = cell else { return None };
     if let Some(zeros) = format.strip_prefix("0.").filter(|zeros| zeros.bytes().all(|code| code == b'0')) {
         let (whole, decimals) = digits.split_once('.').unwrap_or((digits, ""));
         let padding = zeros.get(decimals.len()..).filter(|padding| !padding.is_empty())?;
         return Some(format!("{whole}.{decimals}{padding}"));
     }
-    let sections = split_sections(format);
     let section = select_section(&sections, digits.parse().ok()?)?;
     let place = PLACE.to_string();
     let unused = section.mask.matches([PLACE, OPTIONAL_PLACE]).count().saturating_sub(digits.len());
@@ -143,6 +150,10 @@ fn split_sections(format: &str) -> Vec<Section> {
             '#' if section.codes.starts_with('0') => {
                 section.codes.push('0');
                 section.mask.push(PLACE);
+            }
+            '@' => {
+                section.codes.push(letter);
+                section.mask.push(TEXT_PLACE);
             }
             '#' => {
                 section.codes.push(letter);
@@ -254,6 +265,14 @@ mod tests {
         assert_eq!(show_text(&Cell::number(21_341_234), r"00000\-0000").as_deref(), Some("02134-1234"));
         assert_eq!(show_text(&Cell::number(123), "00000").as_deref(), Some("00123"));
         assert_eq!(show_text(&Cell::number(123), "0"), None);
+    }
+
+    #[test]
+    fn a_text_is_shown_with_the_words_around_it() {
+        let cell = Cell::Text("12".into());
+        assert_eq!(show_as_text(&cell, r#""INV-"@"#).as_deref(), Some("INV-12"));
+        assert_eq!(show_as_text(&cell, r#"@"@shop""#).as_deref(), Some("12@shop"));
+        assert_eq!(show_as_text(&cell, "_(@_)"), None);
     }
 
     #[test]

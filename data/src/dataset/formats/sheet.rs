@@ -25,11 +25,29 @@ const MAX_ROWS: u32 = 1 << 20;
 /// Stands for a number that is not finite.
 const NO_VALUE: &str = "#VALUE!";
 
+/// Libraries that compute no formulas put this into `workbook.xml`, and a spreadsheet replaces it when it saves.
+const NOT_COMPUTED: &str = r#"<calcPr calcId="124519" fullCalcOnLoad="1""#;
+
 /// Rows by their numbers, counted from 0.
 type Rows = BTreeMap<u32, Vec<Cell>>;
 /// The rows and columns of some cells.
 type Positions = HashSet<(u32, u32)>;
-type Workbook = Xlsx<BufReader<File>>;
+
+struct Workbook {
+    reader: Xlsx<BufReader<File>>,
+    /// XlsxWriter stores 0 as the result of every formula.
+    may_have_false_zeros: bool,
+}
+
+impl Workbook {
+    /// The file must have passed [`check_archive`].
+    fn open(path: &Path, request: &SheetRequest) -> Result<Self, Box<dyn Error>> {
+        let mut archive = zip::ZipArchive::new(BufReader::new(File::open(path)?))?;
+        let settings = archive.by_name("xl/workbook.xml").ok().and_then(|part| io::read_to_string(part).ok());
+        let may_have_false_zeros = !request.trusts_zeros && settings.is_some_and(|xml| xml.contains(NOT_COMPUTED));
+        Ok(Self { reader: calamine::open_workbook(path)?, may_have_false_zeros })
+    }
+}
 
 /// How a workbook is read.
 #[doc(hidden)]
@@ -41,6 +59,8 @@ pub struct SheetRequest {
     text_columns: Vec<String>,
     /// Programs disagree on the day of a negative serial number, and Excel shows none.
     marks_negative_dates: bool,
+    /// Whether a formula's result of 0 counts even if no spreadsheet has computed it.
+    trusts_zeros: bool,
     /// The only sheet to read. If the workbook lacks it, the table is empty.
     name: Option<String>,
     /// The sheets of lists, which are not the table of their documents.
@@ -125,6 +145,7 @@ impl SheetRequest {
             number_columns: amounts.map(|field| field.name.clone()).collect(),
             text_columns: texts.map(|field| field.name.clone()).collect(),
             marks_negative_dates: schema.rules().checks_all_parts,
+            trusts_zeros: !schema.rules().checks_all_parts,
             name: None,
             lists: schema.list_tables().into_iter().map(|table| table.name).collect(),
         }
@@ -139,6 +160,7 @@ impl SheetRequest {
             number_columns,
             text_columns: texts.map(|(_, heading)| heading.clone()).collect(),
             marks_negative_dates: table.field.rules().checks_all_parts,
+            trusts_zeros: !table.field.rules().checks_all_parts,
             name: Some(table.name.clone()),
             lists: Vec::new(),
         }
@@ -167,7 +189,7 @@ impl SheetRequest {
         let options = OpenOptions { sheet: self, ..OpenOptions::default() };
         guarded(path, "an Excel workbook", || {
             check_archive(path, &mut Vec::new())?;
-            let mut book: Workbook = calamine::open_workbook(path)?;
+            let mut book = Workbook::open(path, &options.sheet)?;
             let mut sheets = list_sheets(&book, &options.sheet);
             if sheets.len() < 2 {
                 return Ok(Vec::new());
@@ -238,7 +260,7 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
 
 /// If no sheet has an expected column, the first that is not empty.
 fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<FoundSheet, Box<dyn Error>> {
-    let mut book: Workbook = calamine::open_workbook(path)?;
+    let mut book = Workbook::open(path, &options.sheet)?;
     let sheets = list_sheets(&book, &options.sheet);
     let mut best = FoundSheet::default();
     let mut left = MAX_BYTES;
@@ -256,7 +278,7 @@ fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> R
 }
 
 fn list_sheets(book: &Workbook, request: &SheetRequest) -> Vec<calamine::Sheet> {
-    let mut sheets = book.sheets_metadata().to_vec();
+    let mut sheets = book.reader.sheets_metadata().to_vec();
     sheets.retain(|sheet| request.admits(sheet) && sheet.typ == SheetType::WorkSheet);
     sheets
 }
@@ -274,21 +296,21 @@ fn read_sheet(
     let (titles, known_columns) = grid::header(found.rows.values(), options).unwrap_or_default();
     let header = found.rows.keys().nth(titles).copied().unwrap_or_default();
     found.select_formats(header, &options.sheet);
-    for range in book.merge_cells_by_sheet_name(name)?.iter().filter(|range| range.start.0 > header) {
+    for range in book.reader.merge_cells_by_sheet_name(name)?.iter().filter(|range| range.start.0 > header) {
         found.mark_covered(range, left)?;
     }
     Ok((found, known_columns))
 }
 
 impl FoundSheet {
-    /// Returns the cells that are stored without a value. `left` is the number of bytes that may still be taken.
+    /// Returns the cells that may lack a formula's result. `left` is the number of bytes that may still be taken.
     fn read_cells(
         &mut self,
         book: &mut Workbook,
         request: &SheetRequest,
         left: &mut u64,
     ) -> Result<Positions, Box<dyn Error>> {
-        let mut cells = book.worksheet_cells_reader(&self.name)?;
+        let mut cells = book.reader.worksheet_cells_reader(&self.name)?;
         let mut blanks = Positions::new();
         while let Some((found, style)) = cells.next_cell_with_style_id()? {
             let (row, column) = found.get_position();
@@ -312,7 +334,8 @@ impl FoundSheet {
                 spend(left, text.len() as u64)?;
                 self.shown_as_text.push(((row, column as usize), text));
             }
-            if *found.get_value() == DataRef::Empty && blanks.len() < MAX_ROWS as usize {
+            let may_be_false = book.may_have_false_zeros && *found.get_value() == DataRef::Float(0.0);
+            if (may_be_false || *found.get_value() == DataRef::Empty) && blanks.len() < MAX_ROWS as usize {
                 blanks.insert((row, column));
             }
             if value != Cell::Null {
@@ -336,20 +359,20 @@ impl FoundSheet {
         self.shown.retain(|(_, column), shown| !shown.is_code || has_numbers.get(*column) != Some(&true));
     }
 
-    /// A library such as openpyxl stores a formula without its value, which must not pass for a blank.
+    /// A library such as openpyxl stores a formula without its value, which must not pass for a blank or a zero.
     fn mark_uncomputed(
         &mut self,
         book: &mut Workbook,
         mut blanks: Positions,
         left: &mut u64,
     ) -> Result<(), Box<dyn Error>> {
-        let mut formulas = book.worksheet_cells_reader(&self.name)?;
+        let mut formulas = book.reader.worksheet_cells_reader(&self.name)?;
         while !blanks.is_empty()
             && let Some(formula) = formulas.next_formula()?
         {
             let (row, column) = formula.get_position();
             if blanks.remove(&(row, column)) && !formula.get_value().is_empty() {
-                self.mark_blank(row, column as usize, Reading::FORMULA_MARK, left)?;
+                self.mark_cell(row, column as usize, Reading::FORMULA_MARK, left)?;
             }
         }
         Ok(())
@@ -365,19 +388,21 @@ impl FoundSheet {
         }
         for row in Vec::from_iter(self.rows.range(top..=bottom).map(|(row, _)| *row)) {
             for column in first_column as usize..self.width.min(last_column as usize + 1) {
-                self.mark_blank(row, column, MERGED, left)?;
+                spend(left, size_of::<Cell>() as u64)?;
+                if self.rows[&row].get(column).is_none_or(|cell| *cell == Cell::Null) {
+                    self.mark_cell(row, column, MERGED, left)?;
+                }
             }
         }
         Ok(())
     }
 
     /// Cells outside the table need no mark.
-    fn mark_blank(&mut self, row: u32, column: usize, mark: &str, left: &mut u64) -> Result<(), String> {
+    fn mark_cell(&mut self, row: u32, column: usize, mark: &str, left: &mut u64) -> Result<(), String> {
         let Some(cells) = self.rows.get_mut(&row).filter(|_| column < self.width) else { return Ok(()) };
         spend(left, (size_of::<Cell>() + mark.len()) as u64)?;
-        if *reach_cell(cells, column, left)? == Cell::Null {
-            self.shown.insert((row, column), ShownCell { text: mark.to_owned(), is_code: false });
-        }
+        reach_cell(cells, column, left)?;
+        self.shown.insert((row, column), ShownCell { text: mark.to_owned(), is_code: false });
         Ok(())
     }
 }

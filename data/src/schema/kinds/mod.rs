@@ -10,11 +10,12 @@ mod tags;
 mod text;
 
 pub use tags::NO_TAGS;
-pub(crate) use text::restore_identifier;
 pub use text::text_key;
+pub(crate) use text::{is_exact, restore_identifier};
 
 use super::read::{Context, Meanings, Notation, quote};
 use super::{ColumnType, FieldKind};
+use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt;
@@ -126,7 +127,7 @@ pub(crate) fn plain_text(value: &Value) -> String {
 pub(super) struct Behaviour(Arc<dyn ValueKind>);
 
 impl Behaviour {
-    pub fn new(kind: &FieldKind) -> Self {
+    pub fn new(kind: &FieldKind, rules: DataRules) -> Self {
         Self(match kind {
             FieldKind::Text => Arc::new(text::Text),
             FieldKind::Number => Arc::new(number::Amount { is_whole: false }),
@@ -135,7 +136,7 @@ impl Behaviour {
             FieldKind::Date => Arc::new(date::Date { has_time: false }),
             FieldKind::DateTime => Arc::new(date::Date { has_time: true }),
             FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
-            FieldKind::Tags(names) => Arc::new(tags::Tags::new(names)),
+            FieldKind::Tags(names) => Arc::new(tags::Tags::new(names, rules)),
             FieldKind::List(items) => Arc::new(list::List(items.clone())),
         })
     }

@@ -1,6 +1,6 @@
 //! A number or a whole number. Its label has a decimal point, and no marks between its thousands.
 
-use super::text::LARGEST_EXACT;
+use super::text::is_exact;
 use super::{ValueKind, split_scalar};
 use crate::schema::read::number::{read_number, write_label};
 use crate::schema::read::{Context, Meanings, Notation, pattern};
@@ -15,7 +15,7 @@ pub(super) struct Amount {
 impl SchemaField {
     /// A floating-point number without the noise of arithmetic, as in `3.3000000000000003`.
     pub(in crate::schema) fn clean_float(&self, number: f64) -> Result<Value, String> {
-        if self.column_type() == ColumnType::Whole && number.abs() >= LARGEST_EXACT {
+        if self.column_type() == ColumnType::Whole && !is_exact(number) {
             return Err(format!("`{number:e}` has lost digits as a floating-point number; store it as text"));
         }
         let rounded = format!("{number:.11e}").parse().unwrap_or(number);
@@ -60,8 +60,8 @@ impl ValueKind for Amount {
 
     fn check(&self, label: &str) -> Result<(), &'static str> {
         let whole = label.split('.').next().unwrap_or_default();
-        let is_exact = self.is_whole || whole.parse::<f64>().is_ok_and(|number| number.to_string() == whole);
-        if is_exact { Ok(()) } else { Err("it has more digits than a number holds; make the field a string") }
+        let fits = self.is_whole || whole.parse::<f64>().is_ok_and(|number| number.to_string() == whole);
+        if fits { Ok(()) } else { Err("it has more digits than a number holds; make the field a string") }
     }
 
     /// A number such as `1.234` has to be read.

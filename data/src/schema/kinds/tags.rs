@@ -1,10 +1,11 @@
 //! A list of any of some tags. Each tag is a cell of its own, which is read like a boolean.
 
 use super::boolean::Boolean;
-use super::listed::ListedNames;
+use super::listed::{ListedNames, is_other_version};
 use super::{PUNCTUATION_TOKENS, ValueKind, plain_text};
 use crate::schema::read::{Context, Meanings, Reading, quote, read_placeholder};
 use crate::schema::{ABSENT, NO, YES};
+use quorum_core::rules::DataRules;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
@@ -15,11 +16,12 @@ pub const NO_TAGS: &str = "none of these";
 pub(super) struct Tags {
     names: ListedNames,
     cell: Boolean,
+    rules: DataRules,
 }
 
 impl Tags {
-    pub fn new(names: &[String]) -> Self {
-        Self { names: ListedNames::new(names.to_vec()), cell: Boolean::new() }
+    pub fn new(names: &[String], rules: DataRules) -> Self {
+        Self { names: ListedNames::new(names.to_vec()), cell: Boolean::new(), rules }
     }
 
     /// The tags in a cell such as `["a", "b"]`, `['a', 'b']` or `a; b`.
@@ -80,7 +82,7 @@ impl ValueKind for Tags {
         };
         let mut labels = vec![NO.to_owned(); self.names.all.len()];
         for text in &given {
-            match self.names.find(text) {
+            match self.names.find(text).filter(|at| !is_other_version(text, &self.names.all[*at], self.rules)) {
                 Some(at) => labels[at] = YES.to_owned(),
                 None if says_no_tags(text) => {}
                 None => {

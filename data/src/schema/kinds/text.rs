@@ -11,8 +11,11 @@ use std::borrow::Cow;
 const SIGNS: &str = "#%‰٪@&*§′″";
 /// Spaces do not count in a number of so many digits, such as a telephone's or an account's.
 const GROUPED_DIGITS: usize = 7;
-/// From here on, a floating-point number no longer holds every whole number.
-pub(super) const LARGEST_EXACT: f64 = 9_007_199_254_740_992.0;
+
+/// Whether floating-point numbers of this size still hold every whole number.
+pub(crate) fn is_exact(number: f64) -> bool {
+    number.abs() < f64::from(f64::MANTISSA_DIGITS).exp2()
+}
 
 pub(super) struct Text;
 
@@ -35,7 +38,7 @@ impl ValueKind for Text {
 
     fn split(&self, value: &Value) -> Result<Vec<String>, String> {
         match value.as_f64().filter(|_| value.is_f64()) {
-            Some(number) if number.abs() >= LARGEST_EXACT => {
+            Some(number) if !is_exact(number) => {
                 Err(format!("`{value}` has lost digits as a number; store it as text"))
             }
             Some(_) => {

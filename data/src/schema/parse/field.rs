@@ -50,7 +50,7 @@ impl<'a> FieldReader<'a> {
     pub fn read(&mut self, key: &str, merged: &Merged<'a>, place: &Place) -> Result<SchemaField, String> {
         let name = place.path.join(".");
         let kind = self.read_kind(merged, place)?;
-        let behaviour = Behaviour::new(&kind);
+        let behaviour = Behaviour::new(&kind, self.rules);
         let description = find_description(&merged.variant);
         let mut question = match description {
             Some(description) => description.to_owned(),

@@ -118,6 +118,11 @@ fn has_unclear_commas(written: &str) -> bool {
     has_other_separators || has_leading_zero || is_one_amount && code.contains(char::is_whitespace)
 }
 
+/// Whether a string begins with a Windows path that is no valid JSON, so that the `\t` of `C:\Users\tom` is no tab.
+fn starts_bare_path(string: &str) -> bool {
+    matches!(string.as_bytes(), [b'A'..=b'Z', b':', b'\\', first, ..] if !b"\"\\/bfnrtu".contains(first))
+}
+
 /// NumPy prints an array without commas, and a list's items with their types.
 fn is_from_numpy(written: &str) -> bool {
     let printed = pattern!(r"^\s*\[\s*(np\.\w+\(|[-0-9.]+ +[-0-9.][-0-9.\s]*\])");
@@ -294,6 +299,7 @@ impl<'a> Parser<'a> {
     fn read_string(&mut self) -> Option<String> {
         let mut chars = self.rest.chars();
         let close = chars.next().map(|open| if open == '“' { '”' } else { open })?;
+        let is_bare_path = self.rules.checks_all_parts && starts_bare_path(chars.as_str());
         let mut json = String::from('"');
         loop {
             match chars.next()? {
@@ -302,6 +308,7 @@ impl<'a> Parser<'a> {
                 c if c == close => break,
                 '\\' => match chars.next()? {
                     '\'' => json.push('\''),
+                    c if is_bare_path && c.is_alphabetic() => json.extend(['\\', '\\', c]),
                     // Markdown's escapes, which some models carry into JSON.
                     c @ ('_' | '$' | '*') => json.push(c),
                     c if "\"\\/bfnrtu".contains(c) => json.extend(['\\', c]),

@@ -45,6 +45,12 @@ fn a_number_keeps_its_digits_in_a_text() {
 }
 
 #[test]
+fn a_path_without_escapes_keeps_its_backslashes() {
+    assert_eq!(read(r#"{"shop_name": "C:\Users\tom\new"}"#), json!({"shop_name": r"C:\Users\tom\new"}));
+    assert_eq!(read(r#"{"shop_name": "A:\nnew"}"#), json!({"shop_name": "A:\nnew"}));
+}
+
+#[test]
 fn echoes_conflicts_and_broken_objects_give_no_value() {
     for reply in [
         r#"{"shop_name": "string", "total": 0}"#,

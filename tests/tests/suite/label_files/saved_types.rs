@@ -78,6 +78,29 @@ fn a_text_is_read_as_its_format_shows_it() {
 }
 
 #[test]
+fn the_zero_that_a_library_stores_for_a_formula_is_no_value() {
+    let folder = prepare(2);
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet().write_row(0, 0, ["image", "code"]).unwrap();
+    sheet.write_column(1, 0, ["0.png", "1.png"]).unwrap();
+    sheet.write_formula(1, 1, "=1+1").unwrap();
+    sheet.write_number(2, 1, 0).unwrap();
+    workbook.save(folder.at("votes.xlsx")).unwrap();
+    assert_eq!(vote(&folder, "votes.xlsx", 7), json!([null, "0"]));
+    assert_eq!(vote(&folder, "votes.xlsx", 6), json!(["0", "0"]));
+}
+
+#[test]
+fn a_formula_is_no_label_without_a_schema_either() {
+    let folder = Folder::new(&["apple"]);
+    folder.write("votes.csv", "image,label\n0.png,apple\n");
+    folder.run("label --data photos --question What? --voter votes.csv --to out.csv").unwrap();
+    let written = std::fs::read_to_string(folder.at("out.csv")).unwrap();
+    folder.write("out.csv", &written.replacen(",apple,", ",=E2,", 1));
+    assert_says(&folder.run("export out.csv --to out.jsonl").unwrap_err(), "is a formula");
+}
+
+#[test]
 fn an_identifier_in_a_float_votes_only_with_all_its_digits() {
     let images = ["0.png", "1.png", "2.png"].map(Value::from);
     let codes = [12.0, 104.0, 9.1e15].map(Value::from);

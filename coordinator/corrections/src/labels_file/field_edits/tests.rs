@@ -95,3 +95,10 @@ fn a_small_number_has_the_notation_of_the_large_ones() {
     let pairs = "1234.5>1.234,500|2345.5>2.345,500|7.5>1,625";
     assert_eq!(compare_column(schema, pairs, "en-US", false), "= = 1.6250");
 }
+
+#[test]
+fn a_cast_to_32_bits_changes_every_long_number() {
+    let schema = r#"{"properties": {"count": {"type": "integer"}}}"#;
+    assert_eq!(compare_column(schema, "123456789>123456790|16777217>16777216|5>5", "", true), "~ ~ =");
+    assert_eq!(compare_column(schema, "123456789>123456790|16777217>16777217", "", true), "123456790 =");
+}

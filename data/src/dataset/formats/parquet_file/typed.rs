@@ -1,6 +1,7 @@
 //! Gives decimals and times their types, which the `parquet` crate's rows have only as text or as integers.
 
-use crate::dataset::cells::{Cell, is_exact};
+use crate::dataset::cells::Cell;
+use crate::schema::is_exact;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical};
 use parquet::record::Field;
 use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
