@@ -2,7 +2,7 @@
 
 use super::inputs::RunInputs;
 use crate::known::find_listed_form;
-use crate::reply::is_refusal_for_value;
+use crate::reply::{is_refusal_for_value, pattern};
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
 use quorum_data::schema::{self, ABSENT, ColumnFormat, FieldQuestion, text_key};
@@ -21,10 +21,22 @@ impl RunInputs {
             return None;
         }
         let name = find_listed_form(self, record, text)?;
+        if question.field.rules().checks_surroundings && is_unticked(text, &name) {
+            return None;
+        }
         let signs = |text: &str| text_key(text).replace(|c: char| c.is_alphanumeric() || "%*".contains(c), "");
         // The record may be of an earlier schema.
         (signs(text) == signs(&name) && question.choices().contains(&name)).then_some(name)
     }
+}
+
+/// Whether a text names a box of a form, and says that the box is empty.
+fn is_unticked(text: &str, name: &str) -> bool {
+    let empty_box = pattern!(r"(?i)\[\s*\]|\(\s*\)|:\s*(false|0)\b");
+    let denial = pattern!(r"(?i)\b(un|not[ _])(checked|ticked|selected|marked)\b");
+    // `No, it is not ticked` answers the question.
+    let is_denial = name.eq_ignore_ascii_case("no") || denial.is_match(name);
+    empty_box.is_match(text) || denial.is_match(text) && !is_denial
 }
 
 /// Reads a voter's answer to a cell. A number or a date stays as it was written, because only its whole column shows

@@ -177,8 +177,9 @@ impl Schema {
         {
             return Ok(schema.clone());
         }
-        let locale = if source.locale.is_empty() { None } else { Some(Locale::parse(&source.locale)?) };
-        let schema = parse::parse(&source.text, DataRules::new(source.rules), locale.map(Arc::new))?;
+        let rules = DataRules::new(source.rules);
+        let locale = if source.locale.is_empty() { None } else { Some(Locale::parse(&source.locale, rules)?) };
+        let schema = parse::parse(&source.text, rules, locale.map(Arc::new))?;
         *last = Some((source.clone(), schema.clone()));
         Ok(schema)
     }
@@ -193,10 +194,10 @@ impl Schema {
     }
 
     /// # Errors
-    /// The value of `data.locale` names no locale.
+    /// The value of `data.locale` names no locale under any rules.
     #[doc(hidden)]
     pub fn check_locale(name: &str) -> Result<(), String> {
-        Locale::parse(name).map(drop)
+        Locale::parse(name, DataRules::new(1)).map(drop)
     }
 
     /// Whether a field takes the name of a table's column, which may be in any case.
@@ -414,6 +415,10 @@ impl FieldQuestion {
     pub fn key(&self, label: &str) -> String {
         if self.field.is_free_text() && !self.field.reads_whole_values() {
             return lenient::text_key(label);
+        }
+        if self.field.is_free_text() && self.field.rules.checks_surroundings {
+            // A curly quote after a digit stands for inches, as a straight one does.
+            return self.field.behaviour.key(&label.replace(['“', '”', '„'], "\""));
         }
         self.field.behaviour.key(label)
     }

@@ -108,7 +108,20 @@ impl<'a> ItemComparer<'a> {
             }
             filled += 1;
         }
-        if filled == 0 { 1.0 } else { total / f64::from(filled) }
+        let likeness = if filled == 0 { 1.0 } else { total / f64::from(filled) };
+        if likeness < LEAST_LIKENESS && (self.is_part_of(one, other) || self.is_part_of(other, one)) {
+            return LEAST_LIKENESS;
+        }
+        likeness
+    }
+
+    /// Whether an item has a text of another, and only lacks the cells in which they differ.
+    fn is_part_of(&self, part: &ItemKeys, whole: &ItemKeys) -> bool {
+        let is_contained = part.iter().zip(whole).all(|(cell, other)| cell.is_none() || cell == other);
+        let mut cells = self.schema.columns().iter().zip(part);
+        is_contained
+            && treats_items_as_fields(self.schema)
+            && cells.any(|(column, cell)| has_texts(column) && cell.is_some())
     }
 }
 

@@ -28,7 +28,7 @@ macro_rules! pattern {
         &*PATTERN
     }};
 }
-use pattern;
+pub(crate) use pattern;
 
 /// The JSON object in a reply to a schema. The error says why there is none.
 ///
@@ -66,7 +66,10 @@ pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> 
     };
     let preface = text.split('{').next().unwrap_or_default().trim();
     let is_null = fields.values.values().all(Value::is_null);
-    if (is_null || preface.contains("example")) && !preface.is_empty() && refusal::is_refusal(preface) {
+    if (is_null && !checks_all_parts || preface.contains("example"))
+        && !preface.is_empty()
+        && refusal::is_refusal(preface)
+    {
         return Err(describe_refusal(preface));
     }
     for field in schema.fields.iter().filter(|field| field.is_free_text()) {
@@ -94,14 +97,8 @@ fn find_refusal<'a>(schema: &Schema, fields: &ReplyFields, text: &'a str) -> Opt
         return None;
     }
     let is_blank = fields.is_blank(schema);
-    // `I cannot see any damage` is a reason for an empty answer, and `I see no photo` may be one for a false.
-    let is_illegible = pattern!(r"(?i)\b(read|unreadable|illegible|blurry|blurred|dark|unclear|quality|resolution)\b");
-    let refuses = |part: &&str| {
-        let declines = if is_blank { refusal::declines(part) } else { refusal::will_not_answer(part) };
-        declines || refusal::gives_up(part) && is_illegible.is_match(part)
-    };
     let mut parts = text.split(['{', '}', '[', ']', '"', '`']).map(str::trim);
-    parts.find(refuses)
+    parts.find(|part| refusal::voids_defaults(part, is_blank))
 }
 
 fn describe_no_object(text: &str) -> String {

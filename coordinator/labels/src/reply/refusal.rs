@@ -8,7 +8,24 @@ pub(super) fn is_refusal(text: &str) -> bool {
     declines(text) || gives_up(text)
 }
 
-pub(super) fn will_not_answer(text: &str) -> bool {
+/// Whether a remark beside an answer of defaults shows that the image was not read. The answer `is_blank` if it has
+/// not even a zero or a false.
+pub(super) fn voids_defaults(remark: &str, is_blank: bool) -> bool {
+    let remark = normalise(remark);
+    // As in `I don't see a photo on the card`.
+    let is_about_part = pattern!(r"\b(image|picture|photo)s? (on|of) ").is_match(&remark);
+    if will_not_answer(&remark) || declines(&remark.replace("n't", " not")) && !is_about_part {
+        return true;
+    }
+    let is_illegible = pattern!(
+        r"\b(read|unreadable|illegible|blurry|blurred|dark|unclear|(poor|low|image|scan) quality|resolution)\b"
+    );
+    // As in `I cannot see any damage`.
+    let finds_nothing = pattern!(r"(not|n't) (see|find|identify) (an?|any)\b|\bthere (is|are) no\b");
+    gives_up(&remark) && (is_illegible.is_match(&remark) || is_blank && !finds_nothing.is_match(&remark))
+}
+
+fn will_not_answer(text: &str) -> bool {
     let will_not = pattern!(
         r"(?x)\b(i|i'm|we)\b [^.!?]{0,24} (cannot|n't|unable\ to|not\ able\ to|not\ allowed\ to|will\ not|not\ going\ to)
           \ (be\ able\ to\ |\w+\ )? (help|assist|comply|fulfill?|provide|process|analy[sz]e|answer|respond|engage|access|view|open|do\ that)\b"

@@ -201,6 +201,11 @@ fn blanks_beside_a_refusal_do_not_vote() {
         ("I'm sorry, I cannot read this image. {total: null, names: []}", false),
         ("{total: 0, names: []} I cannot read this image.", false),
         (r#"{total: "N/A", names: [], note: "Sorry, it is too dark."}"#, false),
+        ("I'm sorry, but I can't extract personal information. {total: null, names: []}", false),
+        ("{total: null, names: []} I cannot make out any of the text.", false),
+        ("I don't see an image attached. {total: 0, names: []}", false),
+        ("I do not see a total. {total: null}", true),
+        ("{names: []} I don't see any quality issues.", true),
         ("{total: null, names: []}", true),
         ("{total: null, names: []} I don't see any names.", true),
         ("I don't see any names. {total: null, names: []}", true),
@@ -210,4 +215,15 @@ fn blanks_beside_a_refusal_do_not_vote() {
     ] {
         assert_eq!(super::find_fields(&schema, reply).is_ok(), votes, "{reply}");
     }
+}
+
+#[test]
+fn a_listed_default_beside_a_failure_does_not_vote() {
+    let schema = r#"{"properties": {"dent": {"enum": ["none", "deep"]}, "paid": {"type": "boolean"}}}"#;
+    let schema = quorum_data::schema::Schema::parse(schema).unwrap();
+    let votes = |reply| super::find_fields(&schema, reply).is_ok_and(|fields| !fields.values.is_empty());
+    assert!(!votes("I cannot view images. {dent: 'none'}"));
+    assert!(!votes("{dent: null, paid: false, errors: ['not loaded']}"));
+    assert!(votes("{paid: false, errors: ['no stamp']}"));
+    assert!(votes("I cannot see any dent. {dent: 'none'}"));
 }

@@ -47,7 +47,7 @@ fn is_negative(text: &str) -> bool {
     let after = around_digits.next_back().unwrap_or_default();
     // A hyphen after a letter belongs to a code, such as `INV-12`.
     let has_minus = before.split_once('-').is_some_and(|(start, _)| !start.ends_with(char::is_alphabetic));
-    has_minus || after.starts_with('-') || before.contains('(') && after.contains(')')
+    has_minus || after.split(' ').next() == Some("-") || before.contains('(') && after.contains(')')
 }
 
 fn may_share_sign(shown: &str, value: &str, script: &str) -> bool {

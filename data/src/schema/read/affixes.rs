@@ -101,7 +101,8 @@ pub(super) fn read_affixes(
     }
 
     let is_bracketed = found.has_opening_bracket && found.has_closing_bracket;
-    let is_trailing_minus = found.has_trailing_dash && !before.contains('¥');
+    let closes_yen = before.contains('¥') || context.checks_surroundings() && after.contains("円-");
+    let is_trailing_minus = found.has_trailing_dash && !closes_yen;
     let signs = found.minus_signs + u32::from(is_bracketed) + u32::from(is_trailing_minus);
     let has_odd_brackets = found.has_opening_bracket != found.has_closing_bracket || is_bracketed && found.words > 0;
     if signs > 1 || has_odd_brackets {
@@ -234,7 +235,8 @@ impl Found {
         if is_debit || is_change(&folded) && !is_asked_for && !(self.words > 0 && is_in("from to up over", &folded)) {
             return Err(REMARK);
         }
-        let is_unit = is_in(UNITS, word);
+        let is_litre = word == "l" && !touches && context.checks_surroundings();
+        let is_unit = is_in(UNITS, word) || is_litre;
         let is_next = self.words == 0;
         let local_scales = context.locale.map(|locale| &locale.scales);
         let is_scale =

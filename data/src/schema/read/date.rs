@@ -12,6 +12,8 @@ pub(super) const FIRST_SHORT_YEAR: u32 = 1950;
 const FILLERS: &str = "the of day de del den di du am im at um a as alle on kl klo 年 月 日 号 號 년 월 일 ngay nam";
 /// Further words that lead from a time to its date.
 const LINKS: &str = "date dated datum data fecha дата le il el op do dia em vom dnia hours horas hs heures uur o clock";
+/// Further words that lead from a date to its time, and the weekdays of Japanese and Korean.
+const BEFORE_TIMES: &str = "la las ore om в 火 水 木 金 土 화 수 목 금 토";
 /// Endings that may touch a date's digits.
 const ENDINGS: &str = "st nd rd th er re e º ª t z";
 /// Words that show another calendar, or that the date is not meant.
@@ -61,13 +63,20 @@ pub(in crate::schema) fn read_date(text: &str, needs_time: bool, context: &Conte
     if needs_time {
         let time = timed.time.as_ref().ok_or("it has no clear time of day")?;
         let after = list_words(parts.gaps[parts.numbers.len()]);
-        let ends_plainly = after.iter().all(|word| is_filler(word, context) || find_month(word, context).is_ok());
+        let ends_plainly = after.iter().all(|word| {
+            is_filler(word, context) || find_month(word, context).is_ok() || leads_to_time(word, &timed, context)
+        });
         if !ends_plainly || context.checks_surroundings() && may_be_qualified(&timed, context) {
             return Err("a word beside its time may be a time zone or a half of the day");
         }
         meanings.append(time);
     }
     Ok(meanings)
+}
+
+fn leads_to_time(word: &String, timed: &Timed, context: &Context) -> bool {
+    let is_before = !timed.next_words.contains(word);
+    context.checks_surroundings() && is_before && (is_in(BEFORE_TIMES, word) || ALL_WEEKDAYS.contains(word))
 }
 
 /// Words before a time may be any label, but those after it must belong to its date.

@@ -2,13 +2,14 @@
 //! the separators, the order and the words from those.
 
 use super::Notation;
-use super::chars::{ARABIC_DECIMAL, list_words, normalize};
+use super::chars::{ARABIC_DECIMAL, is_in, list_words, normalize};
 use icu_datetime::fieldsets::{E, M, YMD};
 use icu_datetime::input::Date;
 use icu_datetime::{FixedCalendarDateTimeFormatter, options::Length};
 use icu_decimal::input::Decimal;
 use icu_decimal::{CompactDecimalFormatter, DecimalFormatter};
 use iso_currency::Country;
+use quorum_core::rules::DataRules;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::LazyLock;
 
@@ -23,6 +24,10 @@ const LANGUAGES: &str = "af am ar ar-DZ ar-JO ar-MA as az be bg bn bs ca cs cy d
 const UNSETTLED_ORDERS: &str = "ak brx cop cv en-CA en-PH ha ks mt om quc sat sd-Deva so ti xh zh-Hans-MO zh-SG zu";
 /// The same for the decimal mark.
 const UNSETTLED_MARKS: &str = "ba fr-RW km ksh lmo nds oc prg rm scn st szl vec vmw";
+/// Where English dates begin with the month. ICU also writes them so for each country that it has no English for.
+const MONTH_FIRST_COUNTRIES: &str = "US AS GU MH MP PR UM VI";
+/// Countries whose code is that of another country's language, as `UK` is that of Ukrainian.
+const MISTAKEN_COUNTRIES: &str = "UK AR BE BR CA MY SG";
 
 pub(super) static ENGLISH_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all("en en-GB")));
 pub(super) static ALL_DATES: LazyLock<DateWords> = LazyLock::new(|| DateWords::learn(&parse_all(LANGUAGES)));
@@ -47,10 +52,13 @@ pub(in crate::schema) struct Locale {
 
 impl Locale {
     /// Accepts `de-DE`, `de_DE.UTF-8` and `de`. The error says how to write it.
-    pub fn parse(name: &str) -> Result<Self, String> {
+    pub fn parse(name: &str, rules: DataRules) -> Result<Self, String> {
         let unknown =
             || format!("`{name:.40}` is no known locale; give a language and a country, such as de-DE or en-GB");
         let tag = name.split(['.', '@']).next().unwrap_or_default().trim().replace('_', "-");
+        if rules.checks_surroundings && is_in(MISTAKEN_COUNTRIES, &tag) {
+            return Err(unknown());
+        }
         let parsed: IcuLocale = tag.parse().map_err(|_| unknown())?;
         let locale = IcuLocale::from(parsed.id);
         // ICU would take `en-UK` for American English.
@@ -71,11 +79,18 @@ impl Locale {
                 notations.push(notation);
             }
         }
-        let local_years = match locale.id.language.as_str() {
+        let language = locale.id.language.as_str();
+        let country = locale.id.region.as_ref().filter(|_| rules.checks_surroundings).map(|region| region.as_str());
+        if language == "en" && country.is_some_and(|country| !is_in(MONTH_FIRST_COUNTRIES, country)) {
+            notations.retain(|notation| *notation != Notation::MonthFirst);
+        }
+        let local_years = match language {
             // The Buddhist year 2540 is 1997.
             "th" => 40..100,
             "fa" | "ps" => 0..100,
             "ne" => 2050..2200,
+            // Taiwan's year 99 is 2010.
+            "zh" if country == Some("TW") => 40..100,
             _ => 0..0,
         };
         let alone = [locale];

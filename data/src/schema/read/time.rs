@@ -30,7 +30,12 @@ impl Timed {
             LATE_WORDS.split(' ').any(|late| word == late || runs_together(late) && word.contains(late))
         };
         let may_move = self.time.as_deref().is_some_and(|time| ("T01".."T13").contains(&time));
-        zone.is_match(&self.rest).unwrap_or(false) || may_move && list_words(&self.rest).iter().any(is_late)
+        // Hungarian shortens the afternoon so. Without the full stop, it is French.
+        let has_late_word = self.rest.contains(" du.") || list_words(&self.rest).iter().any(is_late);
+        let may_be_midnight = list_words(&self.rest) == ["a"]
+            && self.next_words == ["a"]
+            && self.time.as_ref().is_some_and(|time| time.starts_with("T12"));
+        zone.is_match(&self.rest).unwrap_or(false) || may_move && has_late_word || may_be_midnight
     }
 }
 

@@ -4,7 +4,7 @@ use super::json::{Node, find_list};
 use super::{REMARK_KEYS, REPORTS_ERROR, ReplyFields, WRAPPER_KEYS, fold_key, may_be_template, unwrap_value};
 use crate::schema::read::chars::is_in;
 use crate::schema::read::{quote, read_placeholder};
-use crate::schema::{Schema, SchemaField};
+use crate::schema::{Reading, Schema, SchemaField};
 use serde_json::Value;
 
 /// Keys that may stand for any list.
@@ -38,7 +38,8 @@ impl Schema {
     /// Takes the values out of an answer that the rest of its reply puts in doubt.
     pub(super) fn check_rest(&self, objects: &[Node], mut answer: ReplyFields) -> ReplyFields {
         let has_false = answer.values.values().any(|value| *value == false);
-        if objects.iter().any(|object| self.reports_failure(object, has_false)) && answer.has_only_defaults(self) {
+        let is_verdict = has_false && answer.values.values().all(Value::is_boolean);
+        if objects.iter().any(|object| self.reports_failure(object, is_verdict)) && answer.has_only_defaults(self) {
             return ReplyFields::from_fault(REPORTS_ERROR.to_owned());
         }
         for object in objects {
@@ -47,15 +48,15 @@ impl Schema {
         answer
     }
 
-    fn reports_failure(&self, node: &Node, has_false: bool) -> bool {
+    fn reports_failure(&self, node: &Node, is_verdict: bool) -> bool {
         let Node::Object(entries) = node else { return false };
         let is_failure = |(key, inner): &(String, Node)| match (fold_key(key).as_str(), inner) {
             // These may be the reasons for `"valid": false`.
-            ("errors", Node::List(_)) if has_false => false,
+            ("errors", Node::List(_)) if is_verdict => false,
             ("error" | "errors" | "errormessage" | "refusal", _) => is_set(inner),
             ("status", Node::Text(status)) => is_in("error failed failure", &status.to_lowercase()),
             ("success", Node::Truth(has_succeeded)) => !has_succeeded,
-            _ => self.reports_failure(inner, has_false),
+            _ => self.reports_failure(inner, is_verdict),
         };
         entries.iter().filter(|(key, _)| !self.has_member(key)).any(is_failure)
     }
@@ -115,7 +116,9 @@ impl SchemaField {
     }
 
     fn is_default(&self, value: &Value) -> bool {
-        self.is_blank(value) || may_be_template(value) && *value != true
+        // An `enum` may list a word such as `none`.
+        let reading = value.as_str().and_then(|text| read_placeholder(text, Some(self)));
+        self.is_blank(value) || reading == Some(Reading::Blank) || may_be_template(value) && *value != true
     }
 
     /// Whether another entry for the field shows that `value` may be wrong, or only a part.

@@ -59,3 +59,25 @@ fn blank_images_and_captions_without_meaning_are_named_before_the_vote() {
         assert_says(before, expected);
     }
 }
+
+#[test]
+fn an_empty_box_is_no_vote_for_its_name() {
+    let folder = Folder::new(&["yes", "no", "No (not ticked)", "[ ] Yes", "Yes: unchecked"]);
+    folder.write("schema.json", r#"{"properties": {"prediction": {"type": "boolean"}}}"#);
+    folder.run("label photos --schema schema.json --voter model.csv --to out.jsonl").unwrap();
+    let labels = Vec::from_iter(folder.lines("out.jsonl").iter().map(|line| line["prediction"].as_bool()));
+    assert_eq!(labels, [Some(true), Some(false), Some(false), None, None]);
+}
+
+#[test]
+fn a_voter_that_fills_few_columns_doubles_no_item() {
+    let folder = Folder::new(&["apple"]);
+    let number = serde_json::json!({"type": "number"});
+    let item = serde_json::json!({"properties": {"name": {"type": "string"}, "a": number, "b": number, "c": number}});
+    let schema = serde_json::json!({"properties": {"items": {"type": "array", "items": item}}});
+    folder.write("schema.json", &schema.to_string());
+    folder.write("few.jsonl", r#"{"image": "0.png", "items": [{"name": "tea"}]}"#);
+    folder.write("all.jsonl", r#"{"image": "0.png", "items": [{"name": "tea", "a": 1, "b": 2, "c": 3}]}"#);
+    folder.run("label photos --schema schema.json --voter few.jsonl --voter all.jsonl --to out.jsonl").unwrap();
+    assert_eq!(folder.lines("out.jsonl")[0]["items"].as_array().unwrap().len(), 1);
+}
