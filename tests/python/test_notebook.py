@@ -214,3 +214,10 @@ def test_floats_that_pandas_has_widened_keep_their_digits(given, meant):
     votes = pd.DataFrame({"image": "0.png", "parts": [[{"total": total} for total in given]]})
     schema = {"properties": {"parts": {"type": "array", "items": TOTAL}}}
     assert quorum.label("photos", voters=votes, schema=schema)[0]["parts"] == [{"total": total} for total in meant]
+
+
+def test_a_table_of_known_labels_that_is_left_out_is_reported():
+    tables = [pd.DataFrame({"image": [f"{number}.png"], "label": "red"}) for number in range(2)]
+    quorum.label("photos", voters=tables[0], known_labels=tables, to="out.csv", **TASK)
+    with pytest.warns(UserWarning, match="fewer tables"):
+        quorum.label("photos", voters=tables[0], known_labels=tables[0], to="out.csv", **TASK)

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 /// In the run directory. Without it, the times of the output's files decide.
 const FINGERPRINT: &str = "output.hash";
 /// What Windows leaves in a folder that is only looked at. Other systems hide such files behind a dot.
-const SYSTEM_FILES: [&str; 2] = ["Thumbs.db", "desktop.ini"];
+const SYSTEM_FILES: [&str; 3] = ["Thumbs.db", "desktop.ini", "@eaDir"];
 
 /// Has `write` make the `output`, and stores its fingerprint.
 pub(crate) fn record(output: &Path, write: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ import hashlib
 import importlib
 import io
 import os
+import struct
 import sys
 import tempfile
 import warnings
@@ -57,6 +58,8 @@ def save_pil_image(image: Any, folder: Path) -> Path:
         upright.save(file, "PNG", compress_level=1, icc_profile=None)
     except (OSError, ValueError, AttributeError, AssertionError) as error:
         raise QuorumError(f"cannot read {image}, which may be damaged or closed: {error}") from error
+    except (TypeError, SyntaxError, struct.error) as error:
+        raise QuorumError(f"Pillow cannot read the EXIF tags of {image}; give its path instead: {error}") from error
 
     path = folder / f"{hashlib.sha256(file.getvalue()).hexdigest()[:16]}.png"
     if not path.exists():

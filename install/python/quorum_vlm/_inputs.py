@@ -92,6 +92,7 @@ class InputStore:
         """
         names = []
         tables = 0
+        earlier = self.list_saved_rows(output)
         for number, source in enumerate(split_sources(sources), start=1):
             is_file = isinstance(source, str | os.PathLike) and os.path.isfile(os.path.expanduser(source))
             if self.lacks_names and (is_file or is_frame(source)):
@@ -112,17 +113,23 @@ class InputStore:
             name = f"frame{tables if output else number}.jsonl"
             text = self.format_table(name, rows, {}, run)
             names.append(str(self.replace(output, name, text) if output else self.save(name, text, {})))
+        if tables:
+            warn_of_dropped_rows(earlier, self.list_saved_rows(output)[:tables])
         return names
 
+    def list_saved_rows(self, output: PathLike | None) -> list[set[str]]:
+        """The rows that each table of an output names."""
+        tables: list[set[str]] = []
+        while output and (file := self.locate_table(output, f"frame{len(tables) + 1}.jsonl")).exists():
+            tables.append(list_row_names(file.read_text(encoding="utf-8")))
+        return tables
+
+    def locate_table(self, output: PathLike, name: str) -> Path:
+        return self.locate(name, Path(output).name, {}) / name
+
     def replace(self, output: PathLike, name: str, text: str) -> Path:
-        file = self.locate(name, Path(output).name, {}) / name
+        file = self.locate_table(output, name)
         file.parent.mkdir(parents=True, exist_ok=True)
-        if file.exists() and (dropped := list_row_names(file.read_text(encoding="utf-8")) - list_row_names(text)):
-            warnings.warn(
-                f"`known_labels` lacks {len(dropped)} of the rows that it had in the last call, so their labels are "
-                "taken back; to keep them, give the old table and the new one in a list",
-                stacklevel=4,
-            )
         with tempfile.TemporaryDirectory(dir=self.folder) as scratch:
             draft = Path(scratch) / name
             draft.write_text(text, encoding="utf-8")
@@ -190,6 +197,22 @@ class InputStore:
                 if not folder.exists():
                     raise
         return folder / name
+
+
+def warn_of_dropped_rows(earlier: list[set[str]], given: list[set[str]]) -> None:
+    """Each table replaces the earlier one at its place in the list."""
+    if dropped := set().union(*earlier[: len(given)]).difference(*given):
+        warnings.warn(
+            f"`known_labels` lacks {len(dropped)} of the rows that it had in the last call, so their labels are "
+            "taken back; to keep them, give the old table and the new one in a list",
+            stacklevel=4,
+        )
+    if set().union(*earlier[len(given) :]).difference(*given):
+        warnings.warn(
+            "`known_labels` has fewer tables than before, and the labels of its last ones stay; to drop them, choose "
+            "another `to`",
+            stacklevel=4,
+        )
 
 
 def list_row_names(table: str) -> set[str]:

@@ -12,6 +12,8 @@ from pathlib import Path
 from . import _process
 from ._inputs import InputStore
 
+SYSTEM_FILES = {".DS_Store", "Thumbs.db", "desktop.ini", "@eaDir"}
+
 
 def run_replacing(output: Path, call: list[str], progress: bool) -> str:
     """Moves the earlier output aside while the command writes a new one, and puts it back if that fails."""
@@ -66,7 +68,11 @@ def stamp_all(paths: Iterable[Path]) -> dict[str, str]:
     for path in paths:
         digest = hashlib.sha256()
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
-            status = file.lstat()
-            digest.update(ascii([str(file.relative_to(path)), status.st_size, status.st_mtime_ns]).encode())
+            name = file.relative_to(path)
+            if SYSTEM_FILES.isdisjoint(name.parts):
+                status = file.lstat()
+                # A system file changes the time of its folder too.
+                stamp = [] if file.is_dir() else [status.st_size, status.st_mtime_ns]
+                digest.update(ascii([str(name), *stamp]).encode())
         stamps[path.name] = digest.hexdigest()
     return stamps
