@@ -1,5 +1,6 @@
 //! The card's sections on who labelled the data: the voters with their weights, and a person.
 
+use quorum_core::fusion::Suspect;
 use quorum_core::text::count;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::known::Summary;
@@ -22,8 +23,13 @@ pub(super) fn write_section(out: &mut String, fusion: &Fusion) {
                 let _ = writeln!(out, "|{}", "---|".repeat(row.len()));
             }
         }
-        for suspect in fusion.describe_suspects(weighed) {
-            let _ = writeln!(out, "\n**Warning:** {}.", markdown(&suspect));
+        for (suspect, sentence) in weighed.suspects.iter().zip(fusion.describe_suspects(weighed)) {
+            let without_answers = match suspect {
+                Suspect::Constant { voter, .. } => format!("{} gave every row the same answer", fusion.voters[*voter]),
+                Suspect::Coarse { voter, .. } => format!("{} looks coarse", fusion.voters[*voter]),
+                _ => sentence,
+            };
+            let _ = writeln!(out, "\n**Warning:** {}.", markdown(&without_answers));
         }
         if let Some(doubt) = fusion.doubt(weighed) {
             let _ = writeln!(out, "\n**Warning:** the run {}.", markdown(&doubt));
