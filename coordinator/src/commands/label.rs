@@ -135,7 +135,7 @@ impl LabelJob {
         let mut config = build_config(&run, options, &work)?;
         let mut earlier = None;
         if run.go_on {
-            earlier = EarlierOutput::open(&options.to, run.data.as_deref())
+            earlier = EarlierOutput::open(&options.to, run.data.as_deref(), &config.data.schema)
                 .with_context(|| format!("--to {} is left as it is", shell::path(&options.to)))?;
         }
         set_run_dir(&std::path::absolute(run_beside(&options.to))?, earlier.is_some(), &mut config)?;

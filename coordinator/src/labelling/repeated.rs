@@ -13,7 +13,8 @@ use quorum_core::config::DataSection;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
+use quorum_preflight::prepare::labelled_run::Reopened;
+use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions, run_beside};
 use quorum_store::rundir::reviewed::{JOURNAL, REVIEW};
 use serde_json::Value;
 use std::fs;
@@ -33,8 +34,9 @@ pub(crate) struct EarlierOutput {
 }
 
 impl EarlierOutput {
-    /// `None` if `path` is no output of `label`. `data` is tried if the run's own has moved.
-    pub fn open(path: &Path, data: Option<&Path>) -> anyhow::Result<Option<Self>> {
+    /// `None` if `path` is no output of `label`. `data` is tried if the run's own has moved. `schema` is the
+    /// text of the new one.
+    pub fn open(path: &Path, data: Option<&Path>, schema: &str) -> anyhow::Result<Option<Self>> {
         let Some(run_dir) = find_labelling(&run_beside(path)).filter(|_| path.exists()) else { return Ok(None) };
         let _lock = work_dir::lock(&run_dir.join(REVIEW), "lock")?
             .with_context(|| format!("`quorum review` is using {}; finish or stop it first", path.display()))?;
@@ -51,7 +53,11 @@ impl EarlierOutput {
         let mut opened = reopen_labels(&run_dir, None)
             .or_else(|_| reopen_labels(&run_dir, data))
             .context("choose another --to if it is about other images")?;
-        update_file(&mut opened, UpdateWhen::Always)?;
+        let updated = update_file(&mut opened, UpdateWhen::Always);
+        if updated.is_err() && opened.run.config.data.schema != schema {
+            notify("the output is read by its earlier schema; type what only the new one allows after continuing");
+        }
+        updated?;
 
         // A review updates only tables.
         let labels = match opened.run.labels_file() {
@@ -61,7 +67,8 @@ impl EarlierOutput {
         let labelled = opened.relabel(&labels)?;
         let revisions = Revisions::load(&opened.run)?;
         let table = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
-        let has_same_rows = opened.changes().is_empty() && revisions.has_rows(&opened.rows);
+        let has_same_rows =
+            opened.changes().is_empty() && revisions.has_rows(&opened.rows) && lists_skipped_rows(&opened)?;
         let lines = has_same_rows.then(|| table.to_objects());
         let files = list_files(path, opened.inputs.train().schema());
         Ok(Some(Self {
@@ -105,6 +112,11 @@ impl EarlierOutput {
         let locate = |file: &Path| folder.join(file.file_name().unwrap_or_default());
         let moved = self.files.iter().filter(|file| file.exists()).try_for_each(|file| fs::rename(file, locate(file)));
         let written = moved.context("cannot move the earlier output").and_then(|()| write());
+        if written.is_ok() {
+            for file in &self.files {
+                keep_access(&locate(file), file)?;
+            }
+        }
         if written.is_err() && !self.files[0].exists() {
             for file in self.files.iter().rev() {
                 // A file that cannot come back stays in the folder that the warning names.
@@ -114,6 +126,22 @@ impl EarlierOutput {
         }
         written
     }
+}
+
+fn lists_skipped_rows(opened: &Reopened) -> anyhow::Result<bool> {
+    let skipped = opened.inputs.train().skipped_rows().len();
+    Ok(skipped == 0 || LabelsFile::open(&opened.run)?.is_none_or(|file| file.count_other_lines() >= skipped))
+}
+
+/// Gives a new file the permissions of the one that it replaces, if the file system has any.
+fn keep_access(earlier: &Path, new: &Path) -> anyhow::Result<()> {
+    if earlier.is_symlink() {
+        let target = shell::path(&earlier.read_link()?);
+        notify(&format!("warning: {} no longer links to {target}, which has the earlier labels", shell::path(new)));
+    } else if let Ok(metadata) = earlier.metadata() {
+        let _ = fs::set_permissions(new, metadata.permissions());
+    }
+    Ok(())
 }
 
 fn read_times(run_dir: &Path, files: &[PathBuf]) -> Vec<Option<SystemTime>> {

@@ -4,7 +4,7 @@
 use super::SheetRequest;
 use super::fields::{Values, read_typed_values, read_values};
 use super::kinds::{Kind, kind_of};
-use super::label_studio::ANNOTATION_ID;
+use super::label_studio::{self, ANNOTATION_ID};
 use super::list_values::read_lists;
 use super::name::{folded, quoted};
 use crate::error::DataError;
@@ -78,8 +78,9 @@ impl FieldValues {
         let names = Vec::from_iter(fields.chain(schema.fields.iter().map(|field| field.confidence_column())));
         let names = Vec::from_iter(names.iter().map(String::as_str).chain(LINE_COLUMNS));
         let table = if is_whole { read_documents(path, &names, schema)? } else { read_values(path, &names)? };
-        let mut values = Self { schema: schema.clone(), table, is_whole, notes: Vec::new() };
+        let mut values = Self { schema: schema.clone(), notes: table.notes.clone(), table, is_whole };
         if is_whole {
+            label_studio::check_field_names(path, values.columns(), schema)?;
             values.add_nested_fields(path)?;
             values.add_lists(path)?;
             for (at, field) in schema.fields.iter().enumerate() {

@@ -77,6 +77,8 @@ pub struct Fields<const N: usize> {
     pub rows: Vec<[Field; N]>,
     /// Each row's line in the file, counted from 1.
     pub lines: Vec<usize>,
+    /// What reading it assumed, such as its encoding or its sheet.
+    pub notes: Vec<String>,
 }
 
 /// Reads, for each list of names, the first column that the file has; case and spacing do not count.
@@ -90,7 +92,7 @@ pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Resu
         rows.push(std::array::from_fn(|at| found[at].as_ref().map(field).unwrap_or_default()));
     })?;
     let found = std::array::from_fn(|at| scanned.found[at].clone());
-    Ok(Fields { found, columns: scanned.columns, rows, lines: scanned.lines })
+    Ok(Fields { found, columns: scanned.columns, rows, lines: scanned.lines, notes: scanned.notes })
 }
 
 /// Columns of a table, with the types that the file gives them.
@@ -104,6 +106,8 @@ pub struct Values {
     pub rows: Vec<Vec<Value>>,
     /// Each row's line in the file, counted from 1.
     pub lines: Vec<usize>,
+    /// What reading it assumed, such as its encoding or its sheet.
+    pub notes: Vec<String>,
 }
 
 /// As [`read_fields`], for any number of columns that have one name each.
@@ -146,7 +150,7 @@ fn read_values_as(
         rows.push(found.iter().map(value).collect());
     })?;
     let found = scanned.found.iter().map(Option::is_some).collect();
-    Ok(Values { found, columns: scanned.columns, rows, lines: scanned.lines })
+    Ok(Values { found, columns: scanned.columns, rows, lines: scanned.lines, notes: scanned.notes })
 }
 
 /// The object or list that a cell has as text, in JSON or as Python prints it.
@@ -174,6 +178,7 @@ struct Scanned {
     found: Vec<Option<String>>,
     columns: Vec<String>,
     lines: Vec<usize>,
+    notes: Vec<String>,
 }
 
 /// Calls `on_row` with each row, the names in the file of the `requested` columns, and the kind of file.
@@ -221,6 +226,6 @@ fn scan_columns(
     })?;
     match failure {
         Some(reason) => Err(DataError::Format { path: path.into(), format: "a table", reason }),
-        None => Ok(Scanned { found, columns, lines }),
+        None => Ok(Scanned { found, columns, lines, notes: header.notes }),
     }
 }

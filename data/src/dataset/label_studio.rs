@@ -4,7 +4,9 @@
 use super::cells::Cell;
 use super::formats::{self, Projection, Row, Sink, TableReader};
 use crate::error::DataError;
+use crate::schema::Schema;
 use std::ops::ControlFlow;
+use std::path::Path;
 
 /// The columns in which labels are looked for by default. In a task's data, they are not an annotator's.
 const LABEL_COLUMNS: [&str; 2] = ["label", "answer"];
@@ -12,11 +14,22 @@ const LABEL_COLUMNS: [&str; 2] = ["label", "answer"];
 /// The column that is filled in where a person has submitted the form, as in Label Studio's own flat exports.
 pub(super) const ANNOTATION_ID: &str = "annotation_id";
 
+/// The columns that those exports add.
+const FLAT_COLUMNS: [&str; 6] = [ANNOTATION_ID, "annotator", "id", "created_at", "updated_at", "lead_time"];
+
 type NamedCells = Vec<(String, Cell)>;
 
 /// Whether a table with these columns is such an export.
 pub(super) fn is_export(columns: &[String]) -> bool {
     ["data", "annotations"].iter().all(|name| columns.iter().any(|column| column == name))
+}
+
+/// Refuses a flat export in which Label Studio has written its own values into a field's column.
+pub(super) fn check_field_names(path: &Path, columns: &[String], schema: &Schema) -> Result<(), DataError> {
+    let is_flat = FLAT_COLUMNS.iter().all(|name| columns.iter().any(|column| column == name));
+    let Some(name) = FLAT_COLUMNS.iter().find(|name| is_flat && schema.has_field(name)) else { return Ok(()) };
+    let reason = format!("Label Studio has put its own values into `{name}`; export the project as JSON instead");
+    Err(DataError::Format { path: path.into(), format: "a table", reason })
 }
 
 struct Annotation {
@@ -129,7 +142,7 @@ fn read_answer(result: &Cell) -> Option<(String, Cell)> {
     if value.any(&["x", "points", "rle"]).is_some() {
         return None;
     }
-    let answers = value.any(&["choices", "text", "number", "datetime", "rating"])?;
+    let answers = value.any(&["choices", "text", "number", "datetime", "rating", "taxonomy"])?;
     let answer = if let [only] = answers.items() { only } else { answers };
     Some((result.get("from_name")?.as_str()?.to_owned(), answer.clone()))
 }

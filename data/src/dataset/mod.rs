@@ -198,8 +198,9 @@ impl Dataset {
     /// One line on the files of a folder, one on any documents, and one on the rows if any is skipped.
     pub fn account(&self) -> Vec<String> {
         let rows = self.skipped_rows.first().map(|first| {
-            let all = count(self.len() as u64 + self.skipped_count(), "row");
-            format!("{all}, {} used, {} skipped; the first: {first}", self.len(), count(self.skipped_count(), "row"))
+            let used = self.input_rows().len();
+            let all = count(used as u64 + self.skipped_count(), "row");
+            format!("{all}, {used} used, {} skipped; the first: {first}", count(self.skipped_count(), "row"))
         });
         let pages = documents::count_pages(self.input_rows().records(), &self.options);
         self.file_counts.iter().map(FileCounts::to_string).chain(pages).chain(rows).collect()

@@ -124,7 +124,10 @@ pub fn take_misfits(inputs: &RunInputs, rows: &RowIndex, labels: &mut Vec<KnownL
     }
     let warning = reasons.values().min().map(|(_, first)| {
         let number = count(reasons.len() as u64, "label");
-        format!("warning: left out {number} of a person's that the schema no longer allows, such as {first}")
+        format!(
+            "warning: left out {number} of a person's that the schema no longer allows, such as {first}; the run \
+             keeps them for a schema that does"
+        )
     });
     Misfits { labels: labels.extract_if(.., |label| reasons.contains_key(&label.item)).collect(), warning }
 }

@@ -15,7 +15,9 @@ pub(super) fn read_field_table(inputs: &RunInputs, schema: &Schema, source: &str
     let values = &table.values;
     if values.is_labels() {
         return Err(
-            "its fields were written by a model; give a table of your own labels, or the run that you reviewed".into(),
+            "its fields were written by a model; give the run that you reviewed, save a corrected copy over its \
+             original, or keep only `image` and the values that you checked"
+                .into(),
         );
     }
     let mut notes = values.notes.clone();

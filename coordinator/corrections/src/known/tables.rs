@@ -90,6 +90,7 @@ pub(super) fn read_file(inputs: &RunInputs, path: &Path, named: Option<&str>) ->
         Some(Written { text: name_in(inputs, record, column, text), place, is_folder: false })
     })?;
     found.notes.extend(left_out.map(|note| format!("warning: {note}")));
+    found.notes.extend(table.notes);
     Ok(found)
 }
 

@@ -258,10 +258,13 @@ impl LabelsFile {
             about(&older, "that an older copy had, which is no correction; if you mean it, write `new: ANSWER`"),
             about(&edits.reverted, "changed back to an earlier label; check that this is no older copy"),
             about(&edits.outdated_lists, "whose whole list replaces a later correction; check all of its items"),
-            about(&strays, "for no usable row of its run"),
+            about(&strays, "for no usable row of its run; no export or later output will have that"),
             about(
                 &cleared,
-                &format!("that somebody cleared, which decides nothing; write an answer or `{NONE_OF_THESE}`"),
+                &format!(
+                    "that somebody cleared or marked as unknown, which decides nothing; write an answer, \
+                     `{NONE_OF_THESE}`, or `new: TEXT` for that very text"
+                ),
             ),
         ];
         notes.into_iter().flatten().collect()

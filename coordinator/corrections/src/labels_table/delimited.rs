@@ -32,6 +32,9 @@ impl Delimited {
         let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, reads_windows_1252: true };
         let no_header = || io::Error::other(format!("it has no column `{labels}`"));
         let saved = SavedCsv::read(bytes, &expected).ok_or_else(no_header)?;
+        if saved.has_unknown_encoding {
+            return Err(io::Error::other("its encoding is not UTF-8, UTF-16 or Windows-1252; save it as UTF-8"));
+        }
         let header = saved.header;
         let file = Self {
             delimiter: saved.delimiter,

@@ -147,12 +147,13 @@ impl Table {
         self.lists[list].set_items(document, &key, &items, marks);
     }
 
-    /// Stray items, copies of the sheet, and column types that an update would not keep.
+    /// Stray items, copies of the sheet, a guessed encoding, and column types that an update would not keep.
     pub fn warn_of_unread_parts(&self) -> impl Iterator<Item = String> {
         let of_file = match &self.format {
             Format::Xlsx(file) => file.warn_of_rival(),
             Format::Parquet(file) => file.warn_of_noted_types(),
-            Format::Jsonl | Format::Csv(_) => None,
+            Format::Csv(_) => [&self.file].into_iter().chain(&self.list_files).find_map(OpenedFile::warn_of_encoding),
+            Format::Jsonl => None,
         };
         self.lists.iter().filter_map(SavedList::warn_of_strays).chain(of_file)
     }

@@ -9,6 +9,7 @@ pub(super) struct OpenedFile {
     digest: blake3::Hash,
     /// Whether its bytes show an encoding that has all letters. Plain ASCII does not.
     pub is_unicode: bool,
+    is_ascii: bool,
 }
 
 impl OpenedFile {
@@ -16,7 +17,17 @@ impl OpenedFile {
         let bytes = fs::read(path)?;
         let is_marked = encoding_rs::Encoding::for_bom(&bytes).is_some();
         let is_unicode = is_marked || !bytes.is_ascii() && str::from_utf8(&bytes).is_ok();
-        Ok((Self { path: path.into(), is_unicode, digest: blake3::hash(&bytes) }, bytes))
+        Ok((Self { path: path.into(), is_unicode, is_ascii: bytes.is_ascii(), digest: blake3::hash(&bytes) }, bytes))
+    }
+
+    pub fn warn_of_encoding(&self) -> Option<String> {
+        (!self.is_unicode && !self.is_ascii).then(|| {
+            format!(
+                "warning: {} is not UTF-8 and is read as Windows-1252; if letters look wrong, correct them and save it \
+                 as UTF-8",
+                quorum_core::shell::path(&self.path)
+            )
+        })
     }
 
     /// Replaces it atomically and durably.

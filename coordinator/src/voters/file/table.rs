@@ -51,7 +51,7 @@ impl VoteTable {
         let is_other = |name: &&String| *name != column && ANSWER.contains(&name.to_lowercase().as_str());
         let other_column = fields.columns.iter().find(is_other).cloned();
 
-        let mut table = Self { column: column.clone(), other_column, lines: Vec::new(), notes: Vec::new() };
+        let mut table = Self { column: column.clone(), other_column, lines: Vec::new(), notes: fields.notes };
         let mut confidences = Vec::new();
         for (cells, &number) in fields.rows.into_iter().zip(&fields.lines) {
             let [answer, _, own_cell, shared_cell, probabilities, finish_reason] = cells;

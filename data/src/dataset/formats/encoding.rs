@@ -78,6 +78,12 @@ fn convert(path: &Path, encoding: &'static Encoding) -> io::Result<File> {
     io::copy(&mut from, &mut to).map(|_| to)
 }
 
+/// Whether the parts of a text that are not UTF-8 are too long to be Windows-1252.
+pub(super) fn has_unknown_encoding(text: &[u8]) -> bool {
+    let invalid = Vec::from_iter(text.split(u8::is_ascii).filter(|run| str::from_utf8(run).is_err()));
+    matches!(detect(&invalid.join(&b'\n')[..]), Ok(None))
+}
+
 /// Judges by the runs of non-ASCII bytes. In Western text they are short; in other legacy encodings they are whole
 /// words.
 fn detect(mut reader: impl BufRead) -> io::Result<Option<&'static Encoding>> {

@@ -157,3 +157,23 @@ fn a_correction_follows_a_field_that_is_renamed_and_then_reworded() {
         assert_eq!(folder.column("fruit"), "pear");
     }
 }
+
+#[test]
+fn a_copy_without_votes_takes_no_label_from_its_original() {
+    let folder = label_and_correct();
+    fs::copy(folder.at("photos/1.png"), folder.at("photos/1 (1).png")).unwrap();
+    folder.label_to(AGAIN).unwrap();
+    assert_says(&folder.read("labels.csv"), "1.png,Which?,lime");
+}
+
+#[test]
+fn a_new_unreadable_document_gets_a_line_in_an_output_that_stays_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let folder = label_and_correct();
+    fs::set_permissions(folder.at("labels.csv"), fs::Permissions::from_mode(0o600)).unwrap();
+    folder.write("photos/cut.pdf", "%PDF-1.7");
+    folder.label_to(AGAIN).unwrap();
+    assert_says(&folder.read("labels.csv"), "cut.pdf");
+    assert_eq!(folder.at("labels.csv").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_says(&folder.label_to(AGAIN).unwrap(), "up to date");
+}

@@ -120,3 +120,26 @@ fn an_identifier_in_a_float_votes_only_with_all_its_digits() {
     folder.write("votes.jsonl", &String::from_iter(lines));
     assert_eq!(vote(&folder, "votes.jsonl", 7), json!(["12", "104", null]));
 }
+
+#[test]
+fn a_guessed_encoding_is_reported_and_an_unlikely_one_refused() {
+    let folder = prepare(1);
+    std::fs::write(folder.at("votes.csv"), b"image,code,note\n0.png,old,\xe9\n").unwrap();
+    assert_says(&folder.run(&format!("{LABEL} --voter votes.csv --to out.csv")).unwrap(), "read as Windows-1252");
+    let written = folder.read("out.csv");
+    let (before, after) = written.split_once("old").unwrap();
+    let export = |typed: &[u8]| {
+        std::fs::write(folder.at("out.csv"), [before.as_bytes(), typed, after.as_bytes()].concat()).unwrap();
+        folder.run("export out.csv --to out.jsonl")
+    };
+    assert_says(&export(b"\xc8\xe2\xe0\xed").unwrap_err(), "save it as UTF-8");
+    assert_says(&export(b"Dvo\xf8\xe1k").unwrap(), "read as Windows-1252");
+}
+
+#[test]
+fn the_columns_that_label_studio_adds_are_no_fields() {
+    let folder = prepare(1);
+    folder.write("schema.json", r#"{"properties": {"lead_time": {"type": "string"}}}"#);
+    folder.write("flat.csv", "image,annotation_id,annotator,id,created_at,updated_at,lead_time\n0.png,1,1,1,,,3.5\n");
+    assert_says(&folder.run(&format!("{LABEL} --voter flat.csv --to out.csv")).unwrap_err(), "as JSON instead");
+}

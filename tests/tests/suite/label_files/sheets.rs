@@ -176,7 +176,13 @@ fn answer_field(folder: &Folder, text: &str) -> String {
 #[test]
 fn an_apostrophe_stays_unless_it_guards_a_number_or_a_formula() {
     let folder = label_field(r#"{"type": "string", "description": "Which?"}"#, &["Den Bosch"]);
-    for (typed, label) in [("'s-Hertogenbosch", "'s-Hertogenbosch"), ("'007", "007"), ("'=A1", "=A1")] {
+    for (typed, label) in [
+        ("'s-Hertogenbosch", "'s-Hertogenbosch"),
+        ("'007", "007"),
+        ("'007A", "007A"),
+        ("'90s", "'90s"),
+        ("'=A1", "=A1"),
+    ] {
         answer_field(&folder, typed);
         assert_eq!(folder.decisions(), label);
     }

@@ -62,7 +62,11 @@ impl Workbook {
     }
 
     pub fn warn_of_rival(&self) -> Option<String> {
-        Some(format!("corrections are read from the sheet `{}`, and not from `{}`", self.sheet, self.rival.as_ref()?))
+        Some(format!(
+            "warning: corrections are read from the sheet `{}`, and not from `{}`; hide a sheet to leave it out",
+            self.sheet,
+            self.rival.as_ref()?
+        ))
     }
 
     pub fn encode(&self, lines: &[Line], lists: &[SavedList]) -> io::Result<Vec<u8>> {

@@ -88,14 +88,17 @@ impl Review {
     /// Returns the pool's rows without their repeats.
     fn add_items<'a>(&mut self, pool: &'a Pool) -> Vec<&'a Row<'a>> {
         let mut distinct = Vec::new();
-        for row in &pool.rows {
-            let content = row.record.content();
-            if let Some(&first_copy) = self.by_content.get(&content) {
+        let contents = Vec::from_iter(pool.rows.iter().map(|row| row.record.content()));
+        let fullest = find_fullest_copies(&pool.rows, &contents);
+        for (row, content) in pool.rows.iter().zip(&contents) {
+            if let Some(&first_copy) = self.by_content.get(content) {
                 self.by_row.insert(row.record.row, first_copy);
                 continue;
             }
             self.by_content.insert(content.clone(), self.items.len());
             self.by_row.insert(row.record.row, self.items.len());
+            let record = row.record;
+            let row = &pool.rows[fullest[content]];
             if !row.lists.is_empty() {
                 let sum_against =
                     |shares: &ItemShares| shares.cells.iter().flatten().map(|share| shares.answered - share).sum();
@@ -103,9 +106,9 @@ impl Review {
                 self.lists.insert(self.items.len(), ListVotes { cast: row.lists.clone(), doubt });
             }
             self.items.push(Item {
-                document: row.record.input_row(),
-                row: row.record.row,
-                content,
+                document: record.input_row(),
+                row: record.row,
+                content: content.clone(),
                 pool: self.pools.len(),
                 index_in_pool: distinct.len(),
                 label_free: row.label_free.first().map(|&(answer, _)| answer),
@@ -117,6 +120,19 @@ impl Review {
         }
         distinct
     }
+}
+
+/// For each content, the index of the row with the most votes. A voter's file may name only one copy of an image.
+fn find_fullest_copies<'a>(rows: &[Row], contents: &'a [String]) -> HashMap<&'a String, usize> {
+    let count_votes = |row: &Row| row.ballots.iter().filter_map(Ballot::answer).count();
+    let mut fullest = HashMap::new();
+    for (index, content) in contents.iter().enumerate() {
+        let best = fullest.entry(content).or_insert(index);
+        if count_votes(&rows[index]) > count_votes(&rows[*best]) {
+            *best = index;
+        }
+    }
+    fullest
 }
 
 fn choose_mixing(rules: &PoolSection) -> Mixing {

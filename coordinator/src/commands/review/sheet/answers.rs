@@ -29,9 +29,10 @@ pub(super) fn strip_text_marker(cell: &str) -> String {
 /// As `strip_text_marker`, for what a person typed. The apostrophe of `'s-Hertogenbosch` or `'90s` is part of the text.
 pub(super) fn strip_typed_marker(cell: &str) -> String {
     let rest = strip_text_marker(cell);
+    let is_code_or_date = rest.contains(|c: char| c.is_ascii_digit()) && !rest.contains("0s") && !rest.contains('\'');
     let needs_marker = rest.starts_with(['=', '+', '-', '@'])
         || !rest.contains(char::is_alphabetic)
-        || rest.parse::<f64>().is_ok()
+        || is_code_or_date && !rest.starts_with("s-") && !rest.starts_with("t ")
         || rest.to_lowercase().parse::<bool>().is_ok();
     if needs_marker { rest } else { cell.trim().to_owned() }
 }

@@ -1,7 +1,7 @@
 //! A CSV file that Quorum handed to a person, read whole and however a spreadsheet saved it.
 
 use super::dialect::{self, Candidate, DELIMITERS, Split};
-use crate::dataset::formats::encoding::{BOM, find_utf16};
+use crate::dataset::formats::encoding::{BOM, find_utf16, has_unknown_encoding};
 use encoding_rs::WINDOWS_1252;
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -21,6 +21,8 @@ pub struct SavedCsv {
     pub has_returns: bool,
     /// Whether the program that saved it needs a byte order mark to read UTF-8.
     pub needs_mark: bool,
+    /// Whether some cells seem to be neither Unicode nor Windows-1252.
+    pub has_unknown_encoding: bool,
     /// All but empty lines, with titles and a `sep=` line.
     pub rows: Vec<SavedRow>,
     /// The header's index in `rows`.
@@ -49,6 +51,7 @@ impl SavedCsv {
             delimiter,
             has_returns: first_line.ends_with(b"\r"),
             needs_mark: *text != *bytes || str::from_utf8(bytes).is_err(),
+            has_unknown_encoding: has_unknown_encoding(&text),
             rows: split_rows(&text, delimiter, expected).collect(),
             header,
         })
