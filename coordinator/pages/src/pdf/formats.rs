@@ -8,26 +8,62 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
         // A script may show a hint or a zero.
         return is_zero(shown);
     }
+    if keep_digits(shown).is_empty() || keep_digits(value).is_empty() {
+        return keep_letters_and_digits(shown) == keep_letters_and_digits(value);
+    }
+    let shown = &strip_currency(shown, script);
     if !may_share_sign(shown, value, script) {
         return false;
     }
+    let decimals = find_argument(script, "AFNumber_Format", 0).and_then(|decimals| decimals.parse().ok());
     if let Ok(number) = value.parse::<f64>()
         && number.is_finite()
     {
         let without_power = shown.trim_end().trim_end_matches("m2").trim_end_matches("m3");
-        return is_rounded_from(without_power, number);
+        return is_rounded_from(without_power, decimals, number);
     }
     if !may_share_month(shown, value, script) {
         return false;
     }
-    let is_rounded = |decimals| is_rounded_from(shown, read_number(value, decimals));
-    let has_time = shown.contains(':');
-    let shown_parts = list_parts(shown, has_time);
-    let stored_parts = list_parts(value, has_time);
-    // A format may reorder the parts of a date, and add some or leave some out.
-    has_all(&shown_parts, &stored_parts)
-        || has_all(&stored_parts, &shown_parts)
-        || list_decimals(value).into_iter().any(is_rounded)
+    let mut amounts = list_decimals(value).into_iter().map(|decimals| read_number(value, decimals));
+    let has_grouped_digits = value.split(',').skip(1).any(|rest| rest.starts_with(char::is_numeric));
+    let is_amount = decimals.is_some() || has_grouped_digits;
+    if let Some((shown, stored)) = find_minute_of_day(shown).zip(find_minute_of_day(value))
+        && shown != stored
+    {
+        return false;
+    }
+    amounts.any(|amount| is_rounded_from(shown, decimals, amount)) || !is_amount && may_share_date(shown, value)
+}
+
+/// A format may reorder the parts of a date, and add some or leave some out.
+fn may_share_date(shown: &str, value: &str) -> bool {
+    let shown_parts = list_parts(shown);
+    let stored_parts = list_parts(value);
+    has_all(&shown_parts, &stored_parts) || has_all(&stored_parts, &shown_parts)
+}
+
+/// A currency or a unit may have digits and dashes of its own.
+fn strip_currency(shown: &str, script: &str) -> String {
+    let currency =
+        script.split_once("AFNumber_Format").and_then(|(_, call)| call.split('"').nth(1)).unwrap_or_default();
+    shown.strip_suffix(currency).map_or_else(|| shown.replacen(currency, "", 1), str::to_owned)
+}
+
+fn keep_letters_and_digits(text: &str) -> String {
+    text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase()
+}
+
+fn find_minute_of_day(text: &str) -> Option<u32> {
+    let (before, after) = text.split_once(':')?;
+    let hour: u8 = before.rsplit(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
+    let minute: u32 = after.get(..2)?.parse().ok()?;
+    let hour = match keep_letters_and_digits(after) {
+        ending if ending.ends_with("pm") => hour % 12 + 12,
+        ending if ending.ends_with("am") => hour % 12,
+        _ => hour,
+    };
+    Some(60 * u32::from(hour) + minute)
 }
 
 /// The argument with this index, if the script calls the function.
@@ -61,17 +97,20 @@ fn may_share_month(shown: &str, value: &str, script: &str) -> bool {
         let months = find_month(shown, is_month_first).zip(find_month(value, is_month_first));
         months.is_none_or(|(shown, stored)| shown == stored)
     };
-    match find_argument(script, "AFDate_FormatEx", 0) {
-        Some(pattern) => agree(pattern.starts_with('m')),
-        None => agree(true) || agree(false),
-    }
+    let Some((_, call)) = script.split_once("AFDate_FormatEx") else { return agree(true) || agree(false) };
+    let without_weekday = call.replace("dddd", "").replace("ddd", "");
+    agree(without_weekday.matches(['d', 'm']).next() == Some("m"))
+}
+
+fn find_named_month(date: &str) -> Option<u32> {
+    date.split(|c: char| !c.is_alphabetic()).filter_map(read_month).next_back()
 }
 
 fn find_month(date: &str, is_month_first: bool) -> Option<u32> {
     if let Some(digits) = date.strip_prefix("D:") {
         return digits.get(4..6)?.parse().ok();
     }
-    if let Some(named) = date.split(|c: char| !c.is_alphabetic()).filter_map(read_month).next_back() {
+    if let Some(named) = find_named_month(date) {
         return Some(named);
     }
     let parts = Vec::from_iter(date.split(['-', '/', '.']).map(|part| part.trim().parse::<u32>().ok()));
@@ -102,26 +141,27 @@ fn list_decimals(text: &str) -> Vec<i32> {
     }
 }
 
-/// Signs are not compared.
-fn is_rounded_from(shown: &str, value: f64) -> bool {
+/// Signs are not compared. `decimals` are those that the format shows, if it states them.
+fn is_rounded_from(shown: &str, decimals: Option<i32>, value: f64) -> bool {
     let fits = |value: f64, decimals| (read_number(shown, decimals) - value.abs()).abs() < 0.6 / 10_f64.powi(decimals);
     let is_percentage = shown.contains('%');
-    list_decimals(shown)
-        .into_iter()
-        .any(|decimals| fits(value, decimals) || is_percentage && fits(100.0 * value, decimals))
+    let mut readings = list_decimals(shown);
+    // A program that fills the form may show a number without its format.
+    if let Some(stated) = decimals.filter(|stated| readings.contains(stated)) {
+        readings = vec![stated];
+    }
+    readings.into_iter().any(|decimals| fits(value, decimals) || is_percentage && fits(100.0 * value, decimals))
 }
 
-/// The numbers in a text, with years of two digits and hours up to 11.
-fn list_parts(text: &str, has_time: bool) -> Vec<u64> {
-    let shorten = |number: u64| {
-        let short = if (1900..2100).contains(&number) { number % 100 } else { number };
-        if has_time && short < 24 { short % 12 } else { short }
-    };
+/// The numbers of a date without its time of day, with its month as a number and a year of two digits.
+fn list_parts(text: &str) -> Vec<u64> {
     // PDF's own dates have no separators.
     if let Some(date) = text.strip_prefix("D:") {
-        return (2..14).step_by(2).filter_map(|at| date.get(at..at + 2)?.parse().ok()).map(shorten).collect();
+        return (2..8).step_by(2).filter_map(|at| date.get(at..at + 2)?.parse().ok()).collect();
     }
-    text.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).map(shorten).collect()
+    let shorten = |number: u64| if (1900..2100).contains(&number) { number % 100 } else { number };
+    let numbers = text.split(|c: char| !c.is_ascii_digit() && c != ':').filter_map(|digits| digits.parse().ok());
+    numbers.map(shorten).chain(find_named_month(text).map(u64::from)).collect()
 }
 
 fn has_all(parts: &[u64], wanted: &[u64]) -> bool {
@@ -159,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_keeps_the_sign_and_the_month() {
+    fn a_format_keeps_signs_months_hours_and_letters() {
         for (script, shown, current, other) in [
             ("", "03/04/2025", "3/4/25", "04/03/2025"),
             ("", "15.03.2025", "03/15/2025", "03/16/2025"),
@@ -169,6 +209,12 @@ mod tests {
             ("AFNumber_Format(2, 0, 0, 0)", "-$5.00", "-5", "5"),
             ("AFNumber_Format(2, 0, 1, 0)", "5.00", "-5", "-6"),
             ("", "(5,50)", "-5,5", "5,5"),
+            ("AFNumber_Format(2, 0, 0, 0, \"CHF\", true)", "CHF-5.00", "-5", "5"),
+            ("AFNumber_Format(0, 0, 0, 0, \" t CO2\", false)", "1,000 t CO2", "1000", "1"),
+            ("AFDate_FormatEx(\"dddd, mmmm d, yyyy\")", "Monday, March 3, 2025", "3/3/2025", "3/14/2025"),
+            ("", "250.00", "250,0", "1,250.00"),
+            ("", "SMITH", "Smith", "Jones"),
+            ("", "8:00 am", "08:00", "8:00 pm"),
             ("", "INV-12", "12", "13"),
         ] {
             assert!(may_be_formatted_from(shown, current, script), "{shown} {current}");
