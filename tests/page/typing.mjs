@@ -59,6 +59,9 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.getByLabel('total').focus();
   await keyboard.type('8.99');
   await press('Tab');
+  await press('a', 'Shift+Enter', 'b', 'ArrowUp', 'c');
+  check(await box() === 'ac\nb', 'an arrow moves the caret among the lines of a text');
+  await press('Control+a');
   await keyboard.type('7-Eleven');
   await press('Tab', 'n', 'Enter');
   await labelled(3);
@@ -76,4 +79,24 @@ await inBrowser(shots, async (page, complaints, shot) => {
   const [first, second] = read(`${dir}/labels.jsonl`);
   check([second.total, second.paid, second.shop].join() === '8.99,false,7-Eleven', 'the typed values are saved');
   check(first.total === null && first.source === 'a person', 'a document opens from the grid, and a cleared field is absent');
+
+  writeFileSync(`${dir}/codes.csv`, 'image,label\n0.png,undamaged\n1.png,undamaged\n');
+  execFileSync(COORDINATOR, ['label', `${dir}/photos`, '--question=What?', `--voter=${dir}/codes.csv`, `--to=${dir}/codes.jsonl`], { stdio: 'pipe' });
+  const { url } = await serve('review', `${dir}/codes.jsonl`);
+  await page.goto(url);
+  await page.locator('#options button').first().waitFor();
+  await keyboard.type('aged');
+  await press('Enter');
+  await page.locator('#count', { hasText: /^1 of/ }).waitFor();
+  const otherTab = await page.context().browser().newPage();
+  await otherTab.goto(url);
+  await otherTab.locator('#options button', { hasText: 'undamaged' }).click();
+  await otherTab.getByText('You have seen every').waitFor();
+  await page.locator('#undo').click();
+  await page.getByText('changed in another tab').waitFor();
+  await otherTab.locator('#finish').click();
+  await otherTab.getByText('The review is saved').waitFor();
+  const codes = read(`${dir}/codes.jsonl`);
+  check(codes.some(({ label }) => label === 'aged'), 'without a list, a typed answer is not completed to a longer one');
+  check(codes.every(({ source }) => source === 'a person'), 'a tab cannot undo a decision that it has not seen');
 });

@@ -48,7 +48,10 @@ function createForm({ request, confirm, undo }) {
     const picked = parts.find((part) => part.field.item === item)?.cell?.control;
     const first = picked ?? listDisputed()[0] ?? $('fields').querySelector('textarea, select');
     if (isTouchScreen()) showReadings(first);
-    else first?.focus();
+    else {
+      first?.focus();
+      first?.select?.();
+    }
     first?.scrollIntoView({ block: 'nearest' });
   }
 
@@ -106,6 +109,9 @@ function createForm({ request, confirm, undo }) {
 
   const mayLeave = () => !isEdited || window.confirm('Leave this document without saving your changes? To save them, cancel and choose “Confirm document”.');
 
+  // Whether the caret is inside a text of several lines, where the arrows move it.
+  const isAmongLines = ({ value, selectionStart, selectionEnd }) => value.includes('\n') && selectionEnd - selectionStart < value.length;
+
   // What a key does. Every character belongs to the value, and Shift-Enter is a line break in it.
   function findCommand({ key, target, ctrlKey, metaKey, shiftKey, altKey, location }) {
     const hasControl = ctrlKey || metaKey;
@@ -113,12 +119,13 @@ function createForm({ request, confirm, undo }) {
     if (key === 'Enter' && (shiftKey || altKey || ['BUTTON', 'OPTION'].includes(target.tagName))) return undefined;
     // A touch keyboard has no Tab.
     if (key === 'Enter') return isTouchScreen() ? goToNextBox : confirm;
-    if (hasControl) return key === 'z' && !shiftKey && !isEdited ? undo : undefined;
+    if (hasControl) return key.toLowerCase() === 'z' && !shiftKey && !isEdited ? undo : undefined;
     // Without Num Lock, the number pad's digits arrive as arrows.
-    if (shiftKey || location === KeyboardEvent.DOM_KEY_LOCATION_NUMPAD) return undefined;
+    const isDigitKey = location === KeyboardEvent.DOM_KEY_LOCATION_NUMPAD && target.tagName !== 'SELECT';
+    if (shiftKey || isDigitKey) return undefined;
     const by = { ArrowDown: 1, ArrowUp: -1 }[key];
     if (by && altKey) return () => goToDispute(by);
-    if (by && target.tagName === 'TEXTAREA') return () => Cell.find(target).step(by);
+    if (by && target.tagName === 'TEXTAREA') return isAmongLines(target) ? undefined : () => Cell.find(target).step(by);
     return { PageDown: () => pages.scroll(1), PageUp: () => pages.scroll(-1), F2: () => Zoom.step() }[key];
   }
 

@@ -3,7 +3,7 @@
   'use strict';
   const { $, image, alone, element, percent, clicked } = Page;
   const client = Page.client('api/review', 'decisions');
-  const request = (action, patience) => client({ ...action, as_form: true }, patience);
+  const request = (action, patience) => client({ ...action, as_form: true, decisions: state?.decisions }, patience);
   const MATCHES = 8;
   // Finishing reads the data again and labels every row.
   const FINISH_MS = 3600000;
@@ -125,7 +125,7 @@
   const grid = createGrid({ request, send, openPage: (wanted) => open('grid', wanted), openItem: (item) => pickItem(item, 'grid') });
 
   // Lists the answers that begin with the typed text, then those that hold it.
-  // Text that is no answer yet comes last, as a new one.
+  // Text that is no answer yet is a new one. It comes last only if the run has a list.
   function suggest() {
     const fold = (text) => text.normalize('NFD').replace(/\p{M}/gu, '').replaceAll('_', ' ').toLowerCase();
     const typed = $('other').value.trim(), text = fold(typed);
@@ -134,7 +134,9 @@
     matches = found.slice(0, MATCHES).map(({ names }) => ({ answer: names[0], text: names.slice(0, 4).join(', ') }));
     // Without a list, another case or accent makes another answer.
     const isKnown = found[0]?.rank <= (row.has_choices ? 0 : -1);
-    if (typed && !isKnown && row.answers_of !== null) matches.push({ answer: typed, text: `New answer: ${typed}`, isNew: true });
+    if (typed && !isKnown && row.answers_of !== null) {
+      matches.splice(row.has_choices ? matches.length : 0, 0, { answer: typed, text: `New answer: ${typed}`, isNew: true });
+    }
     showMatches();
   }
 
@@ -180,7 +182,7 @@
     const { key, target } = event;
     if (isFormShown()) return key === 'Escape' && view === 'picked' ? goBack : form.findCommand(event);
     if (event.altKey) return undefined;
-    if (event.ctrlKey || event.metaKey) return key === 'z' && !event.shiftKey && target !== $('other') ? undo : undefined;
+    if (event.ctrlKey || event.metaKey) return key.toLowerCase() === 'z' && !event.shiftKey && target !== $('other') ? undo : undefined;
     if (target === $('other')) {
       return { Enter: () => matches.length && choose(matches[match]), ArrowDown: () => highlight(match + 1), ArrowUp: () => highlight(match - 1), Escape: emptyBox }[key];
     }
@@ -199,11 +201,11 @@
     // Safari ends a composition before the Enter that confirms it arrives, and marks that only by this code.
     if (event.isComposing || event.keyCode === 229) return;
     const act = command(event);
-    const isLetter = /^\p{L}$/u.test(event.key) && !event.ctrlKey && !event.metaKey && !event.altKey;
+    const beginsAnswer = (row?.has_choices ? /^\p{L}$/u : /^[\p{L}\p{N}]$/u).test(event.key) && !event.ctrlKey && !event.metaKey && !event.altKey;
     if (act) {
       event.preventDefault();
       if (!event.repeat || view === 'grid' && event.key.startsWith('Arrow')) act();
-    } else if (!$('row').hidden && !state.is_form && isLetter) $('other').focus();
+    } else if (!$('row').hidden && !state.is_form && beginsAnswer) $('other').focus();
   });
   const buttons = { none: () => label(null), skip, undo, finish, zoom: Zoom.step, 'confirm-form': confirm, 'skip-form': skip,
     'to-queue': () => open('queue'), 'to-grid': () => open('grid') };

@@ -19,6 +19,8 @@ pub(super) struct ReviewRequest {
     /// With a schema, the state then has the next `document` in the place of the next `row`.
     #[serde(default)]
     as_form: bool,
+    /// The number of decisions in the state that the page shows.
+    decisions: Option<usize>,
 }
 
 #[derive(Deserialize)]
@@ -114,6 +116,9 @@ impl Session for ReviewState {
     fn act(&mut self, request: Option<ReviewRequest>) -> anyhow::Result<Value> {
         match request {
             Some(request) if !self.is_finished => {
+                if let Some(seen) = request.decisions {
+                    self.refuse_if_stale(&request.action, seen)?;
+                }
                 self.apply(request.action, request.as_form && self.inputs.train().schema().is_some())
             }
             _ => Ok(self.describe_state(false)),
@@ -122,6 +127,27 @@ impl Session for ReviewState {
 }
 
 impl ReviewState {
+    /// Refuses an action that would replace a decision beyond the first `seen`. Rows of the queue have their own check.
+    fn refuse_if_stale(&mut self, action: &ReviewAction, seen: usize) -> anyhow::Result<()> {
+        // A form takes the file's edits over by itself.
+        if matches!(action, ReviewAction::LabelMany { .. }) && self.on_disk.has_changed() {
+            self.on_disk.read_new_edits();
+            self.reload()?;
+        }
+        let mut unseen = self.decisions.iter().skip(seen).filter(|decision| !decision.skipped);
+        let is_stale = match action {
+            ReviewAction::Undo => seen != self.decisions.len(),
+            ReviewAction::LabelMany { items, .. } => unseen.any(|decision| items.contains(&decision.item)),
+            ReviewAction::Label { item, picked: true, .. } => unseen.any(|decision| decision.item == *item),
+            ReviewAction::Confirm { answers, picked: true, .. } => {
+                unseen.any(|decision| answers.contains_key(&decision.item))
+            }
+            _ => false,
+        };
+        ensure!(!is_stale, "the labels have changed in another tab or in their file; reload the page");
+        Ok(())
+    }
+
     /// Answers a query, or makes a change and returns the new state.
     fn apply(&mut self, action: ReviewAction, as_form: bool) -> anyhow::Result<Value> {
         match action {
