@@ -221,3 +221,15 @@ def test_a_table_of_known_labels_that_is_left_out_is_reported():
     quorum.label("photos", voters=tables[0], known_labels=tables, to="out.csv", **TASK)
     with pytest.warns(UserWarning, match="fewer tables"):
         quorum.label("photos", voters=tables[0], known_labels=tables[0], to="out.csv", **TASK)
+
+
+def test_a_set_of_tags_votes():
+    schema = {"properties": {"tags": {"type": "array", "items": {"enum": ["red", "blue"]}}}}
+    votes = [{"image": "0.png", "tags": {"red", "blue"}}]
+    assert quorum.label("photos", voters=votes, schema=schema)[0]["tags"] == ["red", "blue"]
+
+
+def test_a_mistyped_flag_is_named_although_jupyter_forces_colours(monkeypatch):
+    monkeypatch.setenv("CLICOLOR_FORCE", "1")
+    with pytest.raises(quorum.QuorumError, match="--wrkers"):
+        quorum.label("photos", voters="votes.csv", flags=["--wrkers", "2"], **TASK)

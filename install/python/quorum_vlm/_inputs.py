@@ -302,6 +302,8 @@ def convert_answer(value: object) -> object:
     """Keeps a decimal a number. As a text, a locale could take its point for a separator of thousands."""
     if isinstance(value, Decimal):
         return int(value) if value.is_finite() and value == int(value) else float(value)
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=str)
     return value.value if isinstance(value, Enum) else convert_to_json(value)
 
 

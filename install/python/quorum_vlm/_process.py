@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -69,7 +70,8 @@ def run(arguments: Sequence[str], progress: bool) -> str:
             stderr=subprocess.PIPE,
             encoding="utf-8",
             errors="replace",
-            env=os.environ | {"PATH": search_path},
+            # Jupyter forces colours, whose codes would hide the mark of an error.
+            env=os.environ | {"PATH": search_path, "NO_COLOR": "1"},
         ) as process:
             try:
                 with tie_to_python(process):
@@ -80,6 +82,9 @@ def run(arguments: Sequence[str], progress: bool) -> str:
                 raise
         output.seek(0)
         printed = output.read()
+    # If Python ignores SIGCHLD, every child seems to end with 0.
+    if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN and any(line.startswith(ERROR_MARK) for line in messages):
+        status = 1
     if status != 0:
         raise QuorumError(describe_failure(messages, printed, status), status)
     return printed
