@@ -416,9 +416,9 @@ impl FieldQuestion {
         if self.field.is_free_text() && !self.field.reads_whole_values() {
             return lenient::text_key(label);
         }
-        if self.field.is_free_text() && self.field.rules.checks_surroundings {
-            // A curly quote after a digit stands for inches, as a straight one does.
-            return self.field.behaviour.key(&label.replace(['“', '”', '„'], "\""));
+        // A curly quote that closes nothing stands for inches, as a straight one does.
+        if self.field.is_free_text() && self.field.rules.checks_surroundings && !label.contains(['“', '„']) {
+            return self.field.behaviour.key(&label.replace('”', "\""));
         }
         self.field.behaviour.key(label)
     }

@@ -10,19 +10,25 @@ pub(super) fn is_refusal(text: &str) -> bool {
 
 /// Whether a remark beside an answer of defaults shows that the image was not read. The answer `is_blank` if it has
 /// not even a zero or a false.
+///
+/// A remark that could be either counts as a refusal, because that is reported and a wrong vote is not.
 pub(super) fn voids_defaults(remark: &str, is_blank: bool) -> bool {
     let remark = normalise(remark);
-    // As in `I don't see a photo on the card`.
-    let is_about_part = pattern!(r"\b(image|picture|photo)s? (on|of) ").is_match(&remark);
-    if will_not_answer(&remark) || declines(&remark.replace("n't", " not")) && !is_about_part {
+    // `There is no photo on this card` is about a part of the image.
+    let without_parts = pattern!(r"\b(a|any|no) photos? (on|in) (the|this) ").replace_all(&remark, "it on the ");
+    let lacks_input = pattern!(r"\b(attached|attachment|uploaded|message|chat|conversation)\b").is_match(&remark);
+    let about_input = if lacks_input { &remark } else { &*without_parts };
+    if declines(about_input) || declines(&about_input.replace("n't", " not")) {
         return true;
     }
     let is_illegible = pattern!(
-        r"\b(read|unreadable|illegible|blurry|blurred|dark|unclear|(poor|low|image|scan) quality|resolution)\b"
+        r"(?x)\b(read|unreadable|illegible|blurry|blurred|unclear|resolution
+            | (too|very|is)\ dark | (poor|low|image|scan)\ quality)\b"
     );
     // As in `I cannot see any damage`.
-    let finds_nothing = pattern!(r"(not|n't) (see|find|identify) (an?|any)\b|\bthere (is|are) no\b");
-    gives_up(&remark) && (is_illegible.is_match(&remark) || is_blank && !finds_nothing.is_match(&remark))
+    let finds_nothing = pattern!(r"(not|n't) (see|find) (an?|any)\b|\b(is|are|has|lists|shows) no\b").is_match(&remark);
+    let is_unexplained = is_blank && (!finds_nothing || pattern!(r"sorry|apolog|\bno way\b").is_match(&remark));
+    gives_up(&remark) && (lacks_input || is_unexplained || is_illegible.is_match(&remark))
 }
 
 fn will_not_answer(text: &str) -> bool {

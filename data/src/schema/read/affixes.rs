@@ -186,6 +186,9 @@ impl Found {
                 Token::Word(word) if self.may_scale_currency(word, &tokens[at + 1..]) => return Err(SCALE),
                 Token::Word(word) => self.read_following_word(word, at == 0, context)?,
                 Token::Sign(sign) if is_currency_sign(sign) => self.add_currency(&sign.to_string())?,
+                Token::Sign('-') if at == 0 && context.checks_surroundings() && is_tax_flag(&tokens[1..]) => {
+                    return Err(SIGN);
+                }
                 // As in `5-star`, `12 US-Dollar` and `12.50 - paid in cash`.
                 Token::Sign('-')
                     if matches!(previous, Some(Token::Word(_)))
@@ -351,6 +354,12 @@ fn is_leading_currency(word: &str, tokens: &[Token], at: usize) -> Result<bool, 
     }
     let is_one_touching_letter = inner.is_none() && word.len() == 1;
     Ok(inner == Some(&Token::Sign('/')) || is_currency(word) && (!is_one_touching_letter || is_in("R P Q", word)))
+}
+
+/// Receipts print a discount as `3.00-A`, and addresses a house as `3-A`.
+fn is_tax_flag(tokens: &[Token]) -> bool {
+    let [token @ Token::Word(word), ..] = tokens else { return false };
+    is_plain_word(token) && word.len() <= 2 && word.bytes().all(|letter| letter.is_ascii_uppercase())
 }
 
 fn is_country_of_sign(word: &str, next: Option<&Token>) -> bool {

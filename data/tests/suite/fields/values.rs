@@ -211,7 +211,7 @@ fn texts_agree_only_if_nothing_that_carries_meaning_differs() {
 
 #[test]
 fn regional_forms_are_read_or_give_no_vote() {
-    assert_reads(number(), "", "1,200円- => 1200 | 42,15 l => 42.15 | 42l => - | ₹12 l => -");
+    assert_reads(number(), "", "1,200円- => 1200 | 42,15 l => 42.15 | 42l => - | ₹12 l => - | 3.00-A => -");
     assert_reads(date(), "en-BD", "03/04/2024 => ?");
     assert_reads(date(), "zh-TW", "99/03/15 => - | 24/03/15 => 2024-03-15");
     let times = "2024年3月15日(金) 10:30 => 2024-03-15T10:30:00 | 03/15/2024 Fri 10:30 => 2024-03-15T10:30:00
@@ -220,4 +220,5 @@ fn regional_forms_are_read_or_give_no_vote() {
     assert!(super::load(&json!({"properties": {"total": number()}}), "UK").is_err());
     let size = ask(json!({"type": "string"}), "");
     assert_ne!(size.key("5”"), size.key("5"));
+    assert_eq!(size.key("Club “54”"), size.key("Club 54"));
 }

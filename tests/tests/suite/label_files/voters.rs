@@ -79,5 +79,7 @@ fn a_voter_that_fills_few_columns_doubles_no_item() {
     folder.write("few.jsonl", r#"{"image": "0.png", "items": [{"name": "tea"}]}"#);
     folder.write("all.jsonl", r#"{"image": "0.png", "items": [{"name": "tea", "a": 1, "b": 2, "c": 3}]}"#);
     folder.run("label photos --schema schema.json --voter few.jsonl --voter all.jsonl --to out.jsonl").unwrap();
-    assert_eq!(folder.lines("out.jsonl")[0]["items"].as_array().unwrap().len(), 1);
+    let items = &folder.lines("out.jsonl")[0]["items"];
+    assert_eq!(items.as_array().unwrap().len(), 1);
+    assert_eq!(items[0]["c"].as_f64(), Some(3.0));
 }
