@@ -13,8 +13,7 @@ use quorum_core::config::DataSection;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::labelled_run::Reopened;
-use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions, run_beside};
+use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_store::rundir::reviewed::{JOURNAL, REVIEW};
 use serde_json::Value;
 use std::fs;
@@ -67,8 +66,9 @@ impl EarlierOutput {
         let labelled = opened.relabel(&labels)?;
         let revisions = Revisions::load(&opened.run)?;
         let table = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
-        let has_same_rows =
-            opened.changes().is_empty() && revisions.has_rows(&opened.rows) && lists_skipped_rows(&opened)?;
+        let has_same_rows = opened.changes().is_empty()
+            && revisions.has_rows(&opened.rows)
+            && revisions.skipped == table.list_skipped();
         let lines = has_same_rows.then(|| table.to_objects());
         let files = list_files(path, opened.inputs.train().schema());
         Ok(Some(Self {
@@ -126,11 +126,6 @@ impl EarlierOutput {
         }
         written
     }
-}
-
-fn lists_skipped_rows(opened: &Reopened) -> anyhow::Result<bool> {
-    let skipped = opened.inputs.train().skipped_rows().len();
-    Ok(skipped == 0 || LabelsFile::open(&opened.run)?.is_none_or(|file| file.count_other_lines() >= skipped))
 }
 
 /// Gives a new file the permissions of the one that it replaces, if the file system has any.

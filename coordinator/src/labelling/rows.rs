@@ -119,6 +119,12 @@ impl<'a> LabelTable<'a> {
         let keys = self.data.records().iter().map(|record| RowKey::new(self.data, record));
         revisions.push_each(self.credit().to_owned(), keys.zip(self.cells.iter().cloned()));
         revisions.has_runner_up = self.format.has_runner_ups;
+        revisions.skipped = self.list_skipped();
+    }
+
+    /// The reason for each row that has a line but no cells.
+    pub fn list_skipped(&self) -> Vec<String> {
+        self.data.skipped_rows().iter().map(|row| row.reason.clone()).collect()
     }
 
     /// The number and the label of each row that has one.

@@ -1,7 +1,7 @@
 //! Tells which cells of a field's column a person has changed. A cell that still means what Quorum wrote is none of
 //! them, whichever program saved it.
 
-use super::rewritten::{Rounding, find_rounding, is_best_fit, is_timestamp, may_become, narrow};
+use super::rewritten::{Rounding, find_rounding, is_best_fit, is_cast_to_single, is_timestamp, may_become, narrow};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
@@ -41,6 +41,8 @@ pub(super) enum CellChange {
     Unclear(String),
     /// A person changed a date whose century may have been lost when the file was saved.
     WithoutCentury(String),
+    /// A person wrote a percentage into a column of fractions.
+    WithoutScale(String),
 }
 
 impl CellChange {
@@ -57,6 +59,9 @@ impl CellChange {
             Self::Unclear(text) => Err(refuse_as_ambiguous(question, text).to_string()),
             Self::WithoutCentury(text) => {
                 Err(format!("the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"))
+            }
+            Self::WithoutScale(text) => {
+                Err(format!("`{text}` stands among fractions; write `new: ` and the number without a percent sign"))
             }
             Self::Typed(text) if question.field.is_free_text() => refuse_formula(text),
             _ => Ok(()),
@@ -268,7 +273,7 @@ impl<'a> ComparedColumn<'a> {
         if was_number && find_rounding(&cell.old_text, cell.text) == Some(Rounding::Float) {
             return if self.has_intact_like(&cell.old_text) { CellChange::Rewritten } else { CellChange::None };
         }
-        if was_number && self.has_types && self.may_be_narrowed(cell) {
+        if was_number && self.intact.fit_32_bits && is_cast_to_single(&cell.old_text, cell.text) {
             return CellChange::Rewritten;
         }
         let is_open = matches!(cell.alone, Reading::Doubtful(_));
@@ -307,13 +312,19 @@ impl<'a> ComparedColumn<'a> {
             CellChange::Typed(text) if field.list_meanings(&text).iter().any(|new| cell.may_change_century(new)) => {
                 CellChange::WithoutCentury(cell.text.to_owned())
             }
+            _ if self.is_percentage_among_fractions(cell) => CellChange::WithoutScale(cell.text.to_owned()),
             typed => typed,
         }
     }
 
-    /// Whether a program may have cast the column to 32-bit floats.
-    fn may_be_narrowed(&self, cell: &ChangedCell) -> bool {
-        self.intact.fit_32_bits && narrow(&cell.old_text).is_some_and(|narrowed| cell.text.parse() == Ok(narrowed))
+    /// Whether a percentage stands where the column has only fractions, so that `19%` may mean 0.19.
+    fn is_percentage_among_fractions(&self, cell: &ChangedCell) -> bool {
+        let texts = self.intact.texts.iter().copied().chain([cell.old_text.as_str()]);
+        let mut numbers = texts.filter_map(|text| text.parse::<f64>().ok());
+        let is_percentage = self.question.field.is_number() && cell.text.ends_with('%');
+        is_percentage
+            && numbers.clone().all(|number| number.abs() <= 1.0)
+            && numbers.any(|number| number.fract() != 0.0)
     }
 
     /// Reads a cell with two meanings that a program may have saved. `None` if the evidence is for both.

@@ -91,13 +91,6 @@ impl LabelsFile {
         }))
     }
 
-    /// The number of lines that are about no row of the run, as those of skipped documents are.
-    #[doc(hidden)]
-    pub fn count_other_lines(&self) -> usize {
-        let others = (0..self.table.len()).filter(|&line| self.descents[line].is_none());
-        std::collections::BTreeSet::from_iter(others.map(|line| self.table.line_number(line))).len()
-    }
-
     /// The lines that are about a row of the run.
     fn lines(&self) -> impl Iterator<Item = TracedLine<'_>> {
         self.descents.iter().enumerate().filter_map(|(index, descent)| {

@@ -70,6 +70,10 @@ pub struct Revisions {
     /// name is a person's own.
     #[serde(default)]
     pub has_runner_up: bool,
+    /// Why the data's other rows were skipped when the file was written.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
 }
 
 impl Revisions {

@@ -20,7 +20,9 @@ const HALF: f64 = 0.55;
 /// Whether opening and saving a file can turn the text `written` into `cell`.
 pub fn may_become(written: &str, cell: &str) -> bool {
     let written = written.trim();
-    let cell = strip_mark(cell).trim();
+    // openpyxl leaves a workbook's escape for a carriage return in the text.
+    let unescaped = strip_mark(cell).replace("_x000D_", "\r");
+    let cell = unescaped.trim();
     if written == cell || written.lines().eq(cell.lines()) || written.strip_prefix('\'') == Some(cell) {
         return true;
     }
@@ -85,6 +87,17 @@ pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
 pub(super) fn narrow(number: &str) -> Option<f64> {
     let old: f64 = number.parse().ok()?;
     (old as f32).to_string().parse().ok().filter(|narrowed| *narrowed != old)
+}
+
+/// Whether `cell` is the number `written` as a 32-bit float, with as few digits as that needs or with its noise.
+pub(super) fn is_cast_to_single(written: &str, cell: &str) -> bool {
+    /// pandas writes ten decimals into JSON.
+    const TOLERANCE: f64 = 1e-10;
+    let Ok(old) = written.parse::<f64>() else { return false };
+    let Ok(new) = cell.parse::<f64>() else { return false };
+    let error = (f64::from(old as f32) - new).abs();
+    let has_noise = error < TOLERANCE * old.abs().max(1.0) && (old - new).abs() < f64::from(f32::EPSILON) * old.abs();
+    old != new && (has_noise || narrow(written) == Some(new))
 }
 
 /// The number of significant digits.
@@ -282,6 +295,7 @@ mod tests {
             123456789.91>123456789.9|4111111111111119>4111111111111110|0.00001234567891>1.23457E-05|\
             1234567890123456789>1.2345678901234568e+18|0.30000000000000004>0,3|\
             1234567890.12>1234567890|123456789.96>123456790|48.858370001234>48.85837|\
+            a\r\nb>a_x000D_\nb|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|75>0.075|9 AM>10 AM|1234567.891>1234567.89|4006381333931>4006381333930|\
             12345678.91>12345678.90|123456789.91>123456789.90|123456789.96>123456789.9|4006381333931>4.00639E+12|\

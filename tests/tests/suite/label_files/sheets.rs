@@ -180,6 +180,7 @@ fn an_apostrophe_stays_unless_it_guards_a_number_or_a_formula() {
         ("'s-Hertogenbosch", "'s-Hertogenbosch"),
         ("'007", "007"),
         ("'007A", "007A"),
+        ("'67 Mustang", "'67 Mustang"),
         ("'90s", "'90s"),
         ("'=A1", "=A1"),
     ] {

@@ -24,7 +24,7 @@ fn compare_column(schema: &str, pairs: &str, locale: &str, has_types: bool) -> S
         CellChange::Typed(label) => label.as_str(),
         CellChange::None => "=",
         CellChange::Rewritten => "~",
-        CellChange::Unclear(_) | CellChange::WithoutCentury(_) => "?",
+        CellChange::Unclear(_) | CellChange::WithoutCentury(_) | CellChange::WithoutScale(_) => "?",
     });
     Vec::from_iter(shown).join(" ")
 }
@@ -101,4 +101,20 @@ fn a_cast_to_32_bits_changes_every_long_number() {
     let schema = r#"{"properties": {"count": {"type": "integer"}}}"#;
     assert_eq!(compare_column(schema, "123456789>123456790|16777217>16777216|5>5", "", true), "~ ~ =");
     assert_eq!(compare_column(schema, "123456789>123456790|16777217>16777217", "", true), "123456790 =");
+}
+
+#[test]
+fn the_noise_of_32_bits_is_no_correction_in_any_file() {
+    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
+    let pairs = "19.99>19.9899997711|250000.01>250000.02|250000.01>250000.015625|19.99>19.98|2.5>2.50";
+    for has_types in [true, false] {
+        assert_eq!(compare_column(schema, pairs, "", has_types), "~ ~ ~ 19.98 =");
+    }
+}
+
+#[test]
+fn a_percentage_among_fractions_is_refused() {
+    let schema = r#"{"properties": {"rate": {"type": "number"}}}"#;
+    assert_eq!(compare_column(schema, "0.07>19%|0.19>0.19", "", true), "? =");
+    assert_eq!(compare_column(schema, "0.5>19%|7>7", "", true), "19 =");
 }

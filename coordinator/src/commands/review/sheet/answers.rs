@@ -29,11 +29,14 @@ pub(super) fn strip_text_marker(cell: &str) -> String {
 /// As `strip_text_marker`, for what a person typed. The apostrophe of `'s-Hertogenbosch` or `'90s` is part of the text.
 pub(super) fn strip_typed_marker(cell: &str) -> String {
     let rest = strip_text_marker(cell);
-    let is_code_or_date = rest.contains(|c: char| c.is_ascii_digit()) && !rest.contains("0s") && !rest.contains('\'');
+    // Spreadsheets rewrite `MAR-24`, `007A` and `10 AM`, but no longer text.
+    let lower = rest.to_lowercase();
+    let word = lower.trim_end_matches(" am").trim_end_matches(" pm");
+    let is_code_or_date = word.contains(char::is_numeric) && !word.contains([' ', '\'']) && !word.ends_with("0s");
     let needs_marker = rest.starts_with(['=', '+', '-', '@'])
         || !rest.contains(char::is_alphabetic)
-        || is_code_or_date && !rest.starts_with("s-") && !rest.starts_with("t ")
-        || rest.to_lowercase().parse::<bool>().is_ok();
+        || is_code_or_date
+        || lower.parse::<bool>().is_ok();
     if needs_marker { rest } else { cell.trim().to_owned() }
 }
 
