@@ -85,7 +85,7 @@ impl RunInputs {
         let teacher_scores = self.config.teacher.scores && !self.config.teacher.has_voters();
         let is_scored = self.config.eval.scores || teacher_scores;
         if !is_scored || !self.config.data.speaks_choices() {
-            return Ok(None);
+            return Ok(self.warn_of_taught_sentence());
         }
         let records = Vec::from_iter((0..self.spelled()).filter_map(|slot| self.spelling_record(slot)));
         if records.iter().all(|record| self.choices(record).is_empty()) {
@@ -103,7 +103,24 @@ impl RunInputs {
             }
             warnings.push(warning);
         }
+        warnings.extend(self.warn_of_taught_sentence());
         Ok((!warnings.is_empty()).then(|| warnings.join("\n")))
+    }
+
+    /// A student is taught the start model's own wording, in which the run's rules may not find the answer.
+    fn warn_of_taught_sentence(&self) -> Option<String> {
+        let is_taught = self.sample_only.is_none() && self.config.imitates() && self.spelled() > 0;
+        let processor = self.processor().filter(|_| is_taught)?;
+        let record = self.spelling_record(0).filter(|record| self.uses_list(record))?;
+        let name = self.config.data.choices.first()?.first()?;
+        let taught = self.speller(0, processor).text(name);
+        let answer = self.config.vote.answer(&taught)?;
+        (!self.grader(Some(record)).same(&answer, name)).then(|| {
+            format!(
+                "warning: the model words {name:?} as {taught:?} and is taught so, but such a response is graded as \
+                 wrong; ask for the name only, or add that wording as a synonym"
+            )
+        })
     }
 
     /// Must not be called before the spelling phase has finished.

@@ -25,6 +25,9 @@ pub(crate) enum SheetFile {
 impl SheetFile {
     pub fn open(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
         if !has_contents(path) {
+            if path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("xlsx")) {
+                quorum_cluster::logging::notify("warning: --csv writes CSV, so rename the file to .csv to open it");
+            }
             return Output::fresh(path, inputs).map(Self::New).context("--csv");
         }
         let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;

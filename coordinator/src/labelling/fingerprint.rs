@@ -1,5 +1,7 @@
 //! Tells whether a person has worked on class folders or Label Studio's tasks, whose changes no review reads.
 
+use quorum_cluster::logging::notify;
+use quorum_core::shell;
 use quorum_preflight::prepare::known::MODEL_LABELLED;
 use quorum_preflight::prepare::labels_file::run_beside;
 use std::fs;
@@ -23,6 +25,18 @@ pub(crate) fn record(output: &Path, write: impl FnOnce() -> anyhow::Result<()>) 
         quorum_core::durable::write(&file, hash_output(output).as_bytes())?;
     }
     Ok(())
+}
+
+/// For commands that take the labels of the run in `dir`.
+pub(crate) fn warn_of_unread_work(dir: &Path) {
+    let output = dir.with_extension("");
+    if output.exists() && has_changed(&output) == Some(true) {
+        notify(&format!(
+            "warning: the changes in {0} are not read; to use them, repeat `quorum label` with --known-labels {0} and \
+             another --to",
+            shell::path(&output)
+        ));
+    }
 }
 
 pub(super) fn has_been_sorted(root: &Path) -> bool {

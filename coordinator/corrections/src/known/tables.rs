@@ -3,6 +3,7 @@
 use super::Found;
 use super::folder_labels::FolderLabels;
 use crate::data::open;
+use crate::labels_file::run_beside;
 use crate::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Label;
@@ -12,6 +13,7 @@ use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
 use quorum_data::{Dataset, Record};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, strip_new_marker};
+use quorum_store::rundir::reviewed::JOURNAL;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
@@ -158,6 +160,11 @@ pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String
         let warning = "warning: models sorted these folders, and every image in them now counts as checked by a \
                        person; if you have not checked them all, give the run that you reviewed instead";
         found.notes.push(warning.into());
+    }
+    let run = run_beside(Path::new(dir));
+    if run.join(JOURNAL).is_file() {
+        let run = quorum_core::shell::path(&run);
+        found.notes.push(format!("warning: a review moves no images; to use its decisions, add --known-labels {run}"));
     }
     Ok(found)
 }

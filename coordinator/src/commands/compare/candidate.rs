@@ -7,8 +7,10 @@ use crate::models::checkpoint;
 use crate::runs::scratch::make_eval_config;
 use crate::runs::stored;
 use anyhow::{Context, ensure};
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_data::Dataset;
+use quorum_preflight::prepare::known::MODEL_LABELLED;
 use quorum_preflight::prepare::training_data;
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::Weights;
@@ -73,6 +75,7 @@ impl Candidate {
             let mut data = opened.context("the held-out questions (--data)")?;
             if by_labels {
                 data.find_labels().context("--by-labels")?;
+                warn_of_model_labels(&data);
             }
             return Ok(data);
         }
@@ -85,7 +88,15 @@ impl Candidate {
             data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;
         } else if by_labels {
             data.label_by_folders().context("--by-labels")?;
+            warn_of_model_labels(&data);
         }
         Ok(data)
+    }
+}
+
+fn warn_of_model_labels(data: &Dataset) {
+    let has_column = |name: &str| data.columns().iter().any(|column| column.name == name);
+    if data.path().join(MODEL_LABELLED).exists() || has_column("source") && has_column("image_hash") {
+        notify("warning: `quorum label` wrote these labels; unless you checked them all, the result is model-labelled");
     }
 }

@@ -14,6 +14,7 @@ pub(super) fn run(options: &ExportOptions) -> anyhow::Result<()> {
         let wants_model =
             options.adapter || options.step.is_some() || options.format != Format::Hf || options.dtype != Dtype::Bf16;
         ensure!(!wants_model, "{} has labels but no model; `quorum train` makes one", options.run_dir.display());
+        crate::labelling::fingerprint::warn_of_unread_work(&dir);
         return labels::export_labels(&dir, options.data.as_deref(), &options.to, options.links);
     }
     if ["csv", "xlsx", "jsonl", "parquet"].iter().any(|ending| options.to.extension() == Some(ending.as_ref())) {

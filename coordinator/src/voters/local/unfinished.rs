@@ -101,6 +101,7 @@ impl VoterRun<'_> {
         let sampled_answers = index_answers_by_row(&run, TaskKind::EvalSampled);
 
         let mut ballots = Ballots::new();
+        let mut coverages = Vec::new();
         for record in records {
             let stored_row = match &stored_rows {
                 Some(stored_rows) => stored_rows.get(&record.row),
@@ -113,8 +114,12 @@ impl VoterRun<'_> {
             let Some(greedy) = greedy else { continue };
             let lacks_samples = self.kind == SampleOnly::SampledBallots && sampled.is_none();
             if greedy.tokens > 0 && !lacks_samples {
+                coverages.extend(greedy.scores.as_ref().map(|scores| scores.coverage));
                 ballots.insert(record.row, Ballot::from_run(self.inputs, record, greedy, sampled));
             }
+        }
+        if let Some(warning) = quorum_labels::scores::low_coverage(coverages) {
+            quorum_cluster::logging::notify(&format!("warning: {warning}"));
         }
         Ok(ballots)
     }

@@ -176,4 +176,16 @@ fn a_new_unreadable_document_gets_a_line_in_an_output_that_stays_private() {
     assert_says(&folder.read("labels.csv"), "cut.pdf");
     assert_eq!(folder.at("labels.csv").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_says(&folder.label_to(AGAIN).unwrap(), "up to date");
+    fs::rename(folder.at("photos/cut.pdf"), folder.at("photos/torn.pdf")).unwrap();
+    folder.label_to(AGAIN).unwrap();
+    assert_says(&folder.read("labels.csv"), "torn.pdf");
+}
+
+#[test]
+fn an_export_says_that_it_does_not_read_moved_images() {
+    let folder = Folder::new(&["apple", "lime"]);
+    folder.label_to("sorted/").unwrap();
+    assert!(!folder.run("export sorted --to before.csv").unwrap().contains("not read"));
+    fs::rename(folder.at("sorted/apple/0.png"), folder.at("sorted/lime/0.png")).unwrap();
+    assert_says(&folder.run("export sorted --to after.csv").unwrap(), "are not read");
 }
