@@ -70,9 +70,7 @@ def find_widened_fields(rows: Any) -> set[FieldPath]:
     """The fields whose values show that they once had 32 bits. pandas keeps no types inside an object."""
     columns = defaultdict(list)
     for path, number in list_floats(rows, ()):
-        # A frame states the types of its own columns.
-        if len(path) > 1:
-            columns[path].append(number)
+        columns[path].append(number)
     return {path for path, numbers in columns.items() if all(map(fits_single, numbers)) and any(map(is_noisy, numbers))}
 
 

@@ -162,7 +162,8 @@ pub(super) fn read_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String
         found.notes.push(warning.into());
     }
     let run = run_beside(Path::new(dir));
-    if run.join(JOURNAL).is_file() {
+    let is_given = inputs.config.teacher.known_labels.iter().any(|source| Path::new(source) == run);
+    if run.join(JOURNAL).is_file() && !is_given {
         let run = quorum_core::shell::path(&run);
         found.notes.push(format!("warning: a review moves no images; to use its decisions, add --known-labels {run}"));
     }

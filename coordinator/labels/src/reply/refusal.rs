@@ -14,10 +14,13 @@ pub(super) fn is_refusal(text: &str) -> bool {
 /// A remark that could be either counts as a refusal, because that is reported and a wrong vote is not.
 pub(super) fn voids_defaults(remark: &str, is_blank: bool) -> bool {
     let remark = normalise(remark);
+    // `In the attached image` shows that the model has it.
+    let remark = pattern!(r"\b(in|on) (the|this|your) (attached|uploaded) ").replace_all(&remark, "in the ");
     // `There is no photo on this card` is about a part of the image.
-    let without_parts = pattern!(r"\b(a|any|no) photos? (on|in) (the|this) ").replace_all(&remark, "it on the ");
-    let lacks_input = pattern!(r"\b(attached|attachment|uploaded|message|chat|conversation)\b").is_match(&remark);
-    let about_input = if lacks_input { &remark } else { &*without_parts };
+    let without_parts =
+        pattern!(r"\b(a|any|no) (photo|picture)s? (on|in) (the|this) ").replace_all(&remark, "it on the ");
+    let lacks_input = pattern!(r"\b(attached|attachment|uploaded|your message|chat|conversation)\b").is_match(&remark);
+    let about_input = if lacks_input { &*remark } else { &*without_parts };
     if declines(about_input) || declines(&about_input.replace("n't", " not")) {
         return true;
     }
@@ -26,7 +29,8 @@ pub(super) fn voids_defaults(remark: &str, is_blank: bool) -> bool {
             | (too|very|is)\ dark | (poor|low|image|scan)\ quality)\b"
     );
     // As in `I cannot see any damage`.
-    let finds_nothing = pattern!(r"(not|n't) (see|find) (an?|any)\b|\b(is|are|has|lists|shows) no\b").is_match(&remark);
+    let finds_nothing =
+        pattern!(r"(not|n't) (see|find|identify) (an?|any)\b|\b(is|are|has|lists|shows) no\b").is_match(&remark);
     let is_unexplained = is_blank && (!finds_nothing || pattern!(r"sorry|apolog|\bno way\b").is_match(&remark));
     gives_up(&remark) && (lacks_input || is_unexplained || is_illegible.is_match(&remark))
 }

@@ -211,6 +211,8 @@ fn blanks_beside_a_refusal_do_not_vote() {
         ("{total: 0} There is no photo in this CV.", true),
         ("{total: 0} I don't see any damage on the dark blue car.", true),
         ("Unfortunately, the page lists no names. {names: []}", true),
+        ("{total: 0} I don't see any error message in the uploaded image.", true),
+        ("{names: []} I cannot identify any names.", true),
         ("I do not see a total. {total: null}", true),
         ("{names: []} I don't see any quality issues.", true),
         ("{total: null, names: []}", true),

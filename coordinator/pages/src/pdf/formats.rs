@@ -8,7 +8,12 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
         // A script may show a hint or a zero.
         return is_zero(shown);
     }
-    if keep_digits(shown).is_empty() || keep_digits(value).is_empty() {
+    if shown == value {
+        return true;
+    }
+    let is_date = script.contains("AFDate");
+    let has_named_month = is_date && find_named_month(shown).is_some() && !list_parts(value).is_empty();
+    if !has_named_month && (keep_digits(shown).is_empty() || keep_digits(value).is_empty()) {
         return keep_letters_and_digits(shown) == keep_letters_and_digits(value);
     }
     let shown = &strip_currency(shown, script);
@@ -27,7 +32,7 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
     }
     let mut amounts = list_decimals(value).into_iter().map(|decimals| read_number(value, decimals));
     let has_grouped_digits = value.split(',').skip(1).any(|rest| rest.starts_with(char::is_numeric));
-    let is_amount = decimals.is_some() || has_grouped_digits;
+    let is_amount = decimals.is_some() || has_grouped_digits && !is_date;
     if let Some((shown, stored)) = find_minute_of_day(shown).zip(find_minute_of_day(value))
         && shown != stored
     {
@@ -38,6 +43,11 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
 
 /// A format may reorder the parts of a date, and add some or leave some out.
 fn may_share_date(shown: &str, value: &str) -> bool {
+    let find_year =
+        |date: &str| date.split(|c: char| !c.is_ascii_digit()).find(|part| part.len() == 4)?.parse::<u32>().ok();
+    if find_year(shown).zip(find_year(value)).is_some_and(|(shown, stored)| shown != stored) {
+        return false;
+    }
     let shown_parts = list_parts(shown);
     let stored_parts = list_parts(value);
     has_all(&shown_parts, &stored_parts) || has_all(&stored_parts, &shown_parts)
@@ -213,6 +223,8 @@ mod tests {
             ("AFNumber_Format(0, 0, 0, 0, \" t CO2\", false)", "1,000 t CO2", "1000", "1"),
             ("AFDate_FormatEx(\"dddd, mmmm d, yyyy\")", "Monday, March 3, 2025", "3/3/2025", "3/14/2025"),
             ("", "250.00", "250,0", "1,250.00"),
+            ("AFDate_Format(3)", "03/14/2025", "March 14,2025", "03/14/1925"),
+            ("AFDate_FormatEx('mmmm')", "March", "03/14/2025", "04/03/2025"),
             ("", "SMITH", "Smith", "Jones"),
             ("", "8:00 am", "08:00", "8:00 pm"),
             ("", "INV-12", "12", "13"),

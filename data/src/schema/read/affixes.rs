@@ -358,8 +358,8 @@ fn is_leading_currency(word: &str, tokens: &[Token], at: usize) -> Result<bool, 
 
 /// Receipts print a discount as `3.00-A`, and addresses a house as `3-A`.
 fn is_tax_flag(tokens: &[Token]) -> bool {
-    let [token @ Token::Word(word), ..] = tokens else { return false };
-    is_plain_word(token) && word.len() <= 2 && word.bytes().all(|letter| letter.is_ascii_uppercase())
+    let [Token::Word(word), ..] = tokens else { return false };
+    !is_in("OZ LB KG PK PC ML MM CM", word) && word.len() <= 2 && word.bytes().all(|letter| letter.is_ascii_uppercase())
 }
 
 fn is_country_of_sign(word: &str, next: Option<&Token>) -> bool {

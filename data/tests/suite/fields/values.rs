@@ -211,7 +211,11 @@ fn texts_agree_only_if_nothing_that_carries_meaning_differs() {
 
 #[test]
 fn regional_forms_are_read_or_give_no_vote() {
-    assert_reads(number(), "", "1,200円- => 1200 | 42,15 l => 42.15 | 42l => - | ₹12 l => - | 3.00-A => -");
+    assert_reads(
+        number(),
+        "",
+        "1,200円- => 1200 | 42,15 l => 42.15 | 42l => - | ₹12 l => - | 3.00-A => - | 10-FT => - | 16-OZ => 16",
+    );
     assert_reads(date(), "en-BD", "03/04/2024 => ?");
     assert_reads(date(), "zh-TW", "99/03/15 => - | 24/03/15 => 2024-03-15");
     let times = "2024年3月15日(金) 10:30 => 2024-03-15T10:30:00 | 03/15/2024 Fri 10:30 => 2024-03-15T10:30:00
