@@ -137,8 +137,7 @@ struct CellTally<'a> {
     share: f32,
 }
 
-/// Absent is a value. A tie goes to a value that the schema requires, then to the text that is closest to the others,
-/// and then to the more central voter.
+/// Absent is a value. A tie goes to the text that is closest to the others, and then to the more central voter.
 fn vote_on_cell(column: &FieldQuestion, slot: &Slot, lists: &[&CastList]) -> Vec<(String, f32)> {
     let mut tallies: Vec<CellTally> = Vec::new();
     let mut spellings = HashMap::<&str, f32>::new();
@@ -167,8 +166,7 @@ fn vote_on_cell(column: &FieldQuestion, slot: &Slot, lists: &[&CastList]) -> Vec
         let others = tallies.iter().filter(is_filled).filter(|other| is_filled(&tally) && other.key != tally.key);
         let closeness =
             others.map(|other| other.weight * compare_cells(column, &tally.key, &other.key, MOST_CHARS) as f32);
-        let is_needed = is_filled(&tally) && !field.is_nullable && field.rules().treats_items_as_fields;
-        [tally.weight, f32::from(is_needed), closeness.sum()].map(|share| -(share * PARTS).round() as i64)
+        [tally.weight, closeness.sum()].map(|share| -(share * PARTS).round() as i64)
     };
     let mut ranked =
         Vec::from_iter(tallies.iter().filter(|tally| field.allows(tally.label) || !has_value(tally.label)));

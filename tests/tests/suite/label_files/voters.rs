@@ -76,7 +76,7 @@ fn a_voter_that_fills_few_columns_doubles_no_item() {
     let item = serde_json::json!({"properties": {"name": {"type": "string"}, "a": number, "b": number, "c": number}});
     let schema = serde_json::json!({"properties": {"items": {"type": "array", "items": item}}});
     folder.write("schema.json", &schema.to_string());
-    folder.write("few.jsonl", r#"{"image": "0.png", "items": [{"name": "tea"}]}"#);
+    folder.write("few.jsonl", r#"{"image": "0.png", "items": [{"name": "tea", "c": "unknown"}]}"#);
     folder.write("all.jsonl", r#"{"image": "0.png", "items": [{"name": "tea", "a": 1, "b": 2, "c": 3}]}"#);
     folder.run("label photos --schema schema.json --voter few.jsonl --voter all.jsonl --to out.jsonl").unwrap();
     let items = &folder.lines("out.jsonl")[0]["items"];
