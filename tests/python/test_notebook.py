@@ -210,10 +210,17 @@ def test_nested_floats_of_arrow_keep_their_digits():
 
 
 @pytest.mark.parametrize(("given", "meant"), [([19.989999771118164, 2.5], [19.99, 2.5]), ([99.99609375], [99.99609375])])
-def test_floats_that_pandas_has_widened_keep_their_digits(given, meant):
+def test_floats_that_pandas_has_widened_keep_their_digits(given, meant, recwarn):
     votes = pd.DataFrame({"image": "0.png", "parts": [[{"total": total} for total in given]]})
     schema = {"properties": {"parts": {"type": "array", "items": TOTAL}}}
     assert quorum.label("photos", voters=votes, schema=schema)[0]["parts"] == [{"total": total} for total in meant]
+    assert any("parts.total" in str(warning.message) for warning in recwarn) == (given != meant)
+
+
+def test_a_column_of_doubles_keeps_all_digits():
+    votes = pd.DataFrame({"image": ["0.png"], "total": 1000.00390625})
+    with pytest.warns(UserWarning, match="read with all digits"):
+        assert quorum.label("photos", voters=votes, schema=TOTAL)[0]["total"] == 1000.00390625
 
 
 def test_a_table_of_known_labels_that_is_left_out_is_reported():

@@ -91,7 +91,7 @@ class InputStore:
         The tables for an `output` replace those of its last call, so a label that is removed from one is taken back.
         """
         names = []
-        tables = 0
+        tables: list[str] = []
         earlier = self.list_saved_rows(output)
         for number, source in enumerate(split_sources(sources), start=1):
             is_file = isinstance(source, str | os.PathLike) and os.path.isfile(os.path.expanduser(source))
@@ -109,12 +109,12 @@ class InputStore:
             if unread := [name for name in rows[0] if name.endswith(SUFFIX)]:
                 own = unread[0].removesuffix(SUFFIX)
                 warnings.warn(f"`{argument}` reads the column `{own}`, and not `{unread[0]}`", stacklevel=3)
-            tables += 1
-            name = f"frame{tables if output else number}.jsonl"
+            name = f"frame{len(tables) + 1 if output else number}.jsonl"
             text = self.format_table(name, rows, {}, run)
+            tables.append(text)
             names.append(str(self.replace(output, name, text) if output else self.save(name, text, {})))
-        if tables:
-            warn_of_dropped_rows(earlier, self.list_saved_rows(output)[:tables])
+        if tables and earlier:
+            warn_of_dropped_rows(earlier, [list_row_names(text) for text in tables])
         return names
 
     def list_saved_rows(self, output: PathLike | None) -> list[set[str]]:

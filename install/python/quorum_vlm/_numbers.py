@@ -4,6 +4,7 @@ import json
 import math
 import os
 import struct
+import warnings
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -54,24 +55,29 @@ def extend_path(path: FieldPath, key: Any) -> FieldPath:
     return (*path, *str(key).split("."))
 
 
-def list_floats(value: Any, path: FieldPath) -> Iterator[tuple[FieldPath, float]]:
+def list_untyped_floats(value: Any, path: FieldPath) -> Iterator[tuple[FieldPath, float]]:
     value = convert_array(value)
     if isinstance(value, dict):
         for key, item in value.items():
-            yield from list_floats(item, extend_path(path, key))
+            yield from list_untyped_floats(item, extend_path(path, key))
     elif isinstance(value, list | tuple):
         for item in value:
-            yield from list_floats(item, path)
-    elif isinstance(value, float) and math.isfinite(value):
+            yield from list_untyped_floats(item, path)
+    elif isinstance(value, float) and not isinstance(value, Single) and math.isfinite(value):
         yield path, value
 
 
 def find_widened_fields(rows: Any) -> set[FieldPath]:
-    """The fields whose values show that they once had 32 bits. pandas keeps no types inside an object."""
+    """The fields whose values suggest that they once had 32 bits."""
     columns = defaultdict(list)
-    for path, number in list_floats(rows, ()):
+    for path, number in list_untyped_floats(rows, ()):
         columns[path].append(number)
     return {path for path, numbers in columns.items() if all(map(fits_single, numbers)) and any(map(is_noisy, numbers))}
+
+
+def warn_of_widened(fields: set[FieldPath], consequence: str) -> None:
+    if names := ", ".join(sorted(".".join(path) for path in fields)):
+        warnings.warn(f"the numbers in {names} look like 32-bit floats, {consequence}", stacklevel=1)
 
 
 def fits_single(number: float) -> bool:
@@ -100,7 +106,12 @@ class FieldTypes:
         return cls(find_root(schema))
 
     def restore_digits(self, rows: Any) -> Any:
-        return self.restore_value(rows, (), find_widened_fields(rows))
+        widened = find_widened_fields(rows)
+        # A column can state its type, but pandas keeps none inside an object.
+        nested = {path for path in widened if len(path) > 1}
+        warn_of_widened(nested, "so they are rounded to that precision; give Decimal values to keep all digits")
+        warn_of_widened(widened - nested, "but are read with all digits; round them if the last digits are noise")
+        return self.restore_value(rows, (), nested)
 
     def restore_value(self, value: Any, path: FieldPath, widened: set[FieldPath]) -> Any:
         value = convert_array(value)

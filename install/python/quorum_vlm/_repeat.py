@@ -58,12 +58,15 @@ def list_untouched(record: Path, parent: Path) -> list[str]:
     """The names in the record, or none if any of those files has changed."""
     try:
         stamps = json.loads(record.read_bytes())
-        return list(stamps) if stamps == stamp_all(parent / name for name in stamps) else []
+        paths = [parent / name for name in stamps]
+        # A stored record may cover the sizes and times of folders too.
+        is_untouched = stamps == stamp_all(paths) or stamps == stamp_all(paths, with_folder_times=True)
+        return list(stamps) if is_untouched else []
     except (OSError, ValueError):
         return []
 
 
-def stamp_all(paths: Iterable[Path]) -> dict[str, str]:
+def stamp_all(paths: Iterable[Path], with_folder_times: bool = False) -> dict[str, str]:
     stamps = {}
     for path in paths:
         digest = hashlib.sha256()
@@ -72,7 +75,7 @@ def stamp_all(paths: Iterable[Path]) -> dict[str, str]:
             if SYSTEM_FILES.isdisjoint(name.parts):
                 status = file.lstat()
                 # A system file changes the time of its folder too.
-                stamp = [] if file.is_dir() else [status.st_size, status.st_mtime_ns]
+                stamp = [] if file.is_dir() and not with_folder_times else [status.st_size, status.st_mtime_ns]
                 digest.update(ascii([str(name), *stamp]).encode())
         stamps[path.name] = digest.hexdigest()
     return stamps
