@@ -30,15 +30,22 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
     if !may_share_month(shown, value, script) {
         return false;
     }
-    let mut amounts = list_decimals(value).into_iter().map(|decimals| read_number(value, decimals));
+    let times = find_minute_of_day(shown).zip(find_minute_of_day(value));
+    if let Some((shown_time, stored_time)) = times {
+        let is_bare_time = list_parts(shown).is_empty() || list_parts(value).is_empty();
+        if is_bare_time || shown_time != stored_time {
+            return shown_time == stored_time;
+        }
+    }
     let has_grouped_digits = value.split(',').skip(1).any(|rest| rest.starts_with(char::is_numeric));
     let is_amount = decimals.is_some() || has_grouped_digits && !is_date;
-    if let Some((shown, stored)) = find_minute_of_day(shown).zip(find_minute_of_day(value))
-        && shown != stored
-    {
-        return false;
-    }
-    amounts.any(|amount| is_rounded_from(shown, decimals, amount)) || !is_amount && may_share_date(shown, value)
+    may_share_amount(shown, decimals, value) || !is_amount && may_share_date(shown, value)
+}
+
+/// For a stored `value` with separators, which may be read in several ways.
+fn may_share_amount(shown: &str, decimals: Option<i32>, value: &str) -> bool {
+    let mut amounts = list_decimals(value).into_iter().map(|decimals| read_number(value, decimals));
+    amounts.any(|amount| is_rounded_from(shown, decimals, amount))
 }
 
 /// A format may reorder the parts of a date, and add some or leave some out.
@@ -50,6 +57,9 @@ fn may_share_date(shown: &str, value: &str) -> bool {
     }
     let shown_parts = list_parts(shown);
     let stored_parts = list_parts(value);
+    if shown_parts.is_empty() || stored_parts.is_empty() {
+        return false;
+    }
     has_all(&shown_parts, &stored_parts) || has_all(&stored_parts, &shown_parts)
 }
 
@@ -65,7 +75,15 @@ fn keep_letters_and_digits(text: &str) -> String {
 }
 
 fn find_minute_of_day(text: &str) -> Option<u32> {
-    let (before, after) = text.split_once(':')?;
+    if let Some(date) = text.strip_prefix("D:") {
+        return find_minute_of_day(&format!("{}:{}", date.get(8..10)?, date.get(10..12)?));
+    }
+    let Some((before, after)) = text.split_once(':') else {
+        // As in `9 am`.
+        let compact = text.replace(' ', "").to_lowercase();
+        let hour = compact.strip_suffix("am").or(compact.strip_suffix("pm"))?;
+        return find_minute_of_day(&format!("{}:00{}", hour.parse::<u8>().ok()?, &compact[hour.len()..]));
+    };
     let hour: u8 = before.rsplit(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
     let minute: u32 = after.get(..2)?.parse().ok()?;
     let hour = match keep_letters_and_digits(after) {
@@ -227,6 +245,9 @@ mod tests {
             ("AFDate_FormatEx('mmmm')", "March", "03/14/2025", "04/03/2025"),
             ("", "SMITH", "Smith", "Jones"),
             ("", "8:00 am", "08:00", "8:00 pm"),
+            ("", "08:00", "8 am", "9 am"),
+            ("", "20:00", "8PM", "03/14/2025"),
+            ("", "14:30", "D:20250315143000", "D:20250315153000"),
             ("", "INV-12", "12", "13"),
         ] {
             assert!(may_be_formatted_from(shown, current, script), "{shown} {current}");

@@ -14,6 +14,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
 
+/// In units of UTF-16. Excel treats a workbook with a longer text as damaged.
+const MAX_CELL_LENGTH: usize = 32_767;
+
 pub(super) struct CellWriter<'a> {
     writer: Writer<Vec<u8>>,
     styles: &'a mut Styles,
@@ -97,13 +100,20 @@ impl<'a> CellWriter<'a> {
             _ => self.styles.adapt_to_text(style)?,
         };
         let out = self.writer.get_mut();
-        write!(out, r#"<c r="{}{row}" s="{style}""#, name_column(column))?;
+        let reference = format!("{}{row}", name_column(column));
+        write!(out, r#"<c r="{reference}" s="{style}""#)?;
         match value {
             Value::Null => write!(out, "/>")?,
             Value::Bool(truth) => write!(out, r#" t="b"><v>{}</v></c>"#, u8::from(*truth))?,
             _ if is_number => write!(out, "><v>{value}</v></c>")?,
             _ => {
-                let text = escape_for_excel(&text(value).unwrap_or_default());
+                let text = text(value).unwrap_or_default();
+                if text.encode_utf16().count() > MAX_CELL_LENGTH {
+                    let problem = format!("has more than Excel's limit of {MAX_CELL_LENGTH} characters");
+                    let remedy = "shorten it in the review, or use `quorum export` to write JSON Lines";
+                    return Err(format!("the text for cell {reference} {problem}; {remedy}").into());
+                }
+                let text = escape_for_excel(&text);
                 write!(out, r#" t="inlineStr"><is><t xml:space="preserve">{}</t></is></c>"#, escape(&text))?;
             }
         }
@@ -167,5 +177,12 @@ mod tests {
     fn a_change_that_cannot_be_made_is_an_error() {
         assert!(replace(1, &[(2, json!(1))]).unwrap_err().to_string().contains("C2 has a formula"));
         assert!(replace(5, &[(0, json!(1))]).is_err());
+    }
+
+    #[test]
+    fn a_text_must_fit_into_a_cell() {
+        assert!(replace(1, &[(0, json!("é".repeat(32_767)))]).is_ok());
+        let error = replace(1, &[(0, json!("𠮷".repeat(16_384)))]).unwrap_err();
+        assert!(error.to_string().contains("cell A2 has more than"), "{error}");
     }
 }
