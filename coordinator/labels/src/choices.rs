@@ -219,7 +219,40 @@ fn check_fit(fit: &Fit, has_list: bool) -> Result<Option<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::config::DataSection;
+    use crate::inputs::Model;
+    use quorum_core::config::{DataSection, ObjectiveKind, SHORT_ANSWERS, load};
+    use quorum_data::{Dataset, OpenOptions};
+    use quorum_model::Checkpoint;
+
+    /// The warning for a student whose start model writes `frame` before each name.
+    fn check_student(frame: &str) -> Option<String> {
+        let names = ["red", "green", "blue", "pink"];
+        let mut config = load(None, &Vec::from_iter(SHORT_ANSWERS.iter().map(ToString::to_string))).unwrap();
+        config.objective.kind = ObjectiveKind::Imitation;
+        config.teacher.voters = vec!["votes.csv".into()];
+        config.data.choices = names.map(|name| vec![name.to_owned()]).into();
+
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("rows.jsonl");
+        std::fs::write(&file, "{\"question\": \"Colour?\"}\n".repeat(names.len())).unwrap();
+        let data = Dataset::open(&file, &OpenOptions::default()).unwrap();
+        let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/smolvlm");
+        let model =
+            Model { processor: Some(Checkpoint::open(fixture.as_ref()).unwrap().processor), ..Model::default() };
+
+        let inputs = RunInputs::new(config, String::new(), data, None, model);
+        for (slot, name) in (0..).zip(names) {
+            let text = format!("{frame}{name}.");
+            inputs.add_spelled(slot, Response { sample: 0, tokens: Vec::new(), text, paid: true, cut: false });
+        }
+        inputs.check_choices().unwrap()
+    }
+
+    #[test]
+    fn a_taught_sentence_that_is_graded_as_wrong_is_reported() {
+        assert_eq!(check_student(""), None);
+        assert!(check_student("The colour is ").unwrap().contains("as \"The colour is red.\""));
+    }
 
     #[test]
     fn denials_stop_a_run_and_unlisted_responses_warn() {

@@ -130,9 +130,8 @@ impl ReviewState {
     /// Refuses an action that would replace a decision beyond the first `seen`. Rows of the queue have their own check.
     fn refuse_if_stale(&mut self, action: &ReviewAction, seen: usize) -> anyhow::Result<()> {
         // A form takes the file's edits over by itself.
-        if matches!(action, ReviewAction::LabelMany { .. }) && self.on_disk.has_changed() {
-            self.on_disk.read_new_edits();
-            self.reload()?;
+        if matches!(action, ReviewAction::LabelMany { .. }) {
+            self.reload_if_edited()?;
         }
         let mut unseen = self.decisions.iter().skip(seen).filter(|decision| !decision.skipped);
         let is_stale = match action {

@@ -65,6 +65,16 @@ impl ReviewState {
         self.review.decide(&[&self.labels, unsaved].concat());
     }
 
+    /// Returns whether the labels' file has been saved since it was last read.
+    pub fn reload_if_edited(&mut self) -> anyhow::Result<bool> {
+        let is_edited = self.on_disk.has_changed();
+        if is_edited {
+            self.on_disk.read_new_edits();
+            self.reload()?;
+        }
+        Ok(is_edited)
+    }
+
     pub fn save_decisions(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
         // What was changed in the labels' file until now is older than these decisions.
         self.on_disk.read_new_edits();

@@ -62,6 +62,16 @@ fn class_folders_label_an_evaluation_and_never_the_training() {
 }
 
 #[test]
+fn a_voter_that_avoids_the_choices_and_a_comparison_by_its_labels_are_reported() {
+    let project = Project::new();
+    let log = project.output_of("label rows.jsonl --voter model --choices choices.txt --to labels.jsonl");
+    assert!(log.contains("gives the choices only"), "{log}");
+    project.train("run", ADAPT);
+    let log = project.output_of("compare run labels.jsonl --by-labels");
+    assert!(log.contains("`quorum label` wrote these labels"), "{log}");
+}
+
+#[test]
 fn a_table_without_questions_is_enough_for_a_contrastive_voter() {
     let project = Project::new();
     fs::write(project.at("bare.csv"), "image\n0.png\n1.png\n").unwrap();

@@ -119,11 +119,9 @@ impl ReviewState {
 
     /// A field that the person left as the form showed it takes what they have saved in the labels' file meanwhile.
     fn keep_file_edits(&mut self, decisions: &mut [KnownLabel]) -> anyhow::Result<()> {
-        if !self.on_disk.has_changed() {
+        if !self.reload_if_edited()? {
             return Ok(());
         }
-        self.on_disk.read_new_edits();
-        self.reload()?;
         for decision in decisions.iter_mut().filter(|decision| !decision.skipped && decision.answer == decision.shown) {
             let cell = self.require_record(&decision.item)?;
             if self.review.guess(cell.row).is_some_and(|guess| guess.by_person) {
