@@ -429,7 +429,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: df32b7ccce85938aa9bb4b271940f2013418f61293c994a74644924aebc0c53b
+        checksum/config: c7220dc621492c79973a679f07b14a0a573a88c99c6e38e96bac23e1dca7da99
       labels:
         app.kubernetes.io/component: coordinator
         app.kubernetes.io/instance: quorum
@@ -584,7 +584,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: df32b7ccce85938aa9bb4b271940f2013418f61293c994a74644924aebc0c53b
+        checksum/config: c7220dc621492c79973a679f07b14a0a573a88c99c6e38e96bac23e1dca7da99
       labels:
         app.kubernetes.io/component: learner
         app.kubernetes.io/instance: quorum
