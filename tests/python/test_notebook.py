@@ -223,6 +223,13 @@ def test_a_column_of_doubles_keeps_all_digits():
         assert quorum.label("photos", voters=votes, schema=TOTAL)[0]["total"] == 1000.00390625
 
 
+def test_a_column_with_a_dotted_name_keeps_all_digits():
+    votes = pd.DataFrame({"image": ["0.png"], "tax.total": 1000.00390625})
+    with pytest.warns(UserWarning, match="read with all digits"):
+        rows = quorum.label("photos", voters=votes, schema={"properties": {"tax": TOTAL}})
+    assert rows[0]["tax"]["total"] == 1000.00390625
+
+
 def test_a_table_of_known_labels_that_is_left_out_is_reported():
     tables = [pd.DataFrame({"image": [f"{number}.png"], "label": "red"}) for number in range(2)]
     quorum.label("photos", voters=tables[0], known_labels=tables, to="out.csv", **TASK)

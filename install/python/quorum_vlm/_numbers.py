@@ -108,7 +108,8 @@ class FieldTypes:
     def restore_digits(self, rows: Any) -> Any:
         widened = find_widened_fields(rows)
         # A column can state its type, but pandas keeps none inside an object.
-        nested = {path for path in widened if len(path) > 1}
+        columns = {key for row in rows for key in row}
+        nested = widened - {extend_path((), column) for column in columns}
         warn_of_widened(nested, "so they are rounded to that precision; give Decimal values to keep all digits")
         warn_of_widened(widened - nested, "but are read with all digits; round them if the last digits are noise")
         return self.restore_value(rows, (), nested)
