@@ -2,6 +2,8 @@
 
 use quorum_data::schema::read_month;
 
+use super::times::{has_time, may_share_times, strip_times};
+
 /// `script` is the text of the field's format script, of which only Acrobat's own functions are understood.
 pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> bool {
     if value.is_empty() {
@@ -27,19 +29,21 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
         let without_power = shown.trim_end().trim_end_matches("m2").trim_end_matches("m3");
         return is_rounded_from(without_power, decimals, number);
     }
-    if !may_share_month(shown, value, script) {
+    if !may_share_month(shown, value, script) || !may_share_times(shown, value) {
         return false;
     }
-    let times = find_minute_of_day(shown).zip(find_minute_of_day(value));
-    if let Some((shown_time, stored_time)) = times {
-        let is_bare_time = list_parts(shown).is_empty() || list_parts(value).is_empty();
-        if is_bare_time || shown_time != stored_time {
-            return shown_time == stored_time;
-        }
+    let stores_date = find_month(&strip_times(value), true).is_some();
+    if !stores_date && !may_share_letters(shown, value) {
+        return false;
+    }
+    if has_time(shown) && list_parts(shown).is_empty() {
+        // A format may show only the time of a date.
+        return has_time(value) && (stores_date || list_parts(value).is_empty());
     }
     let has_grouped_digits = value.split(',').skip(1).any(|rest| rest.starts_with(char::is_numeric));
     let is_amount = decimals.is_some() || has_grouped_digits && !is_date;
-    may_share_amount(shown, decimals, value) || !is_amount && may_share_date(shown, value)
+    let may_be_date = !is_amount && (is_date || stores_date);
+    may_share_amount(shown, decimals, value) || may_be_date && may_share_date(shown, value)
 }
 
 /// For a stored `value` with separators, which may be read in several ways.
@@ -74,24 +78,12 @@ fn keep_letters_and_digits(text: &str) -> String {
     text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase()
 }
 
-fn find_minute_of_day(text: &str) -> Option<u32> {
-    if let Some(date) = text.strip_prefix("D:") {
-        return find_minute_of_day(&format!("{}:{}", date.get(8..10)?, date.get(10..12)?));
-    }
-    let Some((before, after)) = text.split_once(':') else {
-        // As in `9 am`.
-        let compact = text.replace(' ', "").to_lowercase();
-        let hour = compact.strip_suffix("am").or(compact.strip_suffix("pm"))?;
-        return find_minute_of_day(&format!("{}:00{}", hour.parse::<u8>().ok()?, &compact[hour.len()..]));
-    };
-    let hour: u8 = before.rsplit(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-    let minute: u32 = after.get(..2)?.parse().ok()?;
-    let hour = match keep_letters_and_digits(after) {
-        ending if ending.ends_with("pm") => hour % 12 + 12,
-        ending if ending.ends_with("am") => hour % 12,
-        _ => hour,
-    };
-    Some(60 * u32::from(hour) + minute)
+/// A format may add a unit or drop one, but does not replace it.
+fn may_share_letters(shown: &str, value: &str) -> bool {
+    let keep_letters = |text: &str| strip_times(text).replace(|c: char| !c.is_ascii_alphabetic(), "").to_lowercase();
+    let shown_letters = keep_letters(shown);
+    let stored_letters = keep_letters(value);
+    shown_letters.is_empty() || stored_letters.is_empty() || shown_letters == stored_letters
 }
 
 /// The argument with this index, if the script calls the function.
@@ -188,7 +180,8 @@ fn list_parts(text: &str) -> Vec<u64> {
         return (2..8).step_by(2).filter_map(|at| date.get(at..at + 2)?.parse().ok()).collect();
     }
     let shorten = |number: u64| if (1900..2100).contains(&number) { number % 100 } else { number };
-    let numbers = text.split(|c: char| !c.is_ascii_digit() && c != ':').filter_map(|digits| digits.parse().ok());
+    let date = strip_times(text);
+    let numbers = date.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
     numbers.map(shorten).chain(find_named_month(text).map(u64::from)).collect()
 }
 
@@ -213,6 +206,7 @@ mod tests {
             ("19.0%", "0.19", "1.9"),
             ("555.123.4567", "5551234567", "5551234568"),
             ("(555) 123-4567", "555 1234567", "555-123-4568"),
+            ("555-123-4567", "555.123.4567", "123-555-4567"),
             ("01/01/2020", "2020-1-1", "01/03/2020"),
             ("Mar 15, 25", "03/15/2025", "03/15/2024"),
             ("15.03.2025", "March 15, 2025", "16.03.2025"),
@@ -220,6 +214,35 @@ mod tests {
             ("15-Mar", "15 March", "15-Apr"),
             ("12.50 m2", "12.5", "12.6"),
             ("2:30 pm", "14:30", "15:30"),
+        ] {
+            assert!(may_be_formatted_from(shown, current, ""), "{shown} {current}");
+            assert!(!may_be_formatted_from(shown, other, ""), "{shown} {other}");
+        }
+    }
+
+    #[test]
+    fn a_format_keeps_every_time_that_it_shows() {
+        for (shown, current, other) in [
+            ("08:00:10", "8:00:10", "08:00:30"),
+            ("08:00:10", "8:00:10 a.m.", "08:00"),
+            ("08:00:00", "8:00", "08:00:01"),
+            ("08:00", "08:00:30", "08:00-17:00"),
+            ("08:00", "8:00 Uhr", "08:00-17"),
+            ("9 am", "09:00", "09:30"),
+            ("12:05 am", "00:05", "12:05"),
+            ("12:05 PM", "12:05", "00:05"),
+            ("08:00-17:00", "8:00 to 17:00", "08:00-16:00"),
+            ("08:00-17:00", "8 am - 5 pm", "08:00"),
+            ("Mon 08:00", "mon 8:00", "Tue 08:00"),
+            ("300:15", "300:15:00", "400:15"),
+            ("08:00:10.25", "8:00:10.25", "08:00:10.75"),
+            ("14:30:10", "D:20250315143010+01'00'", "D:20250315143011"),
+            ("14:30", "2025-03-15T14:30:00-05:00", "2025-03-15T05:00:00+14:30"),
+            ("15.03.2025 14:30", "2025-03-15T14:30:00+01:00", "2025-03-16T14:30:00+01:00"),
+            ("15.03.2025 14:30 +01:00", "2025-03-15T14:30:00+01:00", "2025-03-15T14:30:00-01:00"),
+            ("15.03.2025 14:30", "15.3.25 2:30pm", "15.03.2025"),
+            ("15.03.2025 00:00", "2025-03-15", "00:00"),
+            ("15.03.2025", "2025-03-15 14:30", "2025-03-14 15:30"),
         ] {
             assert!(may_be_formatted_from(shown, current, ""), "{shown} {current}");
             assert!(!may_be_formatted_from(shown, other, ""), "{shown} {other}");
@@ -249,6 +272,7 @@ mod tests {
             ("", "20:00", "8PM", "03/14/2025"),
             ("", "14:30", "D:20250315143000", "D:20250315153000"),
             ("", "INV-12", "12", "13"),
+            ("", "INV-12", "inv-12", "CRN-12"),
         ] {
             assert!(may_be_formatted_from(shown, current, script), "{shown} {current}");
             assert!(!may_be_formatted_from(shown, other, script), "{shown} {other}");

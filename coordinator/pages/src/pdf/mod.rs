@@ -10,6 +10,7 @@ mod glyphs;
 #[cfg(test)]
 mod tests;
 mod text;
+mod times;
 
 use crate::{Document, Word, check_pixels};
 use annotations::Annotations;
