@@ -5,7 +5,10 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 fn coordinator(args: &[&str]) -> Output {
-    Command::new(executable("coordinator")).args(args).current_dir(repository()).output().expect("coordinator starts")
+    let mut command = Command::new(executable("coordinator"));
+    // A run on this machine may hold the default ports. A later setting replaces these.
+    command.args(["--set", "cluster.listen=127.0.0.1:0", "--set", "cluster.http=127.0.0.1:0"]);
+    command.args(args).current_dir(repository()).output().expect("coordinator starts")
 }
 
 /// Asserts that the process fails with an error that contains all of `parts`, without a panic or backtrace.
