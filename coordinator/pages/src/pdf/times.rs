@@ -7,7 +7,7 @@ use regex::{Captures, Regex};
 
 /// Matches `14:30`, `2:30:15 p.m.` and `9 am`.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(?i)[0-9]+(:[0-9]+)*\s*(?<half>[ap])\.?m\b|[0-9]+(:[0-9]+)+").expect("the pattern is valid")
+    Regex::new(r"(?i)[0-9]+(:[0-9]+)*\s*(?<half>[ap])[.\s]*m\b|[0-9]+(:[0-9]+)+").expect("the pattern is valid")
 });
 
 /// Only a full timestamp ends in a zone, because `08:00-12:00` is a range.
