@@ -19,6 +19,12 @@ fn a_kill_at_a_write_breaks_none() {
 }
 
 #[test]
+fn a_run_that_is_suspended_on_a_full_disk_continues() {
+    // This seed suspends the coordinator for two hours, just after its disk has filled up.
+    assert!(simulate("search --from 1798930211 --seeds 1").contains("no violation"));
+}
+
+#[test]
 fn a_seed_goes_the_same_way_each_time() {
     let stats = || (0..5).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
     let first = stats();

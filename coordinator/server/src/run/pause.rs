@@ -64,6 +64,14 @@ impl Pause {
         }
     }
 
+    /// Leaves `seconds` in which the coordinator was stalled out of the pause. Its writers could not try again then,
+    /// and the user may have suspended the run in order to free some space.
+    pub(super) fn forgive(&mut self, seconds: Seconds) {
+        if let Some(since) = &mut self.since {
+            *since += seconds;
+        }
+    }
+
     /// The pause as a `Waiting`, for status output.
     pub(super) fn waiting(&self, now: Seconds) -> Option<Waiting> {
         self.since.map(|since| Waiting {
@@ -92,6 +100,16 @@ mod tests {
         assert!(matches!(pause.look(3602.0, full()), DiskSpace::GivenUp(why) if why.contains("60 minutes")));
         assert!(matches!(pause.look(3603.0, None), DiskSpace::Short(Some(message)) if message.contains("continue")));
         assert_eq!((pause.look(3604.0, None), pause.waiting(3604.0).is_none()), (DiskSpace::Enough, true));
+    }
+
+    #[test]
+    fn time_in_which_the_run_was_suspended_does_not_count() {
+        let mut pause = Pause::default();
+        let full = || Some("ledger.db".to_owned());
+        pause.look(10.0, full());
+        pause.forgive(7200.0);
+        assert_eq!(pause.look(10_809.0, full()), DiskSpace::Short(None));
+        assert!(matches!(pause.look(10_811.0, full()), DiskSpace::GivenUp(_)));
     }
 
     #[test]

@@ -15,6 +15,7 @@ impl Actor {
         let stood_still = self.epoch.since_tick() - TICK.as_secs_f64();
         if stood_still > STALL {
             self.state.forgive(stood_still);
+            self.pause.forgive(stood_still);
             self.epoch.tick();
         }
     }
@@ -58,6 +59,7 @@ impl Actor {
         if self.ended() {
             return;
         }
+        self.forgive_stall();
         let now = self.epoch.now();
         let behind = self.observed.lines.catch_up(now, &self.dir);
         let state = &self.state;
