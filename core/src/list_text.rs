@@ -147,6 +147,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_escape_takes_its_own_digits_and_no_more() {
+        let text = Literal::Text("é1 €2 😀3 \\xi".into());
+        assert_eq!(literal(r"['\xe91 \u20ac2 \U0001f6003 \xi']"), Some(Literal::List(vec![text])));
+        let bytes = Literal::Bytes(b"\x89PNG\r\n\x1a".into());
+        assert_eq!(literal(r"[b'\x89PNG\r\n\x1a']"), Some(Literal::List(vec![bytes])));
+    }
+
+    #[test]
     fn lists_of_both_languages() {
         let lists = [
             (r#"["5", "7"]"#, vec!["5", "7"]),

@@ -123,3 +123,17 @@ fn has_launched(launched: &[(String, u32)], kind: &str) -> bool {
 pub(super) fn list_ranks(ranks: &[u32]) -> String {
     ranks.iter().map(u32::to_string).collect::<Vec<_>>().join(", ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_is_left_out_only_early_in_a_wait_for_the_runs_own_process() {
+        let describe = |whom: &str, seconds, own| Waiting { whom: whom.into(), seconds, limit: 40.0, own }.text();
+        assert_eq!(describe("a learner", 19.0, true), "waiting for a learner: 19 s");
+        assert_eq!(describe("a learner", 20.0, true), "waiting for a learner: 20 s of at most 40 s");
+        assert_eq!(describe("a learner", 1.0, false), "waiting for a learner: 1 s of at most 40 s");
+        assert_eq!(describe(Waiting::DISK_SPACE, 1.0, true), "waiting for room on the disk: 1 s of at most 40 s");
+    }
+}

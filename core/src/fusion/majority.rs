@@ -111,3 +111,28 @@ fn measure_merits(pairs: &Pairs, sights: &[f64]) -> Vec<f64> {
     let centre = mean(agreements.iter().flatten().copied()).unwrap_or_default();
     agreements.iter().map(|agreement| agreement.map_or(0.0, |agreement| agreement - centre)).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fusion::Ballot;
+
+    #[test]
+    fn agreement_on_few_rows_is_shrunk_more() {
+        let vote = |answer| Ballot { answers: vec![(answer, 1.0)], features: None };
+        let rows = [
+            [vote(0), vote(0), vote(0)],
+            [vote(1), vote(1), vote(1)],
+            [vote(0), vote(0), Ballot::default()],
+            [vote(0), vote(1), Ballot::default()],
+            [vote(1), vote(0), Ballot::default()],
+            [vote(1), vote(2), Ballot::default()],
+        ];
+        let pairs = Pairs::measure(&rows.each_ref().map(|row| &row[..]), 3);
+        let merits = measure_merits(&pairs, &[1.0; 3]);
+        // The typical agreement is 5/6, so 3 of 6 rows become 7/12, and 2 of 2 become 11/12.
+        for (voter, expected) in [-1.0 / 9.0, -1.0 / 9.0, 2.0 / 9.0].into_iter().enumerate() {
+            assert!((merits[voter] - expected).abs() < 1e-12, "{merits:?}");
+        }
+    }
+}

@@ -204,3 +204,18 @@ fn measure_kappa(answers: &[usize], similar: &[Nearest]) -> f64 {
     let chance_disagreement = 1.0 - sameness(answers.iter().copied());
     1.0 - disagreement / chance_disagreement.max(f64::MIN_POSITIVE)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gain_is_the_newly_agreeing_rows_over_the_root_of_the_changed_ones() {
+        // The rows come in similar pairs. Four changes make all eight agree, and leave chance agreement as it was.
+        let similar = [1, 0, 3, 2, 5, 4, 7, 6].map(|partner| vec![(partner, 1.0)]);
+        let before = [0, 1, 0, 1, 0, 1, 0, 1];
+        let after = [0, 0, 1, 1, 0, 0, 1, 1];
+        assert!((measure_gain(&before, &after, &similar) - 4.0).abs() < 1e-12);
+        assert!((measure_gain(&after, &before, &similar) + 4.0).abs() < 1e-12);
+    }
+}

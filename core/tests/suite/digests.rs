@@ -54,3 +54,27 @@ fn a_run_that_a_program_pays_can_go_on_with_another() {
     assert_ne!(read, of(&[]), "who reads matters");
     assert!(load(None, &["rollout.reward=command".into()]).unwrap_err().to_string().contains("rollout.reward_command"));
 }
+
+/// Whether a run with these settings gets another digest by `change`.
+fn changes_digest(settings: &[&str], change: &str) -> bool {
+    let all = ["model.path=M", "data.train=D"].iter().chain(settings);
+    let mut all = Vec::from_iter(all.map(|setting| setting.to_string()));
+    let before = digest(&load(None, &all).unwrap());
+    all.push(change.into());
+    before != digest(&load(None, &all).unwrap())
+}
+
+#[test]
+fn a_pytorch_run_can_go_on_with_other_ranks() {
+    assert!(changes_digest(&[], "learner.ranks=2"));
+    assert!(!changes_digest(&["learner.backend=torch"], "learner.ranks=2"));
+}
+
+#[test]
+fn the_pools_rules_count_only_where_they_can_change_a_label() {
+    let teacher = "teacher.samples=4";
+    assert!(!changes_digest(&[teacher], "pool.rules=2"));
+    assert!(changes_digest(&[teacher, "pool.neighbours=5"], "pool.rules=2"));
+    assert!(!changes_digest(&[teacher, "pool.neighbours=5"], "pool.rules=3"));
+    assert!(changes_digest(&[teacher, r#"teacher.known_labels=["known.csv"]"#], "pool.rules=3"));
+}

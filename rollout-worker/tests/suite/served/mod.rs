@@ -1,6 +1,7 @@
 //! A worker whose engine is a vLLM or SGLang server (`--engine-url`): groups, weights, and the ways in which a server
 //! goes wrong.
 
+mod doctor;
 mod frozen;
 #[cfg(feature = "nccl")]
 #[path = "../../../../learner/tests/suite/isolated.rs"]
@@ -202,6 +203,24 @@ async fn a_server_of_the_other_kind_is_named() {
     let url = Stub::new(Sglang, checkpoint()).serve().await;
     let error = answered_by(&["--engine-url", &url], 1).await.1.unwrap_err().to_string();
     assert!(error.ends_with("give --engine sglang"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn old_versions_do_not_fill_the_disk() {
+    let url = Stub::new(Vllm, checkpoint()).serve().await;
+    let (fake, running) = coordinator(1, 0..8).await;
+    fake.inside().weights.extend((2..8).map(|version| (version, weights(version))));
+    let scratch = tempfile::tempdir().unwrap();
+    let engine = ["--engine-url", &url, "--engine-dir", scratch.path().to_str().unwrap()];
+    let worker = tokio::spawn(run(options(&running, &engine), Stop::default()));
+    fake.until(120, "every answer", |inside| inside.submissions.len() == 8).await;
+
+    let worker_dir = scratch.path().read_dir().unwrap().next().unwrap().unwrap().path();
+    let copies = worker_dir.read_dir().unwrap().flatten().filter(|entry| entry.path().is_dir()).count();
+    // Besides the cached versions, the server and the engine's thread may each still hold an earlier one.
+    assert!((1..=4).contains(&copies), "{copies} of 8 versions are on disk");
+    fake.inside().complete = true;
+    worker.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]

@@ -58,6 +58,9 @@ pub struct StubState {
     paused: bool,
     /// The query string of each pause request.
     pub pauses: Vec<String>,
+    pub asleep: bool,
+    /// The query string of each sleep request.
+    pub sleeps: Vec<String>,
     /// Faults for the next replies, in order.
     pub faults: VecDeque<Fault>,
     /// Routes that return 404.
@@ -98,6 +101,8 @@ impl Stub {
             label: "default".into(),
             paused: false,
             pauses: Vec::new(),
+            asleep: false,
+            sleeps: Vec::new(),
             faults: VecDeque::new(),
             missing: Vec::new(),
             raw: false,
@@ -288,6 +293,13 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
             inside.pauses.extend(uri.query().map(str::to_owned));
         }
         "/resume" => stub.inside().paused = false,
+        "/sleep" => {
+            let mut inside = stub.inside();
+            inside.asleep = true;
+            inside.sleeps.extend(uri.query().map(str::to_owned));
+        }
+        "/wake_up" => stub.inside().asleep = false,
+        "/is_sleeping" => return Json(json!({"is_sleeping": stub.inside().asleep})).into_response(),
         "/reset_prefix_cache" => {}
         "/v1/unload_lora_adapter" => return stub.unload_adapter(&body),
         "/v1/load_lora_adapter" => return stub.load_adapter(&body),
