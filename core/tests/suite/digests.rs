@@ -37,31 +37,29 @@ fn settings_keep_their_digests() {
     assert_eq!(cases.map(of), recorded);
 }
 
+fn digest_with(settings: &[&str]) -> String {
+    let all = ["model.path=M", "data.train=D"].iter().chain(settings);
+    let all = Vec::from_iter(all.map(|setting| setting.to_string()));
+    digest(&load(None, &all).unwrap())
+}
+
 #[test]
 fn a_run_that_a_program_pays_can_go_on_with_another() {
-    let of = |set: &[&str]| {
-        let set = [&["model.path=M", "data.train=D"], set].concat();
-        digest(&load(None, &set.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap())
-    };
-    let with_program = of(&["rollout.reward=command", "rollout.reward_command=./pay"]);
+    let with_program = digest_with(&["rollout.reward=command", "rollout.reward_command=./pay"]);
     assert_eq!(
         with_program,
-        of(&["rollout.reward=command", "rollout.reward_command=./pay -v", "rollout.reward_seconds=5"])
+        digest_with(&["rollout.reward=command", "rollout.reward_command=./pay -v", "rollout.reward_seconds=5"])
     );
-    assert_ne!(with_program, of(&[]), "who pays matters");
-    let read = of(&["vote.extract_command=./read"]);
-    assert_eq!(read, of(&["vote.extract_command=./read -v"]));
-    assert_ne!(read, of(&[]), "who reads matters");
+    assert_ne!(with_program, digest_with(&[]), "who pays matters");
+    let read = digest_with(&["vote.extract_command=./read"]);
+    assert_eq!(read, digest_with(&["vote.extract_command=./read -v"]));
+    assert_ne!(read, digest_with(&[]), "who reads matters");
     assert!(load(None, &["rollout.reward=command".into()]).unwrap_err().to_string().contains("rollout.reward_command"));
 }
 
 /// Whether a run with these settings gets another digest by `change`.
 fn changes_digest(settings: &[&str], change: &str) -> bool {
-    let all = ["model.path=M", "data.train=D"].iter().chain(settings);
-    let mut all = Vec::from_iter(all.map(|setting| setting.to_string()));
-    let before = digest(&load(None, &all).unwrap());
-    all.push(change.into());
-    before != digest(&load(None, &all).unwrap())
+    digest_with(settings) != digest_with(&[settings, &[change]].concat())
 }
 
 #[test]
