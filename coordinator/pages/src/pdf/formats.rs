@@ -33,7 +33,9 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
         return false;
     }
     let stores_date = find_month(&strip_times(value), true).is_some();
-    if !stores_date && !may_share_letters(shown, value) {
+    // A date's format may add a weekday, and a stored date may have a `th` or a zone.
+    let may_differ_in_letters = is_date && stores_date;
+    if !may_differ_in_letters && !may_share_letters(shown, value) {
         return false;
     }
     if has_time(shown) && list_parts(shown).is_empty() {
@@ -61,7 +63,9 @@ fn may_share_date(shown: &str, value: &str) -> bool {
     }
     let shown_parts = list_parts(shown);
     let stored_parts = list_parts(value);
-    if shown_parts.is_empty() || stored_parts.is_empty() {
+    // A date has only three parts, so more belong to a second date.
+    let has_second_date = shown_parts.len().abs_diff(stored_parts.len()) >= 3;
+    if shown_parts.is_empty() || stored_parts.is_empty() || has_second_date {
         return false;
     }
     has_all(&shown_parts, &stored_parts) || has_all(&stored_parts, &shown_parts)
@@ -78,11 +82,18 @@ fn keep_letters_and_digits(text: &str) -> String {
     text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase()
 }
 
+/// The letters of a text, without those of its times and months.
+fn keep_other_letters(text: &str) -> String {
+    let text = strip_times(text);
+    let words = text.split(|c: char| !c.is_alphabetic());
+    let other_words = String::from_iter(words.filter(|word| read_month(word).is_none()));
+    keep_letters_and_digits(&other_words)
+}
+
 /// A format may add a unit or drop one, but does not replace it.
 fn may_share_letters(shown: &str, value: &str) -> bool {
-    let keep_letters = |text: &str| strip_times(text).replace(|c: char| !c.is_ascii_alphabetic(), "").to_lowercase();
-    let shown_letters = keep_letters(shown);
-    let stored_letters = keep_letters(value);
+    let shown_letters = keep_other_letters(shown);
+    let stored_letters = keep_other_letters(value);
     shown_letters.is_empty() || stored_letters.is_empty() || shown_letters == stored_letters
 }
 
@@ -274,6 +285,10 @@ mod tests {
             ("", "14:30", "D:20250315143000", "D:20250315153000"),
             ("", "INV-12", "12", "13"),
             ("", "INV-12", "inv-12", "CRN-12"),
+            ("", "Approved 15 Mar 2025", "Approved 15 March 2025", "Rejected 15 March 2025"),
+            ("", "SET OF 4 CHAIRS", "Set of 4 chairs", "Set of 4 tables"),
+            ("", "03/15/2025", "3/15/25", "03/15/2025 - 03/20/2025"),
+            ("AFDate_FormatEx('ddd, d mmm')", "Sat, 15 Mar", "March 15th", "March 16th"),
         ] {
             assert!(may_be_formatted_from(shown, current, script), "{shown} {current}");
             assert!(!may_be_formatted_from(shown, other, script), "{shown} {other}");

@@ -30,7 +30,7 @@ pub(super) fn check_annotations(page: &Page, annotations: &[Dict], is_strict: bo
         }
         if !shows_value(annotation, may_be_stale, is_strict) {
             let name = inherit_text(annotation, b"T");
-            return Err(format!("the value of its form field `{name:.60}` is stored without its appearance"));
+            return Err(format!("the value of its form field `{name:.60}` has no current appearance"));
         }
     }
     Ok(())
@@ -187,16 +187,22 @@ fn is_legible(shown: &str, value: &str) -> bool {
 
 /// Keeps the characters that all usual encodings share.
 fn keep_comparable(text: &str) -> String {
-    text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,".contains(c), "")
+    text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,/:()".contains(c), "")
 }
 
 fn is_current(field: &Dict, shown: &str, value: &str) -> bool {
+    if shows_unformatted(field, shown, value) {
+        return true;
+    }
     let script = find_format_script(field);
     // Any other script may format a number too.
     let has_scripts = !find_owner(field, b"AA").is_empty();
-    if script.is_some() || has_scripts && value.contains(|c: char| c.is_ascii_digit()) {
-        return may_be_formatted_from(shown, value.trim(), &script.unwrap_or_default());
-    }
+    let is_number = value.contains(|c: char| c.is_ascii_digit()) && !value.contains(char::is_alphabetic);
+    let may_be_formatted = script.is_some() || has_scripts && is_number;
+    may_be_formatted && may_be_formatted_from(shown, value.trim(), &script.unwrap_or_default())
+}
+
+fn shows_unformatted(field: &Dict, shown: &str, value: &str) -> bool {
     let shown = keep_comparable(shown);
     let value = keep_comparable(value);
     // A drop-down without a value may show a prompt.

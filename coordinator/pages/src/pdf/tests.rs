@@ -3,7 +3,7 @@
 use super::*;
 
 /// The colour of the upper left quarter, which these annotations cover. Layer 4 is on and layer 5 is off. Appearance 6
-/// is black, and appearance 7 shows 42.
+/// is black, appearance 7 shows 42, and appearance 8 shows two times on two lines.
 fn draw_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], String> {
     let list = annotations.join(" >> << /Rect [0 50 50 100] ");
     let to_form =
@@ -18,10 +18,12 @@ fn draw_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], St
         5 0 obj << /Type /OCG >> endobj
         6 0 obj {} endobj
         7 0 obj {} endobj
+        8 0 obj {} endobj
         trailer << /Root 1 0 R >>
         %%EOF",
         to_form("0 0 99 99 re f"),
         to_form("BT /F 9 Tf (42) Tj ET"),
+        to_form("BT /F 9 Tf 0 12 Td (1:15) Tj 0 -12 Td (11:30) Tj ET"),
     );
     let file = open(file.into())?;
     Ok(PdfPages::new(&file, is_strict).draw_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
@@ -47,6 +49,8 @@ fn highlights_are_painted_and_hidden_layers_are_not() {
         ("/FT /Tx /V ()", [255; 3]),
         ("/FT /Tx /V () /AP << /N 6 0 R >>", [0; 3]),
         ("/FT /Tx /V 42 /AP << /N 7 0 R >>", [255; 3]),
+        ("/FT /Tx /V (1:15\r11:30) /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
+        ("/FT /Ch /V (11:30) /Opt [(1:15) (11:30)] /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
     ] {
         assert_eq!(draw_annotations(&[annotation], true), Ok(colour), "{annotation}");
     }
@@ -61,6 +65,8 @@ fn what_a_viewer_shows_otherwise_is_refused() {
         (&["/FT /Tx /V () /AP << /N 7 0 R >>"], "form field"),
         (&["/FT /Tx /V (420) /AA << /F << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/FT /Tx /V (Ann) /AA << /K << >> >> /AP << /N 7 0 R >>"], "form field"),
+        (&["/FT /Tx /V (42 unpaid) /AA << /K << >> >> /AP << /N 7 0 R >>"], "form field"),
+        (&["/FT /Tx /V (4/2) /AP << /N 7 0 R >>"], "form field"),
         (&["/AP << /N 6 0 R >> /OC 5 0 R", "/AP << /N 6 0 R >>"], "hidden layer"),
     ] {
         assert!(draw_annotations(annotations, true).unwrap_err().contains(reason), "{annotations:?}");

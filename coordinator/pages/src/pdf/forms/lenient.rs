@@ -1,6 +1,6 @@
 //! How `data.rules` 5 and 6 check a form's texts and choices. Their stored runs must keep the same documents.
 
-use super::{Appearance, find_owner, inherit_text, is_legible, keep_comparable, read_appearance};
+use super::{Appearance, find_owner, inherit_text, is_legible, read_appearance};
 use hayro::hayro_syntax::object::{Array, Dict, Number};
 
 pub(super) fn shows_value(field: &Dict, may_be_stale: bool) -> bool {
@@ -27,6 +27,10 @@ fn is_current(field: &Dict, shown: &str, value: &str) -> bool {
     let shown = keep_comparable(shown);
     let value = keep_comparable(value);
     shown == value || options.is_some() && shown.contains(&value)
+}
+
+fn keep_comparable(text: &str) -> String {
+    text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,".contains(c), "")
 }
 
 /// Compares the significant digits, as far as they are shown.
