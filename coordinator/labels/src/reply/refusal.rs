@@ -31,8 +31,12 @@ pub(super) fn voids_defaults(remark: &str, is_blank: bool) -> bool {
     // As in `I cannot see any damage`.
     let finds_nothing =
         pattern!(r"(not|n't) (see|find|identify) (an?|any)\b|\b(is|are|has|lists|shows) no\b").is_match(&remark);
-    // Hosted models will not say who somebody is.
-    let may_refuse = pattern!(r"sorry|apolog|\bno way\b|\bidentify (\w+ ){1,3}(people|person|individual|face)s?\b");
+    // Hosted models will not say who somebody is. `Individual items` and `face masks` are not about that.
+    let may_refuse = pattern!(
+        r"(?x)sorry | apolog | \bno\ way\b
+          | \bidentify\ (\w+\ ){1,3}(people|persons?|individuals|faces)\b
+          | \bidentify\ (\w+\ ){1,3}(individual|face)(\ ?[^\w\ ]|\ ?$|\ (from|in|on|by|based)\b)"
+    );
     let is_unexplained = is_blank && (!finds_nothing || may_refuse.is_match(&remark));
     gives_up(&remark) && (lacks_input || is_unexplained || is_illegible.is_match(&remark))
 }
