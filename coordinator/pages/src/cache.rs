@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Raise it whenever a library or this crate draws or refuses any page differently.
-const RENDERER_VERSION: u32 = 10;
+const RENDERER_VERSION: u32 = 11;
 /// A page that takes more bytes as a PNG is a photograph or a scan, and is stored as a JPEG.
 const LARGEST_PNG: usize = 8 << 20;
 const JPEG_QUALITY: u8 = 95;

@@ -16,10 +16,10 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
     let is_date = script.contains("AFDate");
     let has_named_month = is_date && find_named_month(shown).is_some() && !list_parts(value).is_empty();
     if !has_named_month && (keep_digits(shown).is_empty() || keep_digits(value).is_empty()) {
-        return keep_letters_and_digits(shown) == keep_letters_and_digits(value);
+        return keep_comparable(shown).eq_ignore_ascii_case(&keep_comparable(value));
     }
     let shown = &strip_currency(shown, script);
-    if !may_share_sign(shown, value, script) {
+    if !may_share_sign(shown, value, script) || !may_share_symbols(shown, value) {
         return false;
     }
     let decimals = find_argument(script, "AFNumber_Format", 0).and_then(|decimals| decimals.parse().ok());
@@ -78,8 +78,9 @@ fn strip_currency(shown: &str, script: &str) -> String {
     shown.strip_suffix(currency).map_or_else(|| shown.replacen(currency, "", 1), str::to_owned)
 }
 
-fn keep_letters_and_digits(text: &str) -> String {
-    text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase()
+/// Keeps the characters that all usual encodings share. Quotes and question marks may stand in for other characters.
+pub(super) fn keep_comparable(text: &str) -> String {
+    text.replace(|c: char| !c.is_ascii_graphic() || "'\"`?".contains(c), "")
 }
 
 /// The letters of a text, without those of its times and months.
@@ -87,7 +88,7 @@ fn keep_other_letters(text: &str) -> String {
     let text = strip_times(text);
     let words = text.split(|c: char| !c.is_alphabetic());
     let other_words = String::from_iter(words.filter(|word| read_month(word).is_none()));
-    keep_letters_and_digits(&other_words)
+    other_words.replace(|c: char| !c.is_ascii(), "").to_lowercase()
 }
 
 /// A format may add a unit or drop one, but does not replace it.
@@ -95,6 +96,15 @@ fn may_share_letters(shown: &str, value: &str) -> bool {
     let shown_letters = keep_other_letters(shown);
     let stored_letters = keep_other_letters(value);
     shown_letters.is_empty() || stored_letters.is_empty() || shown_letters == stored_letters
+}
+
+/// A format may add or drop the symbol of a unit, but leaves that of a bound alone.
+fn may_share_symbols(shown: &str, value: &str) -> bool {
+    let keep = |text: &str, symbols: &str| text.replace(|c: char| !symbols.contains(c), "");
+    let shown_units = keep(shown, "$%");
+    let stored_units = keep(value, "$%");
+    let may_share_units = shown_units.is_empty() || stored_units.is_empty() || shown_units == stored_units;
+    may_share_units && keep(shown, "<>") == keep(value, "<>")
 }
 
 /// The argument with this index, if the script calls the function.
@@ -223,6 +233,11 @@ mod tests {
             ("15.03.2025", "March 15, 2025", "16.03.2025"),
             ("15.03.2025", "D:20250315", "D:20250316"),
             ("15-Mar", "15 March", "15-Apr"),
+            ("5.0%", "5%", "$5"),
+            ("<5.0 mg", "<5 mg", ">5 mg"),
+            ("<5.0", "<5", "5"),
+            ("A+", "a+", "A-"),
+            ("SET OF 4", "Set of 4", "May of 4"),
             ("12.50 m2", "12.5", "12.6"),
             ("2:30 pm", "14:30", "15:30"),
         ] {

@@ -4,7 +4,7 @@
 mod lenient;
 
 use super::damage::read_text;
-use super::formats::may_be_formatted_from;
+use super::formats::{keep_comparable, may_be_formatted_from};
 use hayro::hayro_syntax::content::TypedIter;
 use hayro::hayro_syntax::content::ops::TypedInstruction;
 use hayro::hayro_syntax::object::{Array, Dict, Name, Number, Rect, Stream, String as Text};
@@ -183,11 +183,6 @@ fn shows_text(annotation: &Dict, value: &str, may_be_stale: bool) -> bool {
 fn is_legible(shown: &str, value: &str) -> bool {
     let has_lost_letters = !value.is_ascii() && shown.matches('?').count() > value.matches('?').count();
     !shown.trim().is_empty() && !has_lost_letters
-}
-
-/// Keeps the characters that all usual encodings share.
-fn keep_comparable(text: &str) -> String {
-    text.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.,/:()".contains(c), "")
 }
 
 fn is_current(field: &Dict, shown: &str, value: &str) -> bool {

@@ -49,6 +49,7 @@ fn highlights_are_painted_and_hidden_layers_are_not() {
         ("/FT /Tx /V ()", [255; 3]),
         ("/FT /Tx /V () /AP << /N 6 0 R >>", [0; 3]),
         ("/FT /Tx /V 42 /AP << /N 7 0 R >>", [255; 3]),
+        ("/FT /Tx /V ($42) /AA << /F << >> >> /AP << /N 7 0 R >>", [255; 3]),
         ("/FT /Tx /V (1:15\r11:30) /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
         ("/FT /Ch /V (11:30) /Opt [(1:15) (11:30)] /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
     ] {
@@ -67,6 +68,8 @@ fn what_a_viewer_shows_otherwise_is_refused() {
         (&["/FT /Tx /V (Ann) /AA << /K << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/FT /Tx /V (42 unpaid) /AA << /K << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/FT /Tx /V (4/2) /AP << /N 7 0 R >>"], "form field"),
+        (&["/FT /Tx /V (42%) /AP << /N 7 0 R >>"], "form field"),
+        (&["/FT /Tx /V (<42) /AA << /F << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/AP << /N 6 0 R >> /OC 5 0 R", "/AP << /N 6 0 R >>"], "hidden layer"),
     ] {
         assert!(draw_annotations(annotations, true).unwrap_err().contains(reason), "{annotations:?}");
