@@ -26,6 +26,10 @@ pub(super) fn may_be_formatted_from(shown: &str, value: &str, script: &str) -> b
     if let Ok(number) = value.parse::<f64>()
         && number.is_finite()
     {
+        if script.contains("AFPercent_Format") && shown.contains('%') {
+            // This format shows a stored 5 as 500%, and never as 5%.
+            return is_rounded_from(&shown.replace('%', ""), decimals, 100.0 * number);
+        }
         let without_power = shown.trim_end().trim_end_matches("m2").trim_end_matches("m3");
         return is_rounded_from(without_power, decimals, number);
     }
@@ -286,6 +290,7 @@ mod tests {
             ("AFNumber_Format(2, 0, 0, 0)", "5.00", "5", "-5"),
             ("AFNumber_Format(2, 0, 0, 0)", "-$5.00", "-5", "5"),
             ("AFNumber_Format(2, 0, 1, 0)", "5.00", "-5", "-6"),
+            ("AFPercent_Format(2, 0)", "5.00%", "0.05", "5"),
             ("", "(5,50)", "-5,5", "5,5"),
             ("AFNumber_Format(2, 0, 0, 0, \"CHF\", true)", "CHF-5.00", "-5", "5"),
             ("AFNumber_Format(0, 0, 0, 0, \" t CO2\", false)", "1,000 t CO2", "1000", "1"),

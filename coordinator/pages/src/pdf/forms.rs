@@ -7,7 +7,7 @@ use super::damage::read_text;
 use super::formats::{keep_comparable, may_be_formatted_from};
 use hayro::hayro_syntax::content::TypedIter;
 use hayro::hayro_syntax::content::ops::TypedInstruction;
-use hayro::hayro_syntax::object::{Array, Dict, Name, Number, Rect, Stream, String as Text};
+use hayro::hayro_syntax::object::{Array, Dict, Name, Number, Object, Rect, Stream, String as Text};
 use hayro::hayro_syntax::page::Page;
 
 /// The flags Hidden and NoView.
@@ -200,7 +200,25 @@ fn is_current(field: &Dict, shown: &str, value: &str) -> bool {
 fn shows_unformatted(field: &Dict, shown: &str, value: &str) -> bool {
     let shown = keep_comparable(shown);
     let value = keep_comparable(value);
-    // A drop-down without a value may show a prompt.
-    let may_show_more = !find_owner(field, b"Opt").is_empty() && (value.is_empty() || !has_flag(field, DROP_DOWN));
-    shown == value || may_show_more && shown.contains(&value)
+    let options = list_option_names(field);
+    if shown == value || options.is_empty() {
+        return shown == value;
+    }
+    if !has_flag(field, DROP_DOWN) {
+        return shown.contains(&value);
+    }
+    // A drop-down without a value may show a prompt. Only the first of its options can be one.
+    value.is_empty() && options.iter().skip(1).all(|name| keep_comparable(name) != shown)
+}
+
+/// An option is a name, or a pair of a value and a name.
+fn list_option_names(field: &Dict) -> Vec<String> {
+    let options = find_owner(field, b"Opt").get::<Array>(b"Opt");
+    let find_name = |option| match option {
+        Object::String(name) => Some(name),
+        Object::Array(pair) => pair.filter_iter::<Text>().last(),
+        _ => None,
+    };
+    let names = options.iter().flat_map(Array::filter_iter::<Object>).filter_map(find_name);
+    names.map(|name| decode(name.as_bytes())).collect()
 }
