@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Rules that a compiler does not check. Those that need Rust's syntax are in xtask/tests/style.rs.
+# Rules that a compiler does not check. Those that need Rust's syntax are in xtask/tests/lint/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail=0

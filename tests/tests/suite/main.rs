@@ -18,7 +18,6 @@ mod full_disk;
 mod hung;
 mod judge;
 mod label_files;
-mod layout;
 mod ledger;
 mod manual;
 mod newcomer;

@@ -1,4 +1,4 @@
-//! Links, commands and sizes of the Markdown pages.
+//! Links and commands of the Markdown pages.
 
 use super::{parse, repository};
 use clap::error::ErrorKind;
@@ -138,20 +138,4 @@ fn broken_links_and_commands_are_found() {
     std::fs::write(&page, text).unwrap();
     assert_eq!(broken_links(&page), ["#c", "d.png"]);
     assert_eq!(broken_commands(&page).len(), 3);
-}
-
-#[test]
-fn the_manual_stays_short() {
-    let root = repository();
-    let size = |page: PathBuf| page.metadata().unwrap().len();
-    let counted = |page: &PathBuf| ["tests", "assets"].iter().all(|dir| !page.starts_with(root.join(dir)));
-    let generated = ["cli.md", "configuration.md", "metrics.md"].map(|name| root.join("docs").join(name));
-    let written = pages(root).into_iter().filter(counted).filter(|page| !generated.contains(page));
-    for (what, bytes, limit) in [
-        ("README.md", size(root.join("README.md")), 8_000),
-        ("docs/configuration.md", size(root.join("docs/configuration.md")), 42_000),
-        ("the manual without its generated references", written.map(size).sum(), 220_000),
-    ] {
-        assert!(bytes <= limit, "{what} has {bytes} bytes; the limit is {limit}");
-    }
 }

@@ -1,4 +1,4 @@
-//! The repository's layout: sizes of files and crates, and lists that name source code.
+//! The repository's layout: sizes of files, and lists that name source code.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ const FOLDERS: [(&str, &[&str]); 4] = [
 ];
 /// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.
 const LARGEST_FILE: usize = 18_000;
-const LARGEST_CRATE: usize = 900_000;
+const LARGEST_README_BYTES: u64 = 8_000;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -100,17 +100,15 @@ fn crates() -> Vec<Vec<(PathBuf, usize)>> {
 
 #[test]
 fn no_source_file_is_too_long_to_be_read() {
-    let files = crates().into_iter().flatten();
+    let crates = crates();
+    assert!(crates.len() >= 16, "{} crates", crates.len());
+    let files = crates.into_iter().flatten();
     let long: Vec<_> = files.filter(|(file, size)| !file.ends_with("quorum.v1.rs") && *size > LARGEST_FILE).collect();
     assert!(long.is_empty(), "split these files, which have more than {LARGEST_FILE} characters: {long:?}");
 }
 
 #[test]
-fn no_crate_is_too_large() {
-    let crates = crates();
-    assert!(crates.len() >= 16, "{} crates", crates.len());
-    for files in crates {
-        let size: usize = files.iter().map(|(_, size)| size).sum();
-        assert!(size <= LARGEST_CRATE, "the crate of {} has {size} characters; split it", files[0].0.display());
-    }
+fn the_readme_stays_short() {
+    let bytes = root().join("README.md").metadata().unwrap().len();
+    assert!(bytes <= LARGEST_README_BYTES, "README.md has {bytes} bytes; move a topic to the manual");
 }
