@@ -34,7 +34,7 @@ fn read_lines(folder: &ReleasedFolder, name: &str) -> Vec<OutputLine> {
 
 /// New columns may follow the released ones, and an error may be worded differently.
 #[track_caller]
-fn assert_same_lines(folder: &ReleasedFolder, released: &str, now: &str) {
+pub(super) fn assert_same_lines(folder: &ReleasedFolder, released: &str, now: &str) {
     let is_blank = |cell: &Value| cell.is_null() || cell == "";
     for (then, now) in read_lines(folder, released).iter().zip_eq(read_lines(folder, now)) {
         assert_eq!(Vec::from_iter(now.keys().take(then.len())), Vec::from_iter(then.keys()));

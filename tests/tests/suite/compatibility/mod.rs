@@ -1,17 +1,18 @@
 //! What the releases offered and stored keeps working. Their snapshots are in `tests/fixtures`, by commit.
 
+mod documents;
 mod fields;
 mod interfaces;
+mod killed_runs;
 mod labelling;
 mod released_folder;
-mod replay;
 mod rust_paths;
 mod stored_run;
 
 use std::path::PathBuf;
 
 /// The releases that have snapshots, oldest first.
-const RELEASES: [&str; 3] = ["8061c0e", "c5e8fb0b", "1594bb59"];
+const RELEASES: [&str; 4] = ["8061c0e", "c5e8fb0b", "1594bb59", "31eb2b64"];
 
 fn fixtures(release: &str) -> PathBuf {
     quorum_tests::repository().join("tests/fixtures").join(release)

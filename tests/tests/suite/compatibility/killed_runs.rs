@@ -1,4 +1,4 @@
-//! A run with replay, as release 1594bb59 left it when it was killed.
+//! Training runs, as releases left them when they were killed.
 
 use crate::compatibility::released_folder::ReleasedFolder;
 use crate::compatibility::{assert_preserved, leaves};
@@ -9,10 +9,22 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(180);
 
 #[test]
-fn it_resumes_with_its_stored_responses_to_the_weights_of_the_release() {
+fn a_run_with_replay_resumes_with_its_stored_responses_to_the_weights_of_the_release() {
     let folder = ReleasedFolder::copy("1594bb59", "replay");
     folder.link_model("smolvlm", "model");
     folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
+    assert_resumes_as_released(&folder);
+}
+
+#[test]
+fn a_run_of_mm_upt_resumes_to_the_weights_of_the_release() {
+    let folder = ReleasedFolder::copy("31eb2b64", "training");
+    folder.link_model("tiny_digits/model", "model");
+    folder.relocate("run/config.resolved.toml", "/tmp/training-run");
+    assert_resumes_as_released(&folder);
+}
+
+fn assert_resumes_as_released(folder: &ReleasedFolder) {
     let report = Cluster::spawn(&folder.at("run"), &mut folder.command("resume run --progress plain")).finish(LIMIT);
 
     let expected: Value = serde_json::from_str(&folder.read("report.json")).unwrap();
