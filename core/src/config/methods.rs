@@ -70,7 +70,8 @@ pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str,
     let implied = voters.is_some_and(|voters| !voters.is_empty()).then(|| (0, Value::from("ensemble")));
     let Some((at, name)) = requested.or(implied) else { return Ok(None) };
     let name = if let Value::String(name) = name { name } else { name.to_string() };
-    let Some(Method { name, preset, text }) = METHODS.into_iter().find(|method| method.name == name) else {
+    let wanted = name.replace('-', "_");
+    let Some(Method { name, preset, text }) = METHODS.into_iter().find(|method| method.name == wanted) else {
         let names: Vec<&str> = METHODS.iter().map(|method| method.name).collect();
         let message = format!("there is no recipe `{name}`, only {}", names.join(", "));
         return Err(ConfigError::Value { key: "recipe".into(), message });

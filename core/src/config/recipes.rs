@@ -9,8 +9,9 @@ use toml::Value;
 pub const BUNDLED: &str = "digits";
 
 /// Each recipe's name and settings: model, data, and every key that differs from the method's defaults.
-const RECIPES: [(&str, &str); 3] = [
+const RECIPES: [(&str, &str); 4] = [
     (BUNDLED, include_str!("../../../assets/recipes/digits.toml")),
+    ("digits-mm-upt", include_str!("../../../assets/recipes/digits-mm-upt.toml")),
     ("digits-grpo", include_str!("../../../assets/recipes/digits-grpo.toml")),
     ("digits-taught", include_str!("../../../assets/recipes/digits-taught.toml")),
 ];
@@ -42,21 +43,26 @@ pub(super) fn overlay(name: &str) -> Result<Overlay, ConfigError> {
 pub fn preset_message(recipe: &str) -> String {
     match recipe {
         BUNDLED => {
-            format!("preset {recipe}: bundled model and data, bundled recipe (your own: --model DIR --data PATH)")
+            format!(
+                "preset {recipe}: self-training on the bundled model and data; for MM-UPT, use --preset digits-mm-upt"
+            )
         }
         other => format!("preset {other}"),
     }
 }
 
 fn known(name: &str) -> Result<&'static str, ConfigError> {
-    if let Some((known, _)) = RECIPES.iter().find(|(n, _)| *n == name) {
+    if let Some((known, _)) = RECIPES.iter().find(|(n, _)| *n == name.replace('_', "-")) {
         return Ok(known);
     }
     let names: Vec<&str> = RECIPES.iter().map(|(n, _)| *n).collect();
     let layout = match super::preset_names().contains(&name) {
         true => format!("; `{name}` is a layout of data: --set data.preset={name}"),
+        false if super::methods().any(|(method, _)| method == name.replace('-', "_")) => {
+            format!("; `{name}` is a method: --recipe {name}")
+        }
         false => String::new(),
     };
-    let message = format!("there is no recipe `{name}`, only {}{layout}", names.join(", "));
+    let message = format!("there is no preset `{name}`, only {}{layout}", names.join(", "));
     Err(ConfigError::Value { key: "preset".into(), message })
 }

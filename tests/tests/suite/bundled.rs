@@ -97,3 +97,21 @@ fn a_copy_with_foreign_files_is_not_used() {
     assert!(!out.status.success(), "{stderr}");
     assert!(stderr.contains("set cache.dir or TMPDIR"), "{stderr}");
 }
+
+#[test]
+fn the_mm_upt_preset_needs_no_checkout_and_resumes_exactly_with_a_third_worker() {
+    let scratch = tempfile::tempdir().unwrap();
+    let home = scratch.path();
+    let train = |name: &str| {
+        let mut command = at(home, &SHORT_RUN.replace("digits-grpo --workers=1", "digits_mm_upt --workers=2"));
+        command.args(["--set=run.steps=3", "--out"]).arg(home.join(name));
+        command
+    };
+    let whole = Cluster::spawn(&home.join("whole"), train("whole").current_dir(repository())).finish(LIMIT);
+    assert!(whole["groups_used"].as_f64() > Some(0.0), "{whole}");
+
+    Cluster::kill_after(2, &home.join("run"), &mut train("run"), LIMIT);
+    fs::remove_dir_all(home.join("cache")).unwrap();
+    let resumed = Cluster::spawn(&home.join("run"), &mut at(home, "resume run --workers=3")).finish(LIMIT);
+    assert_eq!(resumed["weights_sha256"], whole["weights_sha256"].as_str().unwrap());
+}
