@@ -93,8 +93,9 @@ def test_a_model_is_trained_compared_and_exported():
     paths = sorted(Path("photos").iterdir())
     settings = {"run.epochs": 0, "run.steps": 2, "train.lora.targets": ["k_proj"]}
     arguments = {"model": "smolvlm", "voters": ["votes.csv"], "out": "runs/mine", "settings": settings, **TASK}
-    report = quorum.train(paths[:4], **arguments)
+    report = quorum.train(paths[:4], workers=2, **arguments)
     assert report["steps"] == 2
+    assert Path("runs/mine/logs/worker-1.log").exists()
     assert quorum.train(paths[:4], **arguments)["weights_sha256"] == report["weights_sha256"]
     with pytest.raises(quorum.QuorumError):
         quorum.train(paths[1:5], **arguments)
@@ -103,6 +104,18 @@ def test_a_model_is_trained_compared_and_exported():
     result = quorum.compare("runs/mine", held_out, by_labels=True)
     assert (result["rows"], result["judge"], result["outcome"]["level"]) == (2, "labels", "cannot_tell")
     assert "k_proj" in (quorum.export("runs/mine", "adapter", adapter=True) / "adapter_config.json").read_text()
+
+
+def test_short_answers_reach_the_run():
+    settings = {"run.epochs": 0, "run.steps": 1, "forgetting.check": False}
+    quorum.train("photos", model="smolvlm", question="Which?", out="run", short_answers=True, settings=settings)
+    assert tomllib.loads(Path("run/config.resolved.toml").read_text())["vote"]["extract"]["whole"]
+
+
+def test_the_installed_command_runs_the_mm_upt_preset():
+    settings = ["run.steps=1", "eval.questions=8", "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"]
+    command = ["quorum", "train", "--preset=digits-mm-upt", *(f"--set={setting}" for setting in settings)]
+    assert "1 step, 256 responses" in subprocess.check_output(command, text=True, timeout=300)
 
 
 LONG_CALLS = [

@@ -1,5 +1,8 @@
 """The commands. Their arguments are the options of `quorum`, which `quorum COMMAND --help` explains."""
 
+# Lets `help` show the names of the types instead of their long definitions.
+from __future__ import annotations
+
 import json
 import os
 import sys
@@ -154,6 +157,8 @@ def train(
     known_labels: Sources = (),
     recipe: str | None = None,
     test: Data | None = None,
+    short_answers: bool = False,
+    workers: int | None = None,
     int8: bool = False,
     settings: Settings | None = None,
     flags: Sequence[str] = (),
@@ -161,9 +166,10 @@ def train(
 ) -> dict[str, Any]:
     """Trains `model` without labels, and returns the run's report. Repeating the call resumes the run in `out`.
 
-    `recipe` names the method, such as "ensemble_replay" with voters or "adapt" without. `test` is labelled data on
-    which the gain is measured. The other arguments are those of `label`. The report is empty if a flag such as
-    `--answers-only` stops the run before it trains.
+    `recipe` names the method, such as "mm_upt_lora", or "ensemble_replay" with voters. `test` is labelled data on
+    which the gain is measured. Set `short_answers` if the model answers in a few words. `workers` is the number of
+    rollout workers to start, by default one. The other arguments are those of `label`. The report is empty if a flag
+    such as `--answers-only` stops the run before it trains.
     """
     run = Path(out).expanduser()
     store = InputStore.beside(run)
@@ -179,6 +185,8 @@ def train(
         voter=store.save_sources(voters, "voters", run=run),
         known_labels=store.save_sources(known_labels, "known_labels", run=run),
         recipe=recipe,
+        short_answers=short_answers,
+        workers=workers,
         test=store.save_data(test, has_fields=schema is not None, run=run),
         int8=int8,
         set=format_settings(settings),

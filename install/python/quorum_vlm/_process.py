@@ -77,8 +77,9 @@ def run(arguments: Sequence[str], progress: bool) -> str:
                 with tie_to_python(process):
                     messages = relay_messages(process.stderr or [], progress)
                     status = process.wait()
-            except BaseException:
-                stop(process)
+            except BaseException as error:
+                # On SIGINT, a training run saves its last step.
+                stop(process, signal.SIGINT if isinstance(error, KeyboardInterrupt) else signal.SIGTERM)
                 raise
         output.seek(0)
         printed = output.read()
@@ -136,9 +137,9 @@ def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
     return list(kept)
 
 
-def stop(process: subprocess.Popen[str]) -> None:
+def stop(process: subprocess.Popen[str], stop_signal: signal.Signals) -> None:
     """Asks the command to stop, and kills it if it does not. Its workers end with it either way."""
-    process.terminate()
+    process.send_signal(stop_signal)
     try:
         # The pipe closes once the command and the runs that it started have all ended.
         process.communicate(timeout=STOP_SECONDS)
