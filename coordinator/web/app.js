@@ -34,21 +34,35 @@
   const LATE = 6;
   const seen = new Map();
 
+  // Counts what the current stage works through: repeated steps, rows or steps.
+  function progressTile(status) {
+    const count = (done, all, label) => tile(done + ' of ' + all, label, h('progress', { max: all, value: done }));
+    if (!run.live) return count(run.committed, run.steps, 'steps');
+    if (status.repeating) return count(status.repeating.step, status.repeating.last, 'resuming: repeating steps');
+    const phase = status.doing?.phase;
+    const rows = status.rows;
+    if (!rows?.all || phase === 'train' || phase === 'complete') return count(run.committed, run.steps, status.phase || 'steps');
+    if (phase === 'sample') return count(run.committed, run.steps, `steps; ${rows.done} of ${rows.all} rows sampled`);
+    return count(rows.done, rows.all, 'rows: ' + status.phase);
+  }
+
   function tiles() {
     const s = run.status || {}, versions = Object.keys(run.evaluations || {}).map(Number).sort((a, b) => a - b);
     const newest = versions.length ? run.evaluations[versions.at(-1)] : null;
     const workers = (s.members || []).filter((m) => m.role === 'rollout_worker').length;
     const step = last('step_seconds'), left = run.steps - run.committed;
-    const bar = h('progress', { max: run.steps, value: run.committed });
-    const list = [tile(run.committed + ' of ' + run.steps, run.live ? s.phase || 'steps' : 'steps', bar)];
-    if (Q.samples && last('reward_mean') !== null) list.push(tile(Q.number(last('reward_mean')), 'reward'));
-    if (Q.samples && last('agreement_mean') !== null) list.push(tile(Q.percent(last('agreement_mean')), 'vote agreement'));
-    else if (last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
-    if (newest) list.push(tile(Q.percent(newest.greedy), interval(newest, 'greedy') + ' held-out greedy ' + (versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start')));
+    const list = [progressTile(s)];
+    // While a teacher labels, its votes are newer than those of any step.
+    const whose = s.teacher ? 'teacher’s ' : '';
+    const reward = s.teacher?.reward_mean ?? last('reward_mean');
+    const agreement = s.teacher?.agreement_mean ?? last('agreement_mean');
+    if (Q.votes && reward !== null) list.push(tile(Q.number(reward), whose + 'reward'));
+    if (Q.votes && agreement !== null) list.push(tile(Q.percent(agreement), whose + 'vote agreement'));
+    if (!Q.samples && last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
+    if (newest) list.push(tile(Q.percent(newest.greedy), 'held-out accuracy ' + (versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start')));
     if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
     else if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
-    const parts = [['sampling', 'sample'], ['waiting', 'wait'], ['training', 'train']].map(([name, key]) => [name, last(key + '_seconds')]);
-    if (Q.samples && step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'per step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
+    if (Q.samples && step !== null) list.push(tile(step < 60 ? step.toFixed(1) + ' s' : time(step), 'per step'));
     if (run.live) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
       list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds), left > 0 && step !== null ? 'training time left' : 'so far'));
@@ -56,16 +70,24 @@
     $('tiles').replaceChildren(...list);
   }
 
+  function heading({ level, nothing_learned: nothingLearned, is_start_only: isStartOnly }) {
+    if (nothingLearned) return 'Nothing was learned';
+    if (isStartOnly) return 'Measured so far';
+    return WORDS[level] || level;
+  }
+
   function verdict() {
     for (const id of ['outcome', 'verdict']) {
       const { level, line, finding, evidence, next, other_questions: other } = run[id], box = $(id);
-      box.className = level;
-      box.children[0].textContent = WORDS[level] || level;
+      // A run without a method only answers questions, for example as a voter.
+      box.hidden = !run.method;
+      box.className = run[id].nothing_learned ? 'worse' : level;
+      box.children[0].textContent = heading(run[id]);
       box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), ...(other ? [h('small', null, 'Other questions: ' + other)] : []), h('small', null, 'Next: ' + next)] : []));
     }
     const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
     $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));
-    document.title = (WORDS[headline.level] || '') + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
+    document.title = heading(headline) + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
   }
 
   function waiting() {
@@ -120,6 +142,7 @@
   }
 
   function show() {
+    $('subject').textContent = run.model + ' · ' + (run.method || 'answering questions');
     $('run').textContent = 'run ' + run.run_id + ' · ' + run.run_dir;
     const told = [run.halted, run.note].filter(Boolean).join(' ');
     $('note').hidden = !told;
@@ -190,8 +213,9 @@
     const [first, steps] = await Promise.all([Q.api('run'), history]);
     if (embedded) { first.live = false; $('filters').hidden = true; }
     $('config').textContent = first.config_toml || '';
-    // Self-training and supervised runs sample nothing in their steps, so they have no rewards or votes to show.
+    // Self-training and supervised runs sample nothing in their steps. Self-training has its teacher's votes.
     Q.samples = !/^kind = "(imitation|sft)"$/m.test(first.config_toml);
+    Q.votes = !/^kind = "sft"$/m.test(first.config_toml);
     Q.regularised = !/^beta = 0(\.0)?$/m.test(first.config_toml) || /^kind = "distillation"$/m.test(first.config_toml);
     $('filters').elements.preset.parentElement.hidden = !Q.samples;
     $('browsing').textContent = Q.samples ? 'Groups' : 'What was trained on';

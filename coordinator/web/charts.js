@@ -35,7 +35,7 @@ Q.time = (s) => {
 const ratio = { range: (_, lo, hi) => [Math.max(0, Math.floor((lo - 0.02) * 20) / 20), Math.min(1, Math.ceil((hi + 0.02) * 20) / 20)] };
 // [title, [[column, label]…], what it shows and what is good, scale, hint shown when there is nothing]
 const CHARTS = [
-  ['Reward', [['reward_mean', 'mean']], 'Mean reward in a step. It measures how much the model agrees with itself, not accuracy. Near 1 with few distinct answers, little is left to learn.', ratio],
+  ['Reward', [['reward_mean', 'mean']], 'Mean reward in a step. It measures how much the model agrees with itself, not accuracy. Near 1 with few distinct answers, little is left to learn. In self-training, it is the share of rows whose pseudo-label is trained on.', ratio],
   ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
   ['Agreement by field', 'fields', 'Share of a group that gives a field’s majority value. A field that stays low is one that the model cannot read.', ratio],
   ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
@@ -62,6 +62,7 @@ const BY_FIELD = 'agreement_by_field/';
 const fields = (run) => Object.keys(run.columns).filter((key) => key.startsWith(BY_FIELD)).map((key) => [key, key.slice(BY_FIELD.length)]);
 // What a run without rollouts shows of them.
 const WITHOUT_ROLLOUTS = ['Held-out accuracy', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
+const OF_VOTES = ['Reward', 'Vote agreement', 'Agreement by field'];
 const ONLY_OF_ROLLOUTS = ['policy_loss', 'kl_loss', 'sample_seconds', 'wait_seconds', 'train_seconds'];
 
 // The runs shown, the first of them the page's own; `path` leads to its part of the API.
@@ -170,7 +171,7 @@ function draw(card, series, scale, hint) {
   const body = card.querySelector('.plot');
   if (!lines.length || values[0].length < 1) {
     card.querySelector('.legend').replaceChildren();
-    body.replaceChildren(Q.h('div', { class: 'none' }, hint || (Q.live ? 'nothing yet' : 'not recorded in this run')));
+    body.replaceChildren(Q.h('div', { class: 'none' }, hint || (Q.live ? 'starts with the first step' : 'not recorded in this run')));
     return null;
   }
   const few = values[0].length < 60;
@@ -214,7 +215,8 @@ Q.curves = (again) => {
   CHARTS.forEach(([title, series, , scale, hint], i) => {
     const isOff = series === 'evaluations' ? !Q.live && Q.runs.every((run) => !Object.keys(run.evaluations).length) : title.startsWith('KL') && !Q.regularised;
     const lacksFields = series === 'fields' && Q.runs.every((run) => !fields(run).length);
-    root.children[i].hidden = isOff || lacksFields || !Q.samples && !WITHOUT_ROLLOUTS.includes(title);
+    const applies = Q.samples || WITHOUT_ROLLOUTS.includes(title) || (Q.votes && OF_VOTES.includes(title));
+    root.children[i].hidden = isOff || lacksFields || !applies;
     if (root.children[i].hidden) return;
     const [values, lines] = data(series), plot = drawn[i];
     if (!again && plot && plot.series.length === lines.length + 1 && (values[0].length < 60) === plot.few) {

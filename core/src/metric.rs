@@ -34,13 +34,13 @@ catalogue! {
     gauge ROLLOUT_KV_CACHE_USAGE_RATIO: "quorum_rollout_kv_cache_usage_ratio" ["worker"] "ratio" "KV cache in use (0 to 1).";
     gauge ROLLOUT_WEIGHT_VERSION: "quorum_rollout_weight_version" ["worker"] "1" "Policy version a worker serves.";
     gauge ROLLOUT_IDLE_RATIO: "quorum_rollout_idle_ratio" ["worker"] "ratio" "Share of the last interval a worker had nothing to do.";
-    histogram VOTE_MAJORITY_FRACTION: "quorum_vote_majority_fraction" ["dataset"] "ratio" "Share of a group's answers that agree with its majority answer.";
+    histogram VOTE_MAJORITY_FRACTION: "quorum_vote_majority_fraction" ["dataset"] "ratio" "Share of a group's answers that agree with its majority answer. The dataset is train in a step, and teacher while a teacher labels.";
     histogram VOTE_DISTINCT_ANSWERS: "quorum_vote_distinct_answers" ["dataset"] "1" "Distinct answers in a group.";
     histogram VOTE_ENTROPY_NATS: "quorum_vote_entropy_nats" ["dataset"] "nat" "Entropy of a group's answer distribution.";
     counter VOTE_UNPARSED_ANSWERS: "quorum_vote_unparsed_answers_total" ["dataset"] "1" "Completions with no extractable answer.";
     counter VOTE_GROUPS: "quorum_vote_groups_total" ["dataset", "outcome"] "1" "Groups by outcome (used, zero_variance, no_majority, below_threshold, tie, above_band).";
     gauge VOTE_LABEL_ACCURACY_RATIO: "quorum_vote_label_accuracy_ratio" ["dataset"] "ratio" "Share of held-out questions whose majority answer equals the reference label.";
-    histogram REWARD_VALUE: "quorum_reward_value" ["source"] "1" "Reward per completion by reward source.";
+    histogram REWARD_VALUE: "quorum_reward_value" ["source"] "1" "Reward per completion by reward source. For teacher, 1 means that it gives the accepted majority; for pseudo_label, that it is trained on.";
     histogram REWARD_GROUP_STD: "quorum_reward_group_std" [] "1" "Standard deviation of rewards in a group.";
     gauge REWARD_ZERO_VARIANCE_GROUPS_RATIO: "quorum_reward_zero_variance_groups_ratio" [] "ratio" "Share of groups in the step with no reward spread.";
     gauge LEARNER_STEP: "quorum_learner_step" [] "1" "Training steps completed; each consists of optim.gradient_batches optimizer steps.";

@@ -53,9 +53,11 @@ groups:
           summary: "1 % of the trained samples are {{ $value | humanize }} or more steps old"
           description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
           runbook: deploy/runbook.md#stalenessatlimit
+      # Pseudo-labels do not follow the policy and are selected on purpose, so this alert and GroupsDropped ignore them.
       - alert: MajorityCollapse
         expr: >-
-          sum by (job) (rate(quorum_vote_majority_fraction_sum[15m])) / sum by (job) (rate(quorum_vote_majority_fraction_count[15m])) > 0.97 and sum by (job) (rate(quorum_vote_entropy_nats_sum[15m])) / sum by (job) (rate(quorum_vote_entropy_nats_count[15m])) < 0.1
+          sum by (job) (rate(quorum_vote_majority_fraction_sum{dataset!="teacher"}[15m])) / sum by (job) (rate(quorum_vote_majority_fraction_count{dataset!="teacher"}[15m])) > 0.97 and sum by (job) (rate(quorum_vote_entropy_nats_sum{dataset!="teacher"}[15m])) / sum by (job) (rate(quorum_vote_entropy_nats_count{dataset!="teacher"}[15m])) < 0.1
+          unless on (job) quorum_reward_value_count{source="pseudo_label"}
         for: 10m
         labels:
           severity: warning
@@ -125,7 +127,8 @@ groups:
           runbook: deploy/runbook.md#responsescutoff
       - alert: GroupsDropped
         expr: >-
-          sum by (job) (rate(quorum_vote_groups_total{outcome=~"no_majority|tie|below_threshold"}[15m])) / sum by (job) (rate(quorum_vote_groups_total[15m])) > 0.5
+          sum by (job) (rate(quorum_vote_groups_total{dataset!="teacher",outcome=~"no_majority|tie|below_threshold"}[15m])) / sum by (job) (rate(quorum_vote_groups_total{dataset!="teacher"}[15m])) > 0.5
+          unless on (job) quorum_reward_value_count{source="pseudo_label"}
         for: 10m
         labels:
           severity: warning

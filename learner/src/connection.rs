@@ -20,6 +20,17 @@ use tokio_util::sync::CancellationToken;
 const LONG_POLL: Duration = Duration::from_secs(15);
 /// How much longer than that its answer may take.
 const GRACE: Duration = Duration::from_secs(30);
+/// The pause between two requests to a run that is stopping, which answers them at once.
+const STOPPING_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the coordinator asks the learner to do next.
+pub(crate) enum Instruction {
+    Train(v1::BatchHead, Vec<v1::BatchItem>),
+    /// The run is stopping, and its last step has no checkpoint.
+    Save,
+    /// The run has no more steps.
+    Finish,
+}
 
 /// A session with the coordinator, kept alive by heartbeats.
 pub struct Connection {
@@ -197,12 +208,24 @@ impl Connection {
     /// # Errors
     /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
+        loop {
+            match self.next_instruction(step)? {
+                Instruction::Train(head, items) => return Ok(Some((head, items))),
+                Instruction::Finish => return Ok(None),
+                Instruction::Save => self.rest(STOPPING_PAUSE)?,
+            }
+        }
+    }
+
+    /// Waits until the coordinator has something to do for a learner that has finished `step` steps.
+    pub(crate) fn next_instruction(&self, step: u64) -> Result<Instruction, LearnerError> {
         let session = &self.session;
         loop {
             let (head, items) = self.wait(session.retry("NextBatch", self.patience, || poll_batch(session, step)))?;
             match head.state() {
-                v1::BatchState::Ready => return Ok(Some((head, items))),
-                v1::BatchState::RunComplete => return Ok(None),
+                v1::BatchState::Ready => return Ok(Instruction::Train(head, items)),
+                v1::BatchState::RunComplete => return Ok(Instruction::Finish),
+                v1::BatchState::Pending if head.checkpoint => return Ok(Instruction::Save),
                 v1::BatchState::Pending => {}
                 v1::BatchState::Unspecified => {
                     return Err(LearnerError::Batch { step, reason: "its head has no state".into() });

@@ -37,7 +37,34 @@ impl Learner<'_> {
         }
 
         let is_last_step = self.step >= self.config.run.steps;
-        let in_foreground = previous_failed || is_last_step;
+        self.write_checkpoint(previous_failed || is_last_step, start)
+    }
+
+    /// Writes a checkpoint of the last committed step, and has the coordinator record it.
+    pub(crate) fn save_last_step(&mut self) -> Result<(), LearnerError> {
+        let was_being_saved = self.background.is_some();
+        let has_failed = self.join_background_checkpoint()?;
+        if was_being_saved && !has_failed {
+            return Ok(());
+        }
+
+        let written = self.write_checkpoint(true, Instant::now())?;
+        let Some(written) = written.filter(|_| self.group.leads()) else { return Ok(()) };
+        let session = &self.connection.session;
+        let commit = v1::CommitRequest {
+            caller: Some(session.caller(format!("checkpoint-{}", self.step))),
+            step: self.step.saturating_sub(1),
+            version: self.step,
+            weights_digest: self.digest.clone(),
+            checkpoint: written.name,
+            checkpoint_manifest: written.manifest_sha256,
+            ..Default::default()
+        };
+        self.connection.wait(crate::publish::commit(session, &commit))
+    }
+
+    /// Writes a checkpoint of the current weights. Returns `None` if it is finished in the background.
+    fn write_checkpoint(&mut self, in_foreground: bool, start: Instant) -> Result<Option<Written>, LearnerError> {
         let path = format!("checkpoints/{}", checkpoint::name_of(self.step));
         let saved = self.retry_if_disk_full(&path, CHECKPOINT_BYTES_PER_WEIGHT, |learner| {
             learner.save(in_foreground).inspect_err(metrics::checkpoint_failed)

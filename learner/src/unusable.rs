@@ -1,6 +1,7 @@
 //! Finds groups that cannot be trained on, before anything is computed, and has them sampled again.
 //! The coordinator also checks what workers send; these are the conditions that the learner depends on.
 
+use crate::connection::Instruction;
 use crate::error::LearnerError;
 use crate::learner::Learner;
 use quorum_core::types::Completion;
@@ -36,10 +37,22 @@ fn find_defect(completion: &v1::CompletionMsg, vocabulary: usize, forbidden: &[u
 }
 
 impl Learner<'_> {
+    /// Waits for the current step's batch, and saves the last step meanwhile if the coordinator asks for that.
+    fn wait_for_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
+        match self.connection.next_instruction(self.step)? {
+            Instruction::Train(head, items) => Ok(Some((head, items))),
+            Instruction::Finish => Ok(None),
+            Instruction::Save => {
+                self.save_last_step()?;
+                self.connection.next_batch(self.step)
+            }
+        }
+    }
+
     /// Waits for a batch of the current step whose groups can all be trained on. Returns `None` at the end of the run.
     pub(crate) fn receive_usable_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         for _ in 0..MAX_ATTEMPTS {
-            let Some((head, items)) = self.connection.next_batch(self.step)? else { return Ok(None) };
+            let Some((head, items)) = self.wait_for_batch()? else { return Ok(None) };
             // Replayed steps were already trained on, and supervised responses come from the data, so neither can be
             // resampled.
             let can_resample = self.config.objective.kind.samples() && head.expected_digest.is_empty();

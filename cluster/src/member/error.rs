@@ -64,6 +64,11 @@ impl ClientError {
                 let reason = format!("{reason}; give --token-file with the coordinator's token");
                 Self::Refused { url, call, reason }
             }
+            Code::Unimplemented if reason.contains("grpc-status header missing") => {
+                let reason = "this address serves web pages, and is probably the dashboard; give the address that the \
+                              coordinator prints after \"workers join at\" (port 7070 by default)";
+                Self::Refused { url, call, reason: reason.to_owned() }
+            }
             Code::PermissionDenied
             | Code::InvalidArgument
             | Code::OutOfRange

@@ -1,6 +1,7 @@
 //! Sends heartbeats and handles the replies on a separate task, so that a process busy with a long computation does not
 //! look dead.
 
+use super::token_rate::{TokenCount, TokenRate};
 use super::{ClientError, Session};
 use quorum_proto::v1;
 use std::collections::BTreeSet;
@@ -120,19 +121,25 @@ impl Beater {
     async fn run(&self) -> Pulse {
         let interval = Duration::from_secs_f64(self.session.reply.heartbeat_seconds.clamp(0.05, 60.0));
         let deadline = interval.max(Duration::from_secs(2));
-        let mut answered = (Instant::now(), 0u64);
+        let joined = Instant::now();
+        let count_tokens = || TokenCount {
+            seconds: joined.elapsed().as_secs_f64(),
+            version: self.vitals.version.load(Ordering::Relaxed),
+            tokens: self.vitals.tokens.load(Ordering::Relaxed),
+        };
+        let mut rate = TokenRate::new(count_tokens());
+        let mut answered = joined;
         loop {
-            let tokens = self.vitals.tokens.load(Ordering::Relaxed);
-            let rate = tokens.saturating_sub(answered.1) as f64 / answered.0.elapsed().as_secs_f64().max(1e-3);
-            match self.beat(tokens, rate, deadline).await {
+            let count = count_tokens();
+            match self.beat(count.tokens, rate.update(count), deadline).await {
                 Ok(reply) if reply.stop => return Pulse::Stopped(reply.reason),
                 Ok(reply) => {
-                    answered = (Instant::now(), tokens);
+                    answered = Instant::now();
                     self.cancelled.extend(reply.cancelled_leases);
                 }
                 Err(ClientError::Fenced { reason, .. }) => return Pulse::Fenced(reason),
                 Err(error) if !error.is_transient() => return Pulse::Lost(error),
-                Err(error) if answered.0.elapsed() > self.timeout => return Pulse::Lost(self.given_up(error)),
+                Err(error) if answered.elapsed() > self.timeout => return Pulse::Lost(self.given_up(error)),
                 Err(error) => tracing::debug!(%error, "heartbeat not answered"),
             }
             tokio::time::sleep(interval).await;

@@ -10,6 +10,7 @@ mod metrics_page;
 mod page;
 mod ready;
 mod session;
+mod token_rate;
 
 pub use error::{ClientError, RUN_FAILED};
 pub use flags::{Credentials, MemberFlags, TRY_OFFLOAD, seconds};

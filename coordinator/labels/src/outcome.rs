@@ -2,6 +2,7 @@
 
 use super::evaluate::{Gain, Gains};
 use super::forgetting::Forgetting;
+use quorum_core::health::NoSignal;
 use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,6 +56,14 @@ pub struct Outcome {
     /// What changed on other questions than the task's. Empty if that was not checked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub other_questions: String,
+    /// Whether no step had anything to train on. `finding` is then the cause.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nothing_learned: bool,
+    /// Whether only the start model has been measured, in a run that will measure again.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_start_only: bool,
 }
 
 impl Default for Outcome {
@@ -68,6 +77,8 @@ impl Default for Outcome {
             evidence: "it was not tested on held-out rows; unlabelled ones will do".into(),
             next: "measure it with quorum compare RUN_DIR --data HELD_OUT".into(),
             other_questions: String::new(),
+            nothing_learned: false,
+            is_start_only: false,
         }
     }
 }
@@ -128,7 +139,36 @@ impl Outcome {
             ),
         };
         let evidence = format!("on {questions}, the 95 % interval is {low:+.1} to {high:+.1} points");
-        Self { level, line: String::new(), finding, evidence, next, other_questions: String::new() }
+        Self { level, line: String::new(), finding, evidence, next, ..Self::default() }
+    }
+
+    /// Leads with the reason why the run learned nothing, if there is one. A measured change takes precedence, since
+    /// replay or an entropy bonus can move the weights too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_no_signal(self, no_signal: Option<NoSignal>) -> Self {
+        let has_changed = matches!(self.level, Level::Improved | Level::Worse);
+        let Some(NoSignal { cause, remedy }) = no_signal.filter(|_| !has_changed) else { return self };
+        Self {
+            line: format!("{cause}; {remedy}"),
+            finding: cause,
+            evidence: "no step had a group to train on".into(),
+            next: remedy,
+            nothing_learned: true,
+            ..self
+        }
+    }
+
+    /// The words that introduce the finding.
+    #[doc(hidden)]
+    pub fn heading(&self) -> String {
+        if self.nothing_learned {
+            "nothing was learned".to_owned()
+        } else if self.is_start_only {
+            "measured so far".to_owned()
+        } else {
+            self.level.to_string()
+        }
     }
 
     /// Names the run in the next step.
@@ -149,7 +189,7 @@ impl Outcome {
         if self.finding.is_empty() {
             return std::iter::once(self.to_string()).chain(other).collect();
         }
-        let mut lines = vec![format!("{}: {}", self.level, self.finding), format!("evidence: {}", self.evidence)];
+        let mut lines = vec![format!("{}: {}", self.heading(), self.finding), format!("evidence: {}", self.evidence)];
         lines.extend(other);
         lines.push(format!("next: {}", self.next));
         lines
@@ -235,7 +275,7 @@ impl fmt::Display for Level {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.level, self.line)
+        write!(f, "{}: {}", self.heading(), self.line)
     }
 }
 

@@ -49,7 +49,7 @@ pub struct Labelled {
     pub fusion: Option<Fusion>,
     /// In a run with known labels.
     pub known: Option<Summary>,
-    /// Lines for a terminal: how many labels each label-free step changed, and how to turn it off.
+    /// Lines for a terminal: how many labels each label-free step changed.
     pub notes: Vec<String>,
 }
 

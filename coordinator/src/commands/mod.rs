@@ -83,7 +83,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Train a model on your images, or without options the bundled one.
+    /// Train a model without labels, by MM-UPT (GRPO) or another recipe.
     Train,
     /// Resume an interrupted run.
     Resume {

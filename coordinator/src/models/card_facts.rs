@@ -3,6 +3,7 @@
 use super::checkpoint::recorded_digest;
 use crate::show::card::Facts;
 use quorum_core::config::RunConfig;
+use quorum_core::health::NoSignal;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_model::{Checkpoint, SaveDtype};
@@ -64,6 +65,7 @@ pub(super) fn collect_facts(
         images: checkpoint.config.sees(),
         dtype: dtype.torch_name().to_owned(),
         quorum_version,
+        no_signal: NoSignal::find(points, config),
     })
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
     check_start_model(run, &history, &config.model.path, &checkpoint, "export")?;
-    if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
+    if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter && audience != Audience::OwnEngine {
         notify(&format!("writing the model of step {} …", row.steps));
     }
     let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, &config.train)?;
@@ -135,8 +135,12 @@ fn make_documents(config: &RunConfig, facts: &Facts) -> Vec<(&'static str, Strin
     documents
 }
 
-/// Warns if the model was measured as worse than the start model, on its task or on other questions.
+/// Warns if the model learned nothing, or was measured as worse than the start model, on its task or on other questions.
 fn warn_of_regressions(facts: &Facts) {
+    let outcome = facts.outcome();
+    if outcome.nothing_learned {
+        notify(&format!("warning: {outcome}"));
+    }
     if let Some(worse) = facts.find_worse_outcome() {
         notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
     }

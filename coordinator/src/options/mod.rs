@@ -71,12 +71,12 @@ pub struct RunOptions {
     /// (teacher.known_labels).
     #[arg(long, value_name = "SOURCE")]
     pub known_labels: Vec<String>,
-    /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given.
-    /// Not tuned for other models.
+    /// Bundled model, data and settings: digits-mm-upt for MM-UPT, or digits for self-training, the default when no
+    /// model, data or file is given. Not tuned for other models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
     /// Training method: adapt for short answers that recur, mm_upt_views for reading, ensemble_replay or ensemble with
-    /// --voter, ensemble_fields with --voter and --schema, mm_upt (the default) or mm_upt_lora for long reasoning. For
+    /// --voter, ensemble_fields with --voter and --schema, mm_upt (the default) or mm_upt_lora for MM-UPT. For
     /// comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation.
     /// Overrides --config.
     #[arg(long, value_name = "NAME")]

@@ -12,6 +12,7 @@ use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_labels::outcome::Outcome;
 use quorum_scheduler::Phase;
+use quorum_store::record::Repeat;
 use serde_json::Value;
 
 /// The screen in lines that fit `width` columns, at most `height` of them.
@@ -93,7 +94,7 @@ pub(crate) fn render_status_line(status: &Value) -> String {
     parts.extend(describe_wait(status));
     parts.push(count(list_worker_ids(status).len() as u64, "worker"));
     if let Some(outcome) = read_outcome(status) {
-        parts.push(outcome.level.to_string());
+        parts.push(outcome.heading());
     }
     parts.push(describe_health(status));
     parts.retain(|part| !part.is_empty());
@@ -102,7 +103,7 @@ pub(crate) fn render_status_line(status: &Value) -> String {
 
 /// A fingerprint of the status for detecting changes. It excludes rates and times, which always change.
 pub(crate) fn status_fingerprint(status: &Value) -> String {
-    let pointers = ["/state", "/epoch", "/committed", "/doing", "/verdict/level", "/waiting/for"];
+    let pointers = ["/state", "/epoch", "/committed", "/doing", "/repeating", "/verdict/level", "/waiting/for"];
     let values = pointers.map(|pointer| status.pointer(pointer).map(Value::to_string).unwrap_or_default());
     let evaluations = status["evaluations"].as_object().map_or(0, serde_json::Map::len);
     format!("{} {evaluations}{}", values.join(" "), list_worker_ids(status).join(" "))
@@ -151,10 +152,12 @@ fn format_steps(status: &Value) -> String {
 }
 
 fn describe_phase(status: &Value) -> String {
-    let tasks = read_count(status, "/tasks/all");
-    let done = match status["tasks"]["open"].as_u64() {
-        Some(open) if tasks > 0 => format!(", {} of {tasks}", tasks.saturating_sub(open)),
-        _ => String::new(),
+    if let Ok(repeat) = serde_json::from_value::<Repeat>(status["repeating"].clone()) {
+        return repeat.to_string();
+    }
+    let done = match read_count(status, "/rows/all") {
+        0 => String::new(),
+        all => format!(", {} of {all}", read_count(status, "/rows/done")),
     };
     let step = status["doing"]["step"].as_u64().unwrap_or(1);
     let version = read_count(status, "/doing/version");
@@ -218,7 +221,7 @@ mod tests {
         json!({
             "run_id": "r1", "run_dir": "runs/x", "state": "running", "epoch": 1,
             "steps": 20, "committed": 7, "seconds": 83.0,
-            "doing": {"phase": "sample", "step": 8}, "tasks": {"all": 64, "open": 60},
+            "doing": {"phase": "sample", "step": 8}, "rows": {"all": 64, "done": 4},
             "pace": {"tokens_per_second": 2400.0, "seconds_left": 65.0, "step_seconds": 5.0,
                 "sample_seconds": 3.0, "wait_seconds": 0.25, "train_seconds": 1.75},
             "last_step": {"reward_mean": 0.25, "agreement_mean": 0.75, "entropy_sampled": 1.0, "votes_used": 10},

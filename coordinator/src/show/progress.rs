@@ -12,7 +12,7 @@ use quorum_core::text::count;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_scheduler::{Phase, Waiting};
 use quorum_store::record::text::{json_line, lost};
-use quorum_store::record::{Event, Observer};
+use quorum_store::record::{Event, Observer, Repeat};
 use serde_json::{Value, json};
 use state::ProgressState;
 use std::io::IsTerminal;
@@ -125,7 +125,8 @@ impl Progress {
         let is_first_line_due = state.printed_at <= state.phase_began && state.phase_began.elapsed() > FIRST_LINE_DELAY;
         let is_line_due = is_first_line_due || state.printed_at.elapsed() > LINE_INTERVAL;
         state.update_estimate();
-        let is_silent = state.tasks_done == 0 && state.phase.is_some_and(Phase::asks) && state.waiting.is_none();
+        let is_held_up = state.waiting.is_some() || state.repeating.is_some();
+        let is_silent = state.tasks_done == 0 && state.phase.is_some_and(Phase::asks) && !is_held_up;
         let is_silence_long = is_silent && state.printed_at.max(state.phase_began).elapsed() > 2 * LINE_INTERVAL;
         if self.style == Style::Plain && (state.has_unprinted_progress && is_line_due || is_silence_long) {
             state.print_pace();
@@ -201,7 +202,11 @@ impl Progress {
         if stage.is_some_and(stages::enter) {
             let work = if phase.asks() { phase.describe() } else { "training".to_owned() };
             stages::announce(&format!("{work} …"));
-        } else if self.style == Style::Plain && phase.asks() && phase != Phase::Answer && !state.is_voter {
+        } else if self.style == Style::Plain
+            && phase.asks()
+            && !matches!(phase, Phase::Answer | Phase::Spell)
+            && !state.is_voter
+        {
             line(&format!("{} …", phase.describe()));
         }
         if phase == Phase::Complete {
@@ -238,6 +243,19 @@ impl Progress {
         self.draw(state);
     }
 
+    fn show_repeat(&self, state: &mut ProgressState, repeat: Option<Repeat>) {
+        state.repeating = repeat;
+        if state.tasks_done == 0 {
+            state.phase_began = Instant::now();
+        }
+        if let Some(repeat) = repeat
+            && self.style == Style::Plain
+        {
+            line(&repeat.to_string());
+        }
+        self.draw(state);
+    }
+
     /// Updates what the run is waiting for. A long wait is also printed as a line, repeated periodically.
     fn show_waiting(&self, state: &mut ProgressState, waiting: Option<&Waiting>) {
         if let Some(waiting) = waiting
@@ -253,11 +271,14 @@ impl Progress {
     fn is_wait_line_due(&self, state: &ProgressState, waiting: &Waiting) -> bool {
         // The bar is usually too narrow for the instructions to the user.
         let needs_line = self.style == Style::Plain || (self.style == Style::Bar && !waiting.own);
-        let is_long = waiting.seconds >= LONG_WAIT_SECONDS;
+        // The run's own processes are expected to take a while to load the model.
+        let is_expected = waiting.own && waiting.whom != Waiting::DISK_SPACE;
+        let long_seconds = if is_expected { LINE_INTERVAL.as_secs_f64() } else { LONG_WAIT_SECONDS };
+        let is_long = waiting.seconds >= long_seconds;
         let was_reported = state
             .waiting
             .as_ref()
-            .is_some_and(|previous| previous.whom == waiting.whom && previous.seconds >= LONG_WAIT_SECONDS);
+            .is_some_and(|previous| previous.whom == waiting.whom && previous.seconds >= long_seconds);
         needs_line && is_long && (!was_reported || state.printed_at.elapsed() > LINE_INTERVAL)
     }
 
@@ -297,6 +318,7 @@ impl Observer for Progress {
             Event::Lost { id, pid, seconds } => self.print(&lost(id, *pid, *seconds)),
             Event::Checkpoint(_) | Event::Leased { .. } | Event::LeaseEnded { .. } | Event::Published { .. } => {}
             Event::Note(text) => self.print(text),
+            Event::Repeating(repeat) => self.show_repeat(&mut state, *repeat),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use quorum_core::config;
 use quorum_core::health::fields::FIELD_RULES;
-use quorum_core::health::{Health, Level, assess_with_fields};
+use quorum_core::health::{Health, Level, NoSignal, assess_with_fields};
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::known::Summary;
@@ -117,9 +117,12 @@ pub fn report(
 
     let health = assess_with_fields(&recovery.points, &recovery.field_shares, &probes, &config);
     let of_fields = health.reasons.iter().filter(|reason| FIELD_RULES.contains(&reason.rule));
+    let no_signal = NoSignal::find(&recovery.points, &config);
     let dir = Path::new(run_dir);
     Ok(Report {
-        outcome: Comparisons::shown(dir).combine_outcomes(dir, &weights_sha256, evaluation_outcome),
+        outcome: Comparisons::shown(dir)
+            .combine_outcomes(dir, &weights_sha256, evaluation_outcome)
+            .with_no_signal(no_signal),
         forgetting: find_forgetting(dir, &weights_sha256),
         warnings: of_fields.map(|reason| reason.text.clone()).collect(),
         verdict: describe_health(health),

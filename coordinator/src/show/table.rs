@@ -52,7 +52,7 @@ fn write_training_summary(out: &mut String, report: &Report) {
     if let Some(known) = &report.known_labels {
         write_paragraph(out, &known.line());
     }
-    if !report.verdict.is_empty() {
+    if !report.verdict.is_empty() && !report.outcome.nothing_learned {
         write_paragraph(out, &format!("training stability: {}", report.verdict));
     }
     if !report.halted.is_empty() {
@@ -70,12 +70,6 @@ fn write_training_summary(out: &mut String, report: &Report) {
         let from: Vec<String> = report.extended_from.iter().map(u64::to_string).collect();
         let _ = writeln!(out, "extended after step {}: docs/run-directory.md says what that means", from.join(", "));
     }
-    if report.groups_used == Some(0.0) {
-        let _ = writeln!(
-            out,
-            "nothing was learned: no question in any step had a pseudo-label;\nmetrics.jsonl counts why (votes_…)"
-        );
-    }
 }
 
 fn write_paragraph(out: &mut String, text: &str) {
@@ -91,7 +85,7 @@ fn write_paths(out: &mut String, report: &Report) {
     let _ = writeln!(out, "view           quorum view {quoted_dir}");
     let _ = writeln!(out, "report         {}/report.json", report.run_dir);
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
-    if !report.checkpoint.is_empty() {
+    if !report.checkpoint.is_empty() && !report.outcome.nothing_learned {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
         let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
     }
@@ -172,7 +166,7 @@ mod tests {
                 }],
             },
             workers: Default::default(),
-            groups_used: Some(0.0),
+            groups_used: Some(2.0),
             mismatch_nats_max: None,
         };
         let text = table(&report);
@@ -183,15 +177,15 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("8 rows skipped") && text.contains("a.parquet, row 3: no image"), "{text}");
-        assert!(text.contains("more in runs/x/set-aside.jsonl") && text.contains("nothing was learned"), "{text}");
+        assert!(text.contains("more in runs/x/set-aside.jsonl"), "{text}");
         assert!(text.contains("extended after step 2") && text.contains("\n1 step, 24 responses, 12 s\n"), "{text}");
         assert!(text.starts_with("not measured: ") && text.contains("compare runs/x --data"), "{text}");
         let accuracy = text.lines().skip_while(|l| !l.starts_with("held-out accuracy")).take_while(|l| !l.is_empty());
         let widths: Vec<usize> = accuracy.map(console::measure_text_width).collect();
         assert_eq!(widths.len(), 2 + MEASURES.len(), "{text}");
         assert!(widths.iter().all(|width| *width <= 79), "{text}");
-        let halted = Report { groups_used: Some(2.0), halted: "the sentinel ended the run".into(), ..report };
+        let halted = Report { halted: "the sentinel ended the run".into(), ..report };
         let text = table(&halted);
-        assert!(!text.contains("nothing was learned") && text.contains("\nthe sentinel ended the run\n"), "{text}");
+        assert!(text.contains("\nthe sentinel ended the run\n"), "{text}");
     }
 }

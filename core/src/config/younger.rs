@@ -32,6 +32,7 @@ const YOUNGER: &[&[Younger]] = &[
     ],
     &[("cluster.tls_revoked", "''"), ("cluster.calls_per_second", "5000")],
     &[("cluster.stall_seconds", "600.0"), ("cluster.preempt_seconds", "90.0")],
+    &[("cluster.check_memory", "true")],
     &[("rollout.repeats", "true")],
     &[("rollout.truncated", "'as_voted'")],
     &[("rollout.refill", "0")],

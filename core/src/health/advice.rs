@@ -52,7 +52,10 @@ pub(super) fn unanswered(c: &RunConfig) -> Remedy {
                 .to_owned(),
         ),
     };
-    (keys, if extract.whole { text } else { text + "; if the model answers in a few words, pass --short-answers" })
+    if extract.whole {
+        return (keys, text);
+    }
+    (keys, format!("if the model answers in a few words, pass --short-answers. Otherwise, {text}"))
 }
 
 /// Advice for groups with too few answers to vote; names the stricter of the two limits.

@@ -90,6 +90,7 @@
 mod advice;
 #[doc(hidden)]
 pub mod fields;
+mod no_signal;
 mod point;
 #[cfg(test)]
 mod recorded;
@@ -103,6 +104,8 @@ mod trend;
 use crate::config::RunConfig;
 use crate::text::count;
 use fields::FieldShares;
+#[doc(hidden)]
+pub use no_signal::NoSignal;
 pub use point::{Point, Probe};
 use point::{groups, mean};
 pub use sentinel::{GRAVE, GRAVE_FOR_FIELDS, Sentinel};

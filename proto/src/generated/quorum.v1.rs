@@ -649,7 +649,8 @@ pub struct BatchHead {
     /// A replay of a committed step: the result must have this digest.
     #[prost(string, tag = "4")]
     pub expected_digest: ::prost::alloc::string::String,
-    /// Make a checkpoint with this step's commit.
+    /// Make a checkpoint with this step's commit. If the batch is pending, the run is stopping: make a checkpoint of the
+    /// current weights, and send the previous step's commit again with its name.
     #[prost(bool, tag = "5")]
     pub checkpoint: bool,
     /// Learn nothing: the next version is this checkpoint again, with its optimiser. Step 0 is the start model.

@@ -14,6 +14,7 @@ mod eval;
 mod exact;
 mod extend;
 mod fanout;
+mod feedback;
 mod full_disk;
 mod hung;
 mod judge;

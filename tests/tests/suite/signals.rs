@@ -1,6 +1,6 @@
-//! A terminal that closes asks a run to stop in good order; under `nohup` it does nothing.
+//! Ctrl-C saves the last step. A terminal that closes asks a run to stop in good order; under `nohup` it does nothing.
 
-use quorum_tests::{Cluster, Pauses, signal, small};
+use quorum_tests::{Cluster, Pauses, coordinator, signal, small, stdout, stop, tiny};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::time::Duration;
@@ -42,4 +42,58 @@ fn a_lost_terminal_stops_a_run_in_good_order_unless_that_is_ignored() {
     assert!(cluster.log().contains(&again), "{}", cluster.log());
     let resumed = Cluster::resume(&dir, 1).finish(LIMIT);
     assert_eq!(resumed["weights_sha256"], undisturbed["weights_sha256"]);
+}
+
+/// A run that is too long to end before a signal is handled, and whose only regular checkpoint is its last.
+const UNSAVED: [&str; 3] = ["eval.enabled=false", "run.steps=12", "checkpoint.every=100"];
+
+#[test]
+fn ctrl_c_saves_the_last_step_and_changes_no_weight() {
+    let self_training = ["recipe=lmsi", "teacher.samples=4"];
+    for variant in [&[][..], &["rollout.max_lag=1"], &self_training] {
+        let scratch = tempfile::tempdir().unwrap();
+        let sets = tiny(&[&UNSAVED, variant].concat());
+        let undisturbed = Cluster::fresh(&scratch.path().join("whole"), 1, &sets).finish(LIMIT);
+
+        let dir = scratch.path().join("stopped");
+        let mut command = small(&dir, 1, &sets);
+        let pauses = Pauses::new(&mut command, &dir, &[2]);
+        let mut cluster = Cluster::spawn(&dir, &mut command);
+        pauses.wait_for(&cluster, 2, LIMIT);
+        signal(cluster.pid(), libc::SIGINT);
+        pauses.release(2);
+        assert_eq!(cluster.status(LIMIT).code(), Some(128 + libc::SIGINT), "{}", cluster.log());
+
+        let steps = std::fs::read_to_string(dir.join("metrics.jsonl")).unwrap().lines().count();
+        let exported = stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(scratch.path().join("model")));
+        assert!(steps < 12 && exported.contains(&format!("exported {steps} steps")), "{exported}");
+        let resumed = Cluster::resume(&dir, 1).finish(LIMIT);
+        assert_eq!(resumed["weights_sha256"], undisturbed["weights_sha256"], "{variant:?}");
+        assert!(!cluster.log().contains("repeating"), "{}", cluster.log());
+    }
+}
+
+#[test]
+fn another_ctrl_c_stops_at_once_and_the_resume_shows_what_it_repeats() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    let mut command = small(&dir, 1, &tiny(&UNSAVED));
+    // The run must not notice that its learner hangs.
+    command.arg("--set=cluster.heartbeat_seconds=60");
+    let pauses = Pauses::new(&mut command, &dir, &[2]);
+    let mut cluster = Cluster::spawn(&dir, &mut command);
+    pauses.wait_for(&cluster, 2, LIMIT);
+    stop(cluster.pid_of("learner-0", LIMIT));
+    pauses.release(2);
+    signal(cluster.pid(), libc::SIGINT);
+    cluster.wait_for("the note", LIMIT, |_| cluster.log().contains("saving step 2").then_some(()));
+    // An earlier signal would pass for the same key press.
+    std::thread::sleep(Duration::from_secs(1));
+    signal(cluster.pid(), libc::SIGINT);
+    assert_eq!(cluster.status(LIMIT).code(), Some(128 + libc::SIGINT), "{}", cluster.log());
+
+    Cluster::resume(&dir, 1).finish(LIMIT);
+    let log = cluster.log();
+    let repeated: Vec<&str> = log.lines().filter_map(|line| line.strip_prefix("resuming: repeating step ")).collect();
+    assert_eq!(repeated, ["1 of 2", "2 of 2"], "{log}");
 }

@@ -146,7 +146,10 @@ impl Job<'_> {
             let shorter = time_of(&other).filter(|[_, longest]| 2.0 * longest < seconds[1]);
             let remedy =
                 shorter.map_or(SHORTEN.to_owned(), |time| format!("{} takes {}", other.to_flags(), about(time)));
-            let text = format!("this run takes {} on this machine's CPUs; {remedy}", about(seconds));
+            let mut text = format!("this run takes {} on this machine's CPUs; {remedy}", about(seconds));
+            if other.recipe == "mm_upt_lora" && !config.vote.extract.whole {
+                text += ". If the model answers in a few words, add --short-answers";
+            }
             return Some(Advice { text, recommendation: shorter.map(|_| other) });
         }
 
@@ -181,8 +184,8 @@ impl Job<'_> {
         } else {
             return None;
         };
-        let alternatives =
-            ", or --voter to learn from another model. To read words or codes, use --recipe mm_upt_views";
+        let alternatives = ", or --voter to learn from another model. For MM-UPT, use --recipe mm_upt_lora --short-answers, or \
+             to read words or codes, --recipe mm_upt_views";
         Some(FittingRecipe { recommendation: Recommendation::new("adapt"), reason, alternatives })
     }
 

@@ -131,7 +131,7 @@ fn weights(checkpoint: &Checkpoint, plan: &mut Plan) {
 }
 
 /// Whether a config.json declares bf16 weights.
-fn declares_bf16(config: &[u8]) -> bool {
+pub(super) fn declares_bf16(config: &[u8]) -> bool {
     let json = quorum_model::parse_json(config).unwrap_or_default();
     ["torch_dtype", "dtype"].iter().any(|key| json.get(key).and_then(serde_json::Value::as_str) == Some("bfloat16"))
 }

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod advice;
 mod batch;
+mod demand;
 mod disk;
 mod estimate;
 pub mod gpus;
@@ -13,6 +14,8 @@ mod prompts;
 mod remedies;
 mod report;
 mod shapes;
+#[doc(hidden)]
+pub mod shortage;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -22,6 +25,7 @@ mod training;
 mod work;
 
 pub use batch::{Amounts, batch};
+use demand::Workload;
 pub use disk::{Disk, disk};
 pub use estimate::{Demand, Footprint, PromptSize, Remedy};
 use gpus::{GpuPlan, Placement, on_gpu};
@@ -37,8 +41,7 @@ use crate::prepare::fit::fit;
 use crate::prepare::tiles::fit_tiles;
 use crate::prepare::unusual::{Known, unusual};
 use quorum_cluster::disk::free;
-use quorum_core::config::{ObjectiveKind, OnTrip, RunConfig, TrainSection};
-use quorum_core::reward::RewardSource;
+use quorum_core::config::{OnTrip, RunConfig, TrainSection};
 use quorum_data::Dataset;
 use quorum_model::Processor;
 use quorum_server::launcher::{Devices, LaunchError};
@@ -149,12 +152,14 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
     let placement = Placement::new(setting.devices, setting.workers, ranks, setting.room);
     let served = setting.served || found.config.cluster.colocate;
     plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&placement.learner)).map(str::to_owned));
-    let demand = Demand {
-        in_files: served && train.lora.rank == 0 && !found.config.cluster.weight_delta,
-        worker_elsewhere: served || placement.workers.first().is_some_and(|devices| on_gpu(devices)),
-        learner_elsewhere: on_gpu(&placement.learner),
-        ..training.apply(&demand(plan, found, machine.cores, setting.workers))
+    let workload = Workload {
+        config: &found.config,
+        train: found.train.as_ref(),
+        test: found.test.as_ref(),
+        prompts: plan.prompts.as_ref(),
+        batch: plan.batch.as_ref(),
     };
+    let demand = workload.to_demand(&training, setting, machine.cores);
     let placement = if served { Placement { workers: Vec::new(), ..placement } } else { placement };
     plan.gpus = GpuPlan::estimate(shapes, &demand, &placement);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
@@ -208,71 +213,4 @@ fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u6
         remedies: if fits { Vec::new() } else { remedies::remedies(model, train, demand, workers, machine.available) },
         demand: demand.clone(),
     }
-}
-
-/// Collects the settings and data sizes. [`training::Training::apply`] fills in the trainable sizes.
-fn demand(plan: &Plan, found: &LoadedInputs, cores: u64, workers: u64) -> Demand {
-    let c = &found.config;
-    let r = &c.rollout;
-    let t = &c.teacher;
-    let sampled = c.objective.kind.samples();
-    let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
-    let group = u64::from(group);
-    // The responses of two teacher generations are held at once.
-    let teacher_responses =
-        plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
-    let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
-    let sets = || [&found.train, &found.test].into_iter().flatten();
-    let images = sets().map(data_bytes).sum::<u64>() + sets().map(Dataset::buffer_bytes).max().unwrap_or(0);
-    Demand {
-        reference: c.objective.keeps_reference(),
-        average: c.teacher.averages(),
-        scored: sampled && (c.optim.gradient_batches > 1 || c.objective.distils()),
-        weighed: c.rollout.reward == RewardSource::SelfCertainty,
-        pairs: c.objective.kind == ObjectiveKind::Dpo,
-        gradient_batches: u64::from(c.optim.gradient_batches.max(1)),
-        lanes: u64::from(c.learner.lanes.max(1)),
-        ranks: u64::from(c.learner.ranks.max(1)),
-        learner_threads: match c.learner.threads {
-            0 => (cores / u64::from(c.learner.ranks.max(1))).max(1),
-            n => n.into(),
-        },
-        worker_threads: cores.div_ceil(workers.max(1)).max(1),
-        supervised: !c.objective.kind.samples(),
-        prompts_per_step: u64::from(r.prompts_per_step.max(1)) + u64::from(c.replay_rows()),
-        group_size: group,
-        train_size: if r.train_size == 0 { group } else { u64::from(r.train_size) },
-        answers: group.max(t.samples.into()),
-        eval_samples: if c.eval.enabled { u64::from(c.eval.samples.max(1)) } else { 0 },
-        views: augmentations.into(),
-        asked_views: u64::from(if t.votes() { augmentations.max(t.views) } else { augmentations }),
-        lesson_tokens: teacher_responses * u64::from(r.max_new_tokens),
-        prompts_per_lease: u64::from(c.cluster.prompts_per_lease.max(1)),
-        max_new_tokens: u64::from(r.max_new_tokens),
-        eval_tokens: if c.eval.enabled { u64::from(c.eval_tokens()) } else { 0 },
-        micro_batch_tokens: u64::from(c.train.micro_batch_tokens),
-        prompt: plan.prompts.as_ref().filter(|p| p.tokens.max > 0).map_or(assumed, Prompts::size),
-        data_bytes: images,
-        max_lag: if sampled { r.max_lag.into() } else { 0 },
-        partial: sampled && r.partial,
-        torch: c.learner.uses_torch(),
-        colocate: c.cluster.colocate,
-        ..Demand::default()
-    }
-}
-
-/// Measured memory per image that stays on disk, in bytes.
-const INDEX_ENTRY: u64 = 800;
-
-/// Bytes of a data set in memory: texts, the index of its images, and the images that are too small to leave on disk.
-fn data_bytes(data: &Dataset) -> u64 {
-    let text = |t: &Option<String>| t.as_ref().map_or(0, String::len);
-    data.records()
-        .iter()
-        .map(|r| {
-            let images: u64 =
-                r.images.iter().map(|i| if i.stored.is_some() { INDEX_ENTRY } else { i.size() + 64 }).sum();
-            images + (r.question.len() + text(&r.answer) + text(&r.response) + text(&r.system) + size_of_val(r)) as u64
-        })
-        .sum()
 }

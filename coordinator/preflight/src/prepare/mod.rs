@@ -32,4 +32,4 @@ pub use notes::{BIASED, is_biased};
 pub use quorum_corrections::{PrepareError, file_of, hash_model, looked_at};
 pub use quorum_corrections::{field_table, known, labels_file, matching, stored_run};
 pub use request::{RunRequest, configuration, with_resolved_paths};
-pub use start::{MODEL_AS_GIVEN, Prepared, prepare, prepare_as};
+pub use start::{MODEL_AS_GIVEN, Prepared, prepare, prepare_as, prepare_checked};

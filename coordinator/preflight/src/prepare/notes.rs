@@ -4,6 +4,7 @@ use super::fit::unevaluated;
 use super::request::RunRequest;
 use super::unusual;
 use quorum_core::config::{self, RunConfig};
+use quorum_labels::inputs::RunInputs;
 
 /// The recipes that also change how answers are read and images are shown.
 const SHORT_ANSWER_RECIPES: [&str; 4] = ["adapt", "ensemble", "ensemble_replay", "ensemble_fields"];
@@ -21,13 +22,15 @@ pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distr
 /// its model and data were opened.
 pub(super) fn collect_notes(
     request: &RunRequest,
-    config: &RunConfig,
+    inputs: &RunInputs,
     input_notes: Vec<String>,
     unusual_settings: Vec<String>,
 ) -> Vec<String> {
+    let config = &inputs.config;
     let examined = config::examine(request.config.as_deref(), &request.set);
     let preset = examined.recipe;
-    let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
+    // A probe reads a copy of the data, and is given its preset only if that fits the original.
+    let misplaced = preset.filter(|_| inputs.sample_only.is_none()).and_then(|name| unusual::misplaced(name, config));
     let preset_fits = preset.is_some() && misplaced.is_none();
 
     let mut notes = Vec::new();

@@ -59,7 +59,18 @@ pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared
 pub async fn prepare_as(
     sample_only: Option<SampleOnly>,
     request: &RunRequest,
+    config: RunConfig,
+) -> Result<Prepared, PrepareError> {
+    prepare_checked(sample_only, request, config, |_| Ok(())).await
+}
+
+/// As [`prepare_as`], but `check` may refuse the opened inputs before the run directory is made.
+#[doc(hidden)]
+pub async fn prepare_checked(
+    sample_only: Option<SampleOnly>,
+    request: &RunRequest,
     mut config: RunConfig,
+    check: impl FnOnce(&RunInputs) -> Result<(), PrepareError>,
 ) -> Result<Prepared, PrepareError> {
     let stored = match &request.resume {
         Some(dir) => Some(resume::stored_as(sample_only.is_some(), dir)?),
@@ -73,10 +84,11 @@ pub async fn prepare_as(
 
     let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings, row_system } =
         open_inputs(config, is_resumed, sample_only)?;
+    check(&inputs)?;
     let mut notes = if is_resumed {
         Vec::new()
     } else if is_about_training(sample_only) {
-        collect_notes(request, &inputs.config, input_notes, unusual_settings)
+        collect_notes(request, &inputs, input_notes, unusual_settings)
     } else {
         input_notes
     };

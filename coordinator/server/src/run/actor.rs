@@ -18,7 +18,7 @@ use quorum_core::vote::VoteRecord;
 use quorum_labels::evaluate::Evaluation;
 use quorum_labels::inputs::RunInputs;
 use quorum_proto::v1;
-use quorum_scheduler::{Phase, Recovered, Refusal, RunState, Terms};
+use quorum_scheduler::{Phase, Recovered, Refusal, RunState, Seconds, Terms};
 use quorum_store::ledger::{CheckpointRow, Ledger, Recovery, SAMPLING_SECONDS, Write};
 use quorum_store::record::Observer;
 use quorum_store::rundir::RunDir;
@@ -68,6 +68,8 @@ pub(super) struct Actor {
     /// The open step, once all its groups have passed validation.
     pub(super) sound: Option<u64>,
     pub(super) preempt: Preempt,
+    /// When the user pressed Ctrl-C.
+    pub(super) interrupted_at: Option<Seconds>,
     pub(super) guard: Guard,
     pub(super) pause: Pause,
     pub(super) children: Roster,
@@ -146,6 +148,7 @@ pub fn start(parts: Parts) -> Handle {
         announced: None,
         sound: None,
         preempt: Preempt::default(),
+        interrupted_at: None,
         guard,
         pause: Pause::default(),
         children: parts.children,
@@ -275,6 +278,7 @@ impl Actor {
             }
             Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, Departure::GroupEnded)),
             Command::Preempt => self.preempt().await,
+            Command::Interrupt => self.interrupt().await,
             Command::Status { reply } => drop(reply.send(self.status())),
             Command::Stop { end } => self.finish(end).await,
         }
@@ -323,7 +327,11 @@ impl Actor {
                 Err(reason) => return self.fail_for_good(reason).await,
             }
         }
-        if let Some(example) = (before == Some(Phase::Spell)).then(|| self.inputs.spelled_example()).flatten() {
+        // With voters, the start model has shown its form when it voted.
+        if before == Some(Phase::Spell)
+            && !self.inputs.config.teacher.has_voters()
+            && let Some(example) = self.inputs.spelled_example()
+        {
             self.observed.note(format!("the model answers in the form {example:?}"));
         }
         if let Err(error) = self.pool().await {

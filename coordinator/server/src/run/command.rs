@@ -73,6 +73,9 @@ pub enum Head {
         same_blind: Vec<u32>,
         doubted: Vec<u32>,
     },
+    /// The run is stopping, and wants a checkpoint of the last committed step instead of another step.
+    #[doc(hidden)]
+    Save,
 }
 
 /// A batch: its header and, when ready, the groups in prompt order.
@@ -107,6 +110,7 @@ pub(super) enum Command {
     ProcessGone { pid: u32 },
     GroupGone,
     Preempt,
+    Interrupt,
     Status { reply: oneshot::Sender<serde_json::Value> },
     Stop { end: RunEnd },
 }
@@ -273,6 +277,12 @@ impl Handle {
     /// Ends the run at the next checkpoint; members wait for it to be resumed.
     pub async fn preempt(&self) {
         let _ = self.commands.send(Command::Preempt).await;
+    }
+
+    /// Stops the run once its last finished step is in a checkpoint.
+    #[doc(hidden)]
+    pub async fn interrupt(&self) {
+        let _ = self.commands.send(Command::Interrupt).await;
     }
 
     /// Ends the run and stops granting leases.

@@ -4,7 +4,7 @@
 use quorum_core::group::Group;
 use quorum_core::health::{GRAVE, GRAVE_FOR_FIELDS};
 use quorum_core::metric;
-use quorum_core::vote::Outcome;
+use quorum_core::vote::{Outcome, VoteRecord};
 use quorum_labels::inputs::RunInputs;
 use quorum_proto::v1::SubmitOutcome;
 use quorum_store::rundir::RunDir;
@@ -12,6 +12,8 @@ use std::time::UNIX_EPOCH;
 
 /// The metric label value for the training set.
 const TRAIN: &str = "train";
+/// The label value for votes and rewards while a teacher labels that set.
+const TEACHER: &str = "teacher";
 
 /// Initialises the metrics at the start of a run.
 pub(super) fn begin(inputs: &RunInputs, dir: &RunDir, newest_checkpoint: Option<&str>) {
@@ -65,14 +67,43 @@ pub(super) fn expired(reason: &'static str, leases: u64) {
 
 /// Records the metrics of an accepted training group. `source` names the reward.
 pub(super) fn group(group: &Group, source: &'static str) {
-    metric::VOTE_MAJORITY_FRACTION.with([TRAIN]).record(f64::from(group.vote.agreement));
-    metric::VOTE_DISTINCT_ANSWERS.with([TRAIN]).record(f64::from(group.vote.distinct));
-    metric::VOTE_ENTROPY_NATS.with([TRAIN]).record(f64::from(group.vote.entropy_nats));
+    record_vote(&group.vote, TRAIN);
+    record_rewards(&group.rewards, source);
     metric::VOTE_UNPARSED_ANSWERS.with([TRAIN]).increment(u64::from(group.vote.missing));
-    metric::VOTE_GROUPS.with([TRAIN, group.vote.outcome.label()]).increment(1);
-    let histogram = metric::REWARD_VALUE.with([source]);
-    group.rewards.iter().for_each(|r| histogram.record(f64::from(*r)));
     metric::REWARD_GROUP_STD.with([]).record(deviation(&group.rewards));
+}
+
+/// Records a teacher's vote. Its responses have a reward of 1 if they give the accepted majority, and 0 otherwise.
+pub(super) fn record_teacher_vote(vote: &VoteRecord) {
+    let agreeing = vote.winner().map_or(0, |winner| winner.samples.len());
+    let mut rewards = vec![1.0; agreeing];
+    rewards.resize(vote.pool() as usize, 0.0);
+    record_vote(vote, TEACHER);
+    record_rewards(&rewards, TEACHER);
+    metric::VOTE_UNPARSED_ANSWERS.with([TEACHER]).increment(u64::from(vote.missing));
+}
+
+/// Records a step of self-training as metrics.jsonl does. Each row has the vote that made its pseudo-label, and a
+/// reward of 1 if it is trained on.
+pub(super) fn record_pseudo_labels(groups: &[Group]) {
+    for group in groups.iter().filter(|group| !group.completions.is_empty()) {
+        record_vote(&group.vote, TRAIN);
+        record_rewards(&[group.rewards.first().copied().unwrap_or(0.0)], "pseudo_label");
+    }
+}
+
+fn record_vote(vote: &VoteRecord, dataset: &'static str) {
+    metric::VOTE_MAJORITY_FRACTION.with([dataset]).record(f64::from(vote.agreement));
+    metric::VOTE_DISTINCT_ANSWERS.with([dataset]).record(f64::from(vote.distinct));
+    metric::VOTE_ENTROPY_NATS.with([dataset]).record(f64::from(vote.entropy_nats));
+    metric::VOTE_GROUPS.with([dataset, vote.outcome.label()]).increment(1);
+}
+
+fn record_rewards(rewards: &[f32], source: &'static str) {
+    let histogram = metric::REWARD_VALUE.with([source]);
+    for &reward in rewards {
+        histogram.record(f64::from(reward));
+    }
 }
 
 /// Population standard deviation.

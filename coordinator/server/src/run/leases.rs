@@ -157,10 +157,15 @@ impl Actor {
                     Err(error) => return self.fail(error.to_string()).await,
                 }
             }
-            Checked::Taught(teacher_answer, tokens) => match self.side_vote_write(task, teacher_answer) {
-                Ok(write) => (write, tokens),
-                Err(error) => return self.fail(error.to_string()).await,
-            },
+            Checked::Taught(teacher_answer, tokens) => {
+                if task.purpose == TaskKind::Teach {
+                    self.observed.record_teacher_vote(&teacher_answer.vote);
+                }
+                match self.side_vote_write(task, teacher_answer) {
+                    Ok(write) => (write, tokens),
+                    Err(error) => return self.fail(error.to_string()).await,
+                }
+            }
         };
         self.answers.wait(task, SubmitOutcome::Accepted, reply);
         self.write(task, tokens, vec![write]).await;

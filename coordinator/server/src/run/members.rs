@@ -2,8 +2,12 @@
 
 use super::actor::Actor;
 use super::command::Joined;
+use quorum_core::text::count;
 use quorum_proto::v1::{self, Role};
 use quorum_scheduler::{Beat, Formation, Meeting, Member, Refusal};
+
+/// In a fleet of more workers than this, only every so many changes are announced.
+const ANNOUNCED_WORKERS: u64 = 20;
 
 /// Why a member is removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,7 +44,11 @@ impl Actor {
             WARNED.call_once(|| tracing::warn!(id, "{SERVED}"));
         }
         let member = Member { joined: now, last_seen: now, ..member };
+        let is_new = !self.state.is_member(id);
         self.state.join(now, id, member)?;
+        if is_new && role == Role::RolloutWorker {
+            self.announce_worker(id, "joined");
+        }
         tracing::info!(id, ?role, rank, "joined");
         if role == Role::Learner {
             self.wake();
@@ -75,8 +83,24 @@ impl Actor {
     /// Handles Leave, even if the run has failed.
     pub(super) fn leave(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
-        self.lose(&caller.caller_id, Departure::Left);
+        let id = &caller.caller_id;
+        let is_worker = self.state.members().any(|(known, member)| known == id && member.role == Role::RolloutWorker);
+        self.lose(id, Departure::Left);
+        if is_worker {
+            self.announce_worker(id, "left");
+        }
         Ok(())
+    }
+
+    /// Tells the user that a worker has joined or left, unless the coordinator started that worker itself.
+    fn announce_worker(&self, id: &str, change: &str) {
+        if self.ended() || self.children.list().iter().any(|(name, _)| name == id) {
+            return;
+        }
+        let workers = self.state.members().filter(|(_, member)| member.role == Role::RolloutWorker).count() as u64;
+        if workers < ANNOUNCED_WORKERS || workers.is_multiple_of(ANNOUNCED_WORKERS) {
+            self.observed.note(format!("{id} {change}; the run has {}", count(workers, "rollout worker")));
+        }
     }
 
     pub(super) fn lose(&mut self, id: &str, departure: Departure) {

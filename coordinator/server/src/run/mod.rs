@@ -10,6 +10,7 @@ mod failures;
 mod gauges;
 mod given_up;
 mod guard;
+mod interrupt;
 mod keep;
 mod leased;
 mod leases;

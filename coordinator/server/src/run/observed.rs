@@ -4,17 +4,18 @@
 use super::command::Committing;
 use super::counts;
 use super::gauges::Gauges;
-use super::tally::{StepRecord, Tally};
+use super::tally::{StepRecord, Tally, TeacherVotes};
 use quorum_core::group::Group;
 use quorum_core::metric;
 use quorum_core::task::TaskKind;
+use quorum_core::vote::VoteRecord;
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_labels::inputs::RunInputs;
 use quorum_scheduler::complaints::Complaints;
 use quorum_scheduler::{Expired, Grant, MISSED_HEARTBEATS, OVERTAKEN, Phase, RunState, Seconds, Terms, Waiting};
 use quorum_store::ledger::{CheckpointRow, Recovery};
 use quorum_store::record::lines::Lines;
-use quorum_store::record::{Event, Observer, step_metrics, tensorboard};
+use quorum_store::record::{Event, Observer, Repeat, step_metrics, tensorboard};
 use quorum_store::rundir::{RunDir, RunDirError};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -28,6 +29,7 @@ pub(super) struct Observed {
     gauges: Gauges,
     /// Duration of the last reported wait, in whole seconds.
     waiting: Option<u64>,
+    pub(super) repeating: Option<Repeat>,
 }
 
 impl Observed {
@@ -42,6 +44,7 @@ impl Observed {
             complaints: Complaints::default(),
             gauges: Gauges::default(),
             waiting: None,
+            repeating: None,
         }
     }
 
@@ -53,6 +56,7 @@ impl Observed {
     /// Reports a new phase.
     pub(super) fn enter(&mut self, now: Seconds, phase: Phase) {
         self.tally.step.enter(now, phase);
+        self.tally.teacher = TeacherVotes::default();
         self.observer.event(&Event::Phase(phase));
     }
 
@@ -63,6 +67,21 @@ impl Observed {
             self.waiting = whole;
             self.observer.event(&Event::Waiting(waiting));
         }
+    }
+
+    /// Reports which step the learner repeats. That time does not count towards the open step.
+    pub(super) fn repeat(&mut self, now: Seconds, repeat: Option<Repeat>) {
+        if self.repeating != repeat {
+            self.repeating = repeat;
+            self.tally.step.restart(now);
+            self.observer.event(&Event::Repeating(repeat));
+        }
+    }
+
+    /// Records the teacher's vote on one question.
+    pub(super) fn record_teacher_vote(&mut self, vote: &VoteRecord) {
+        self.tally.teacher.add(vote);
+        counts::record_teacher_vote(vote);
     }
 
     /// Updates the gauges.
@@ -184,8 +203,9 @@ impl Observed {
             }
         }
         self.tally.last_step = Some(metrics.clone());
-        // The first step samples all anchors, so its duration is not typical.
-        self.tally.pace.add(record.took, request.step > 0 || terms.anchors.all == 0);
+        // The first step since startup waits for the model to load, and may sample all anchors.
+        let is_typical = self.tally.pace.newest().is_some();
+        self.tally.pace.add(record.took, is_typical);
         self.observer.event(&Event::Step {
             step: request.step,
             steps,

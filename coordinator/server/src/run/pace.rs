@@ -28,6 +28,14 @@ impl OpenStep {
         self.sampled = matches!(phase, Phase::Train { .. }).then_some(now);
     }
 
+    /// Starts the step's clock again.
+    pub(super) fn restart(&mut self, now: Seconds) {
+        self.began = now;
+        self.leased = self.leased.and(Some(now));
+        self.sampled = self.sampled.and(Some(now));
+        self.tokens = 0;
+    }
+
     /// Records that a lease of the step was granted.
     pub(super) fn lease(&mut self, now: Seconds) {
         self.leased.get_or_insert(now);

@@ -35,7 +35,7 @@ impl Actor {
             self.ledger.commit(pool_writes(version, &labelled)?).await?;
             let Labelled { lessons: answers, fusion, known, .. } = labelled;
             self.forgive_stall();
-            let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers));
+            let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers, fusion.is_some()));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));
             warn_of_untaught_fields(&self.inputs, &answers).into_iter().for_each(|note| self.observed.note(note));
             answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
@@ -68,7 +68,8 @@ fn warn_of_untaught_fields(inputs: &RunInputs, answers: &[(u64, TeacherAnswer)])
 }
 
 /// Messages that summarise the stage, and the rows for which parts of it were disabled.
-fn notes(answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
+/// With voters, those parts only refine the labels, so their absence is only logged.
+fn notes(answers: &[(u64, TeacherAnswer)], has_voters: bool) -> Vec<String> {
     let rows = |is: &dyn Fn(&TeacherAnswer) -> bool| answers.iter().filter(|(_, answer)| is(answer)).count() as u64;
     let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|answer| answer.pseudo_label().is_some_and(is));
     let mut notes = vec![format!(
@@ -102,8 +103,14 @@ fn notes(answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
             "they have no image, or were answered by a server or a run that gives no image features".into(),
         ),
     ];
-    let off = off.into_iter().filter(|(rows, ..)| *rows > 0);
-    notes.extend(off.map(|(rows, steps, why)| format!("{steps} off for {}: {why}", count(rows, "row"))));
+    for (rows, steps, why) in off.into_iter().filter(|(rows, ..)| *rows > 0) {
+        let note = format!("{steps} off for {}: {why}", count(rows, "row"));
+        if has_voters {
+            tracing::info!("{note}");
+        } else {
+            notes.push(note);
+        }
+    }
     notes.extend(low_coverage(answers.iter().filter_map(|(_, answer)| Some(answer.scores.as_ref()?.coverage))));
     notes
 }

@@ -29,6 +29,11 @@ impl Preempt {
         self.since.is_some_and(|since| now - since > timeout)
     }
 
+    /// Whether any rank has been given the batch of `step`.
+    pub(super) fn has_handed_out(&self, step: u64) -> bool {
+        self.handed.is_some_and(|(handed, _)| handed == step)
+    }
+
     /// Whether to checkpoint `step`; `due` is whether the schedule calls for it. The decision for a step never changes.
     pub(super) fn checkpoint(&mut self, step: u64, due: bool) -> bool {
         let due = match self.handed {

@@ -3,6 +3,7 @@
 use super::actor::Actor;
 use super::command::RunEnd;
 use super::gauges::role_name;
+use quorum_core::TaskKind;
 use quorum_labels::evaluate::metrics_by_version;
 use quorum_scheduler::Phase;
 use quorum_store::record::text::phase_fields;
@@ -72,6 +73,11 @@ impl Actor {
                 "seconds_left": tally.pace.seconds_left(steps - committed, self.state.terms().questions_for_teachers(committed)),
             })
         });
+        let tasks_per_row = match (self.state.phase(), self.inputs.sample_only) {
+            (Phase::Evaluate { .. }, _) => TaskKind::EVALUATION.len(),
+            (Phase::Answer, Some(kind)) => kind.task_kinds().len().max(1),
+            _ => 1,
+        };
         let questions = self.state.terms().questions;
         let evaluations = metrics_by_version(&self.evaluations, questions);
         json!({
@@ -100,6 +106,9 @@ impl Actor {
                 "generation": self.state.generation(),
             },
             "tasks": { "all": tasks, "pending": pending, "leased": leased, "open": open },
+            "rows": { "all": tasks / tasks_per_row, "done": (tasks - open) / tasks_per_row },
+            "repeating": self.observed.repeating,
+            "teacher": tally.teacher.to_json(),
             "samples": tally.samples,
             "quarantined": tally.quarantined,
             "seconds": self.epoch.run_seconds(),

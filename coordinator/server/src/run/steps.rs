@@ -3,6 +3,7 @@
 
 use super::actor::Actor;
 use super::command::{Batch, Committing, Head, RunEnd};
+use super::counts;
 use super::error::{RunError, Unreadable};
 use super::tally::StepRecord;
 use super::teacher_answers::imitated_row;
@@ -15,6 +16,7 @@ use quorum_core::task::TaskKind;
 use quorum_proto::v1;
 use quorum_scheduler::{CommitOutcome, Phase, PublishOutcome, Refusal, Task};
 use quorum_store::ledger::{CheckpointRow, Damaged, Write};
+use quorum_store::record::Repeat;
 use quorum_store::rundir::checkpoints;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -103,7 +105,13 @@ impl Actor {
         if self.ended() || self.inputs.lacks_replay() || !self.state.learner_may_compute(self.epoch.now()) {
             return nothing(Head::Pending);
         }
+        if self.should_save(step) {
+            return nothing(Head::Save);
+        }
         let replay = step < committed;
+        if replay {
+            self.observed.repeat(self.epoch.now(), Some(Repeat { step: step + 1, last: committed }));
+        }
         if !replay && self.state.phase() != (Phase::Train { step }) {
             return nothing(Head::Pending);
         }
@@ -171,7 +179,8 @@ impl Actor {
     }
 
     fn checkpoint_due(&self, step: u64) -> bool {
-        (step + 1).is_multiple_of(self.inputs.config.checkpoint.every) || step + 1 == self.state.terms().steps
+        let is_last = step + 1 == self.state.terms().steps || self.interrupted_at.is_some();
+        is_last || (step + 1).is_multiple_of(self.inputs.config.checkpoint.every)
     }
 
     /// The commit point of a step.
@@ -185,6 +194,9 @@ impl Actor {
         match &outcome {
             CommitOutcome::Replayed => {
                 self.state.learner_lives(self.epoch.now());
+                if request.version == self.state.committed() {
+                    self.observed.repeat(self.epoch.now(), None);
+                }
                 if let Some(row) = checkpoint_of(&request)
                     && let Err(error) = self.name_checkpoint(row).await
                 {
@@ -208,6 +220,7 @@ impl Actor {
                 }
             }
         }
+        self.stop_if_interrupted().await;
         Ok(outcome)
     }
 
@@ -235,6 +248,9 @@ impl Actor {
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
         let spared = config.sampled_by(newest + 1)..newest;
         stored::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
+        if config.imitates() {
+            counts::record_pseudo_labels(&groups);
+        }
         self.follow(step, &record.parsed_metrics);
         self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;
         checkpoint.into_iter().for_each(|row| self.announce_checkpoint(row));

@@ -6,9 +6,10 @@ use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
 use quorum_core::anchor::Retention;
 use quorum_core::group::Group;
+use quorum_core::vote::VoteRecord;
 use quorum_labels::inputs::RunInputs;
 use quorum_store::record::step_metrics::{self, Responses};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Totals over all epochs, except for `last_step` and `pace`.
 #[derive(Debug, Default)]
@@ -23,6 +24,32 @@ pub(super) struct Tally {
     pub(super) pace: Pace,
     /// When the first lease of this epoch was granted.
     pub(super) first_lease: Option<f64>,
+    pub(super) teacher: TeacherVotes,
+}
+
+/// Sums over the teacher's votes in the current phase.
+#[derive(Debug, Default)]
+pub(super) struct TeacherVotes {
+    rows: u32,
+    agreement: f64,
+    reward: f64,
+}
+
+impl TeacherVotes {
+    pub(super) fn add(&mut self, vote: &VoteRecord) {
+        self.rows += 1;
+        self.agreement += f64::from(vote.agreement);
+        // Responses are rewarded only if their majority is accepted.
+        if vote.majority.is_some() {
+            self.reward += f64::from(vote.agreement);
+        }
+    }
+
+    /// The means, or `None` before the first vote.
+    pub(super) fn to_json(&self) -> Option<Value> {
+        let rows = f64::from(self.rows);
+        (self.rows > 0).then(|| json!({"agreement_mean": self.agreement / rows, "reward_mean": self.reward / rows}))
+    }
 }
 
 /// A step as it is recorded with its commit.

@@ -37,6 +37,10 @@ impl Actor {
         if self.preempt.overdue(self.epoch.now(), self.inputs.config.cluster.preempt_seconds) {
             self.finish(RunEnd::Preempted).await;
         }
+        self.stop_if_interrupted().await;
+        if !self.state.group_formed() {
+            self.observed.repeat(now, None);
+        }
         self.check_disk_space().await;
         let waiting = self.waiting_for();
         self.observed.waiting(waiting);
@@ -50,7 +54,8 @@ impl Actor {
     /// What the run is currently waiting for.
     pub(super) fn waiting_for(&self) -> Option<Waiting> {
         let now = self.epoch.now();
-        let waiting = self.pause.waiting(now).or_else(|| self.state.waiting(now, &self.children.list()));
+        let for_members = self.state.waiting(now, &self.children.list()).filter(|_| self.observed.repeating.is_none());
+        let waiting = self.pause.waiting(now).or(for_members);
         waiting.filter(|_| !self.ended())
     }
 

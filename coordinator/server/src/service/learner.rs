@@ -161,6 +161,7 @@ fn encode_head(head: Head, step: u64, items: u32) -> v1::BatchHead {
     let common = v1::BatchHead { step, items, ..Default::default() };
     match head {
         Head::Pending => v1::BatchHead { state: BatchState::Pending.into(), ..common },
+        Head::Save => v1::BatchHead { state: BatchState::Pending.into(), checkpoint: true, ..common },
         Head::RunComplete => v1::BatchHead { state: BatchState::RunComplete.into(), ..common },
         Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind, doubted } => v1::BatchHead {
             state: BatchState::Ready.into(),

@@ -3,7 +3,6 @@
 
 use super::Shared;
 use crate::web::Source;
-use quorum_labels::outcome::Outcome;
 use serde_json::Value;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -40,7 +39,7 @@ impl Look {
         let (health, outcome) = match tokio::time::timeout(HEALTH_TIMEOUT, judged).await {
             Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
-            _ => (Value::Null, Outcome::from_newest(&evaluations)),
+            _ => (Value::Null, self.source.summarize(&evaluations)),
         };
         status.as_object_mut()?.insert("verdict".into(), health);
         status["outcome"] = serde_json::json!(outcome);

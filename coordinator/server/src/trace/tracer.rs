@@ -101,6 +101,7 @@ impl Tracer {
             | Event::Evaluated { .. }
             | Event::Lost { .. }
             | Event::Waiting(_)
+            | Event::Repeating(_)
             | Event::Note(_) => {}
         }
     }

@@ -4,6 +4,7 @@ mod api;
 mod columns;
 mod door;
 mod groups;
+mod headline;
 mod host;
 mod news;
 mod report;

@@ -2,6 +2,7 @@
 //! the live coordinator, if any.
 
 use super::columns::Columns;
+use super::headline::{describe_method, name_model, summarize_evaluations};
 use super::news::News;
 use super::snapshots::Snapshots;
 use super::visits::Visits;
@@ -10,7 +11,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
-use quorum_core::health::{Health, Probe, assess_with_fields};
+use quorum_core::health::{Health, NoSignal, Probe, assess_with_fields};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Browser, LedgerError};
@@ -204,13 +205,24 @@ impl Source {
         .await
     }
 
+    /// What these evaluations alone show. This reads nothing from the disk.
+    pub(crate) fn summarize(&self, evaluations: &Value) -> Outcome {
+        summarize_evaluations(evaluations, &self.inputs.config)
+    }
+
     /// Whether the model improved, according to these evaluations and the run's comparisons.
     pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
-        let own = Outcome::from_newest(evaluations);
+        let own = self.summarize(evaluations);
         self.read(move |source| {
             let dir = Path::new(&source.run_dir);
-            let digest = source.columns()?.digest().to_owned();
-            Ok(Comparisons::shown(dir).combine_outcomes(dir, &digest, own))
+            let config = &source.inputs.config;
+            let columns = source.columns()?;
+            let digest = columns.digest().to_owned();
+            // A later step may still find something to train on.
+            let is_over = !source.is_live() || columns.len() as u64 >= config.run.steps;
+            let no_signal = if is_over { NoSignal::find(columns.points(), config) } else { None };
+            drop(columns);
+            Ok(Comparisons::shown(dir).combine_outcomes(dir, &digest, own).with_no_signal(no_signal))
         })
         .await
     }
@@ -240,6 +252,8 @@ impl Source {
         Ok(json!({
             "run_id": self.run_id,
             "run_dir": self.run_dir,
+            "model": name_model(&self.inputs.config.model.path),
+            "method": self.inputs.sample_only.is_none().then(|| describe_method(&self.inputs.config)),
             "live": self.is_live(),
             "quorum_version": env!("CARGO_PKG_VERSION"),
             "config_digest": self.inputs.config_digest,

@@ -15,7 +15,7 @@ pub(super) fn describe_unfinished(judged: u64, sample_size: usize) -> Outcome {
         finding: "the sample is not finished".into(),
         evidence: progress,
         next: "repeat the command to go on".into(),
-        other_questions: String::new(),
+        ..Outcome::default()
     }
 }
 

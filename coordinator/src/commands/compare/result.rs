@@ -9,6 +9,7 @@ use super::sample::{JudgeKind, Sample};
 use crate::answers::results::Mean;
 use crate::runs::json::read_json;
 use quorum_cluster::logging::notify;
+use quorum_core::health::NoSignal;
 use quorum_core::text::hanging;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::forgetting::Forgetting;
@@ -167,7 +168,10 @@ fn refresh_report(run_dir: &Path, results: &Comparisons) -> anyhow::Result<()> {
     let evaluated = Outcome::from_gains(steps, gains, questions);
 
     let weights_sha256 = old["weights_sha256"].as_str().unwrap_or_default();
-    report.insert("outcome".into(), json!(results.combine_outcomes(run_dir, weights_sha256, evaluated)));
+    let previous: Outcome = serde_json::from_value(old["outcome"].clone()).unwrap_or_default();
+    let no_signal = previous.nothing_learned.then_some(NoSignal { cause: previous.finding, remedy: previous.next });
+    let outcome = results.combine_outcomes(run_dir, weights_sha256, evaluated).with_no_signal(no_signal);
+    report.insert("outcome".into(), json!(outcome));
     if let Some(forgetting) = find_forgetting(run_dir, weights_sha256) {
         report.insert("forgetting".into(), json!(forgetting));
     }

@@ -25,7 +25,11 @@ pub(super) fn explain_slip(mut error: clap::Error) -> clap::Error {
         return error;
     }
 
-    let tip = if typed.starts_with('-') { suggest_flag(&typed) } else { suggest_folder(typed.as_ref()) };
+    let tip = if typed.starts_with('-') {
+        suggest_flag(&typed)
+    } else {
+        suggest_repeating(&typed).or_else(|| suggest_folder(typed.as_ref()))
+    };
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::Usage);
@@ -53,6 +57,16 @@ fn suggest_flag(typed: &str) -> Option<String> {
         settings.push(format!("--set {}=VALUE{remark}", other.key));
     }
     Some(format!("use {}", settings.join(" or ")))
+}
+
+/// Recognises a second value of a repeatable flag, as in `--voter a.jsonl b.jsonl`.
+fn suggest_repeating(typed: &str) -> Option<String> {
+    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    let before: Vec<String> = words.take_while(|word| word != typed).collect();
+    let [.., flag, first] = before.as_slice() else { return None };
+    let is_repeatable = ["--voter", "--voter-weight", "--known-labels", "--set"].contains(&flag.as_str());
+    is_repeatable
+        .then(|| format!("repeat {flag} for each value: {flag} {} {flag} {}", shell::word(first), shell::word(typed)))
 }
 
 /// A shell turns a pattern such as `photos/*.jpg` into many arguments.

@@ -31,7 +31,7 @@ const LABEL_EXAMPLE: &str =
 
 /// The options that `-h` shows, for the commands that have more than a dozen.
 const COMMON: &[(&str, &str)] = &[
-    ("train", "model test question choices schema voter known-labels recipe set device int8 out"),
+    ("train", "model test question short-answers choices voter recipe preset set workers device out"),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
     ("label", "to question choices schema locale voter known-labels set continue device int8 json"),

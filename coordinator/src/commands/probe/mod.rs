@@ -14,9 +14,11 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
+use quorum_core::config::examine;
 use quorum_core::probe::{Forecast, Outlook};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_preflight::prepare::fit::lacking;
+use quorum_preflight::prepare::unusual::misplaced;
 use quorum_preflight::prepare::{RunRequest, configuration};
 use setup::ProbeSetup;
 use std::process::ExitCode;
@@ -46,7 +48,14 @@ pub(super) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
 
     let scratch = ScratchDir::new("probe");
     let setup = ProbeSetup::prepare(&config, options.prompts, &scratch.0)?;
-    run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?)?;
+    let mut command = Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?;
+    if let Some(preset) = examine(request.config.as_deref(), &request.set).recipe
+        && misplaced(preset, &config).is_none()
+    {
+        // The child has all settings already. The name keeps it from warning about the preset's own.
+        command.args(["--preset", preset]);
+    }
+    run_forwarding_signals(&mut command)?;
     let result = result::read(&scratch.0.join(setup::RUN_DIR), &setup)?;
 
     let output = if options.json {

@@ -18,6 +18,8 @@ const EXIT_PREEMPTED: u8 = 75;
 /// As in a shell, the exit status after a stop signal is this plus the signal's number.
 const EXIT_STOPPED: u8 = 128;
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A signal that follows Ctrl-C this closely is the same key press, forwarded by a parent such as Python or `timeout`.
+const FORWARDING_TIME: Duration = Duration::from_millis(500);
 
 /// Why this command stopped its run.
 #[derive(Clone, Copy, PartialEq)]
@@ -64,8 +66,27 @@ pub(super) async fn wait_for_end(
         }
     };
 
+    if cause == StopCause::Signal(libc::SIGINT as u8) {
+        save_last_step(run, &mut stop).await;
+    }
     run.stop(RunEnd::Stopped).await;
     Ok(TrainingEnd { end: run.ended().await, stop_cause: Some(cause), preempted_at: None })
+}
+
+/// Waits until the run has saved its last finished step and stopped, or until another stop signal arrives.
+/// The run enforces the deadline.
+async fn save_last_step(run: &Handle, stop: &mut StopSignals) {
+    let interrupted_at = Instant::now();
+    run.interrupt().await;
+    loop {
+        tokio::select! {
+            _ = run.ended() => return,
+            _ = stop.next() => {}
+        }
+        if interrupted_at.elapsed() > FORWARDING_TIME {
+            return;
+        }
+    }
 }
 
 /// Polls the run until it works on a step, which means that the teacher has answered.

@@ -3,6 +3,7 @@
 pub(super) mod advice;
 mod ending;
 mod final_report;
+mod memory;
 mod setup;
 
 use crate::general::replay;
@@ -19,9 +20,10 @@ use final_report::write_and_print_report;
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_core::config::RunConfig;
+use quorum_core::shell;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
-use quorum_preflight::prepare::{BIASED, Prepared, configuration, is_biased, prepare, schema};
+use quorum_preflight::prepare::{BIASED, Prepared, configuration, is_biased, prepare, prepare_checked, schema};
 use quorum_server::run::RunEnd;
 use quorum_server::service::{Sockets, bind};
 use quorum_server::trace::TraceOptions;
@@ -64,7 +66,10 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         open_own_check(&config)?;
     }
 
-    let mut prepared = prepare(&request, config).await?;
+    let mut prepared = match request.resume {
+        Some(_) => prepare(&request, config).await?,
+        None => prepare_checked(None, &request, config, |inputs| memory::check(options, inputs)).await?,
+    };
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
         advice::suggest_better_recipe(options, &request, &prepared.material);
@@ -91,6 +96,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
             logging::notify(warning);
         }
         write_and_print_report(&prepared.material, &prepared.dir, options).await?;
+        let run = shell::path(prepared.dir.path());
+        logging::notify(&format!("this run is already finished; to train for longer: quorum extend {run} --steps N"));
         return Ok(ExitCode::SUCCESS);
     }
     train(options, prepared, sockets, &traces, bucket, &mut preemption).await

@@ -10,14 +10,17 @@ use crate::voters::voting::Voters;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::logging;
 use quorum_core::config::RunConfig;
+use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::general::checks_at_end;
 use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_server::launcher;
 use quorum_store::mirror::{self, Bucket};
+use quorum_store::rundir::{CONFIG, LEDGER};
 use std::path::Path;
 
+const LISTED_RUNS: usize = 10;
 const PARTIAL_NOTE: &str =
     "rollout.partial: responses continue with the newest weights available, so the run is not bitwise reproducible";
 
@@ -28,6 +31,7 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
     ensure!(!options.stay || !options.answers_only, "--stay cannot be used with --answers-only");
     if let Some(dir) = &options.resume {
         refuse_labelling(dir)?;
+        refuse_folder_of_runs(dir)?;
     }
 
     let mut request = options.request();
@@ -44,6 +48,24 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
         choices.reuse_stored_choices(&dir, &mut request);
     }
     Ok(request)
+}
+
+/// If `dir` is no run but has runs in it, fails with the commands for the newest of them.
+fn refuse_folder_of_runs(dir: &Path) -> anyhow::Result<()> {
+    if dir.join(LEDGER).exists() || dir.join(CONFIG).exists() {
+        return Ok(());
+    }
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut runs: Vec<_> = entries.map(|entry| entry.path()).filter(|run| run.join(LEDGER).is_file()).collect();
+    if runs.is_empty() {
+        return Ok(());
+    }
+    runs.sort_by_cached_key(|run| run.metadata().and_then(|metadata| metadata.modified()).ok());
+    let mut message = format!("{} is a folder with {}; name one:", shell::path(dir), count(runs.len() as u64, "run"));
+    for run in runs.iter().rev().take(LISTED_RUNS) {
+        message += &format!("\n  quorum resume {}", shell::path(run));
+    }
+    bail!(message)
 }
 
 /// If the run to resume is on S3, downloads it into `--run-dir` and points the request there.

@@ -1,5 +1,6 @@
 //! What a model card says about a run.
 
+use quorum_core::health::NoSignal;
 use quorum_core::health::rollback::Rollback;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
@@ -59,6 +60,9 @@ pub struct Facts {
     /// The first per-row system message in the data; empty if there is none.
     pub row_system: String,
     pub quorum_version: String,
+    /// Why these steps had nothing to train on, if so.
+    #[doc(hidden)]
+    pub no_signal: Option<NoSignal>,
 }
 
 impl Facts {
@@ -71,8 +75,8 @@ impl Facts {
         Outcome::from_gains(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
-        self.evaluation_outcome().followed_by(&self.compared)
+    pub(crate) fn outcome(&self) -> Outcome {
+        self.evaluation_outcome().followed_by(&self.compared).with_no_signal(self.no_signal.clone())
     }
 
     /// The newest measurement that found these weights worse than the start.

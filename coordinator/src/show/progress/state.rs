@@ -5,6 +5,7 @@ use quorum_cluster::logging::{foot, line};
 use quorum_core::TaskKind;
 use quorum_core::text::{duration, row_rate};
 use quorum_scheduler::{Phase, Waiting};
+use quorum_store::record::Repeat;
 use std::time::{Duration, Instant};
 
 /// Answers come in bursts, which end with a pause of this length. Only then do they give a fair rate.
@@ -46,6 +47,7 @@ pub(super) struct ProgressState {
     pub step_metrics: Vec<String>,
 
     pub waiting: Option<Waiting>,
+    pub repeating: Option<Repeat>,
     /// The URL that members connect to.
     pub url: String,
 }
@@ -72,6 +74,7 @@ impl ProgressState {
             steps_total: 0,
             step_metrics: Vec::new(),
             waiting: None,
+            repeating: None,
             url: String::new(),
         }
     }
@@ -116,6 +119,9 @@ impl ProgressState {
     pub fn render(&self, width: usize) -> String {
         if let Some(waiting) = &self.waiting {
             return render_bar(&waiting.text(), 0, 0, &[waiting.cure(&self.url)], width);
+        }
+        if let Some(repeat) = self.repeating {
+            return render_bar(&repeat.to_string(), repeat.step - 1, repeat.last, &[], width);
         }
         if let Some(phase) = self.phase
             && phase.asks()

@@ -61,6 +61,24 @@ pub enum Event {
     Waiting(Option<Waiting>),
     /// Anything else, as a sentence.
     Note(String),
+    /// The learner begins to repeat a step. `None` when it no longer repeats any.
+    #[doc(hidden)]
+    Repeating(Option<Repeat>),
+}
+
+/// A committed step that a learner trains again, because its checkpoint is older. Steps count from 1.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Repeat {
+    pub step: u64,
+    /// The last step to repeat.
+    pub last: u64,
+}
+
+impl std::fmt::Display for Repeat {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "resuming: repeating step {} of {}", self.step, self.last)
+    }
 }
 
 /// Called by the actor; must not block.

@@ -13,5 +13,5 @@ pub mod text;
 pub mod voters;
 
 pub use crate::deprecated::record::*;
-pub use event::{Event, Observer};
+pub use event::{Event, Observer, Repeat};
 pub use quorum_core::text::one_line;

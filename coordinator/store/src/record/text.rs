@@ -29,6 +29,7 @@ pub fn json_line(event: &Event) -> Option<Value> {
             json!({"event": "waiting", "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text()})
         }
         Event::Waiting(None) => json!({"event": "waiting", "for": null}),
+        Event::Repeating(repeat) => json!({"event": "note", "text": repeat.as_ref()?.to_string()}),
         Event::Note(text) => json!({"event": "note", "text": text}),
     })
 }

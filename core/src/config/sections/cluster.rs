@@ -23,6 +23,8 @@ pub struct ClusterSection {
     pub stall_seconds: f64,
     /// Time to wait for a checkpoint after SIGUSR1. Keep it below the scheduler's notice period.
     pub preempt_seconds: f64,
+    /// Refuse a new run whose local processes cannot fit in this machine's RAM, and warn if they may not fit.
+    pub check_memory: bool,
     /// Maximum prompts per engine that a worker gets at once, which bounds its memory. Slow workers get fewer.
     pub prompts_per_lease: u32,
     /// Largest gRPC message, bytes.
@@ -70,6 +72,7 @@ impl Default for ClusterSection {
             step_seconds: 0.0,
             stall_seconds: 600.0,
             preempt_seconds: 90.0,
+            check_memory: true,
             prompts_per_lease: 16,
             max_message_bytes: 64 << 20,
             tls_cert: String::new(),

@@ -176,8 +176,8 @@ fn the_notes_count_what_each_step_changed() {
     let changed = labelled.lessons.iter().filter(|(_, label)| label.answer() != label.ballots[0].answer()).count();
     assert!(changed > 1);
     let expected = [
-        "the other voters changed 0 labels of a (to turn that off: --voter-weight a=1)".to_owned(),
-        format!("similar images changed {changed} labels (to turn that off: --set pool.neighbours=0)"),
+        "the vote differs from a in 0 labels".to_owned(),
+        format!("similar images changed {changed} labels (pool.neighbours)"),
     ];
     assert_eq!(labelled.notes, expected);
 }
