@@ -63,8 +63,10 @@ pub fn oom_kills() -> OomKills {
     OomKills { group, machine: counted("/proc/vmstat") }
 }
 
+/// The lowest limit of this process's control group and its ancestors. Slurm sets it on an ancestor.
 pub(super) fn memory_limit() -> Option<u64> {
-    read("/sys/fs/cgroup/memory.max")?.parse().ok()
+    let own = read("/proc/self/cgroup").unwrap_or_default();
+    list_limit_paths(&own).iter().filter_map(|path| read(path)?.parse().ok()).min()
 }
 
 /// The calling thread's [`Thread::id`].
@@ -115,19 +117,56 @@ fn parse_stat(stat: &str) -> Option<Process> {
     Some(Process { pid: pid.parse().ok()?, parent, name: name.to_owned(), stopped, ticks })
 }
 
-/// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or
-/// a container.
-fn oom_counter_paths(own: &str) -> Vec<String> {
-    let mut paths = Vec::new();
+/// A control group that accounts for memory.
+struct MemoryGroup<'a> {
+    mount: &'static str,
+    /// Its path below `mount`, without a final slash.
+    path: &'a str,
+    oom_file: &'static str,
+    limit_file: &'static str,
+}
+
+/// Finds the groups of version 2 and version 1 in the text of /proc/self/cgroup.
+fn find_memory_groups(own: &str) -> Vec<MemoryGroup<'_>> {
+    let mut groups = Vec::new();
     for line in own.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
-        let (mount, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.events"),
-            c if c.split(',').any(|c| c == "memory") => ("/sys/fs/cgroup/memory", "memory.oom_control"),
-            _ => continue,
-        };
-        paths.extend([format!("{mount}{}/{file}", path.trim_end_matches('/')), format!("{mount}/{file}")]);
+        let path = path.trim_end_matches('/');
+        if controllers.is_empty() {
+            groups.push(MemoryGroup {
+                mount: "/sys/fs/cgroup",
+                path,
+                oom_file: "memory.events",
+                limit_file: "memory.max",
+            });
+        } else if controllers.split(',').any(|controller| controller == "memory") {
+            groups.push(MemoryGroup {
+                mount: "/sys/fs/cgroup/memory",
+                path,
+                oom_file: "memory.oom_control",
+                limit_file: "memory.limit_in_bytes",
+            });
+        }
+    }
+    groups
+}
+
+/// Returns candidate paths of the cgroup's OOM counter, as seen from the host or a container.
+fn oom_counter_paths(own: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for MemoryGroup { mount, path, oom_file, .. } in find_memory_groups(own) {
+        paths.extend([format!("{mount}{path}/{oom_file}"), format!("{mount}/{oom_file}")]);
+    }
+    paths
+}
+
+/// Lists the files that may limit the cgroup's memory, from its own to the root's.
+fn list_limit_paths(own: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for MemoryGroup { mount, path, limit_file, .. } in find_memory_groups(own) {
+        let ancestors = std::iter::successors(Some(path), |path| Some(path.rsplit_once('/')?.0));
+        paths.extend(ancestors.map(|path| format!("{mount}{path}/{limit_file}")));
     }
     paths
 }
@@ -153,6 +192,13 @@ mod tests {
         assert_eq!(oom_counter_paths(hybrid), expected);
         assert_eq!(count("low 0\noom 3\noom_kill 2\noom_group_kill 0\n"), Some(2));
         assert_eq!(count("oom_kill_disable 0\nunder_oom 0\n"), None);
+    }
+
+    #[test]
+    fn every_ancestor_of_the_control_group_may_limit_memory() {
+        let expected = ["/job/7", "/job", ""].map(|path| format!("/sys/fs/cgroup{path}/memory.max"));
+        assert_eq!(list_limit_paths("0::/job/7\n"), expected);
+        assert_eq!(list_limit_paths("4:memory:/\n1:cpu:/job\n"), ["/sys/fs/cgroup/memory/memory.limit_in_bytes"]);
     }
 
     #[test]
