@@ -13,6 +13,11 @@ from PIL import Image, ImageDraw, ImageFilter
 HERE = Path(__file__).parent
 INVOICE = HERE.parents[1] / "docs" / "invoice"
 FOLDERS = {"photos": 40, "held-out": 24, "week2": 8}
+QUESTIONS = [
+    "Which fruit or vegetable is this? Answer with its name only, in the singular.",
+    "What colour is the fruit or vegetable? Answer with one word.",
+    "How many fruits or vegetables are there? Answer with a number.",
+]
 # Drawing at twice the size smooths the edges.
 CANVAS = 640
 SIDE = 320
@@ -107,6 +112,17 @@ def draw_scene(fruit: Fruit, random: np.random.Generator) -> bytes:
     return file.getvalue()
 
 
+def make_question_files(files: dict[str, bytes]) -> dict[str, bytes]:
+    """Asks every question about each training image, and the first about each labelled one."""
+    photos = [path for path in files if path.startswith("photos/")]
+    labelled = [json.loads(line) for line in files["test.jsonl"].splitlines()]
+    tables = {
+        "questions.jsonl": [{"image": path, "question": question} for path in photos for question in QUESTIONS],
+        "test-questions.jsonl": [row | {"question": QUESTIONS[0]} for row in labelled],
+    }
+    return {name: "".join(json.dumps(row) + "\n" for row in rows).encode() for name, rows in tables.items()}
+
+
 def main() -> None:
     random = np.random.default_rng(1)
     files = {str(path.relative_to(INVOICE)): path.read_bytes() for path in sorted(INVOICE.rglob("*.*"))}
@@ -119,6 +135,7 @@ def main() -> None:
             if folder == "held-out":
                 answer = [name, "eggplant"] if name == "aubergine" else name
                 files["test.jsonl"] += json.dumps({"image": path, "answer": answer}).encode() + b"\n"
+    files |= make_question_files(files)
     with zipfile.ZipFile(HERE / "samples.zip", "w") as archive:
         for path, content in files.items():
             archive.writestr(zipfile.ZipInfo(path), content)

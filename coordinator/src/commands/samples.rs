@@ -34,9 +34,16 @@ pub(super) fn run(dir: &Path) -> anyhow::Result<()> {
         let written = fs::create_dir_all(path.parent().unwrap_or(dir)).and_then(|()| fs::write(&path, content));
         written.with_context(|| format!("cannot write {}", path.display()))?;
     }
-    print(&format!("wrote drawings of fruit (photos, held-out, week2) and an invoice to {}", shell::path(dir)));
+    print(&format!(
+        "wrote drawings of fruit (photos, held-out, week2), questions.jsonl and an invoice to {}",
+        shell::path(dir)
+    ));
     print(
-        "try there: quorum label photos --voter google/siglip2-base-patch16-224 --choices choices.txt --to labels.csv",
+        "to try MM-UPT there: quorum train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe \
+         mm_upt_lora --short-answers --int8 --set data.tiles=false --test test-questions.jsonl",
+    );
+    print(
+        "to label: quorum label photos --voter google/siglip2-base-patch16-224 --choices choices.txt --to labels.csv",
     );
     Ok(())
 }

@@ -70,6 +70,7 @@ fn belongings(home: &Path, page: &str) {
     for (name, text) in [
         ("choices.txt", "red, pink\ngreen\nblue\n".to_owned()),
         ("test.jsonl", rows("held-out", 6)),
+        ("test-questions.jsonl", rows("held-out", 6)),
         ("questions.jsonl", rows("photos", 4)),
         ("labels.jsonl", labels),
         ("table.toml", table),

@@ -31,7 +31,10 @@ const LABEL_EXAMPLE: &str =
 
 /// The options that `-h` shows, for the commands that have more than a dozen.
 const COMMON: &[(&str, &str)] = &[
-    ("train", "model test question short-answers choices voter recipe preset set workers device out"),
+    (
+        "train",
+        "model test question short-answers choices schema voter known-labels recipe preset set workers device int8 out",
+    ),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
     ("label", "to question choices schema locale voter known-labels set continue device int8 json"),
@@ -128,7 +131,8 @@ const COMMANDS: &[Usage] = &[
             "out continue",
         ],
         unlisted: &["resume run-dir"],
-        example: TRAIN_EXAMPLE,
+        example: "train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe mm_upt_lora \
+                  --short-answers --int8 --set data.tiles=false",
     },
     Usage {
         path: "resume",
