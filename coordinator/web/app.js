@@ -38,6 +38,7 @@
   function progressTile(status) {
     const count = (done, all, label) => tile(done + ' of ' + all, label, h('progress', { max: all, value: done }));
     if (!run.live) return count(run.committed, run.steps, 'steps');
+    if (status.final_check) return tile('Trained', 'running ' + status.final_check, h('progress'));
     if (status.repeating) return count(status.repeating.step, status.repeating.last, 'resuming: repeating steps');
     const phase = status.doing?.phase;
     const rows = status.rows;
@@ -65,7 +66,7 @@
     if (Q.samples && step !== null) list.push(tile(step < 60 ? step.toFixed(1) + ' s' : time(step), 'per step'));
     if (run.live) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
-      list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds), left > 0 && step !== null ? 'training time left' : 'so far'));
+      list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds + (s.complete && !s.final_check ? 0 : since())), left > 0 && step !== null ? 'training time left' : 'so far'));
     }
     $('tiles').replaceChildren(...list);
   }
@@ -240,7 +241,7 @@
     listen();
     // Browsers open six connections to a server at most: a page that nobody sees gives its own back.
     document.addEventListener('visibilitychange', () => (document.hidden ? hush() : listen()));
-    setInterval(() => { if (!document.hidden) { fleet(); waiting(); } }, 1000);
+    setInterval(() => { if (!document.hidden) { fleet(); waiting(); if (stream?.readyState === EventSource.OPEN) tiles(); } }, 1000);
   }
 
   let stream = null, again = null;

@@ -29,7 +29,7 @@ try {
   await until('the curves move', 60, (n) => Q.columns.step.length > n, before);
   await until('the verdict has enough steps', 120, () => document.querySelector('#verdict b').textContent !== 'Starting');
   check((await page.locator('#verdict b').textContent()) !== 'Starting', 'the verdict is given: ' + (await page.locator('#verdict').textContent()));
-  check((await page.locator('#outcome b').textContent()) === 'Not measured', 'no gain is claimed before a second evaluation');
+  check((await page.locator('#outcome b').textContent()) === 'Measured so far', 'no gain is claimed before a second evaluation');
 
   // A killed worker.
   const worker = await page.locator('#fleet tr[data-id="worker-1"] td').first().getAttribute('title');

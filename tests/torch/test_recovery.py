@@ -3,6 +3,7 @@
 import json
 import random
 import shutil
+import signal
 import time
 
 import numpy as np
@@ -97,3 +98,15 @@ def test_a_restarted_rank_refuses_another_reference_model(tmp_path):
     (tmp_path / "other").replace(model / "model.safetensors")
     run.processes("--backend")[0].kill()
     assert "the run began with" in run.finish(status=1).logs()
+
+
+@pytest.mark.parametrize("every", [1, 1000])
+def test_ctrl_c_saves_the_last_step_of_two_ranks(tmp_path, every):
+    run = Run(tmp_path / "run", TORCH, "learner.ranks=2", "run.steps=8", f"checkpoint.every={every}")
+    run.wait("two steps", lambda: len(run.metrics()) >= 2)
+    run.process.send_signal(signal.SIGINT)
+    saved = run.finish(status=130).metrics()
+    assert (run.dir / f"checkpoints/step-{len(saved):06}").is_dir(), run.logs()
+    run.resume().finish().check_steps(8)
+    assert run.metrics()[: len(saved)] == saved
+    assert "redone" not in run.output.read_text()

@@ -187,6 +187,13 @@ fn write_endpoints(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: Soc
 impl ActiveRun {
     /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
+        let server = self.end_but_keep_serving(end).await;
+        server.farewell().await;
+        server.stop().await;
+    }
+
+    /// As [`Self::end`], but returns the servers instead of stopping them.
+    pub async fn end_but_keep_serving(self, end: &RunEnd) -> Server {
         let are_members_notified =
             matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::FailedForGood(_) | RunEnd::Halted(_));
         let timeout = if are_members_notified { GRACE_PERIOD } else { Duration::ZERO };
@@ -200,14 +207,13 @@ impl ActiveRun {
             let time_to_exit = if self.has_next_run { Duration::ZERO } else { time_left };
             run_blocking(move || launcher.finish(time_to_exit)).await;
         }
-        self.server.farewell().await;
-        self.server.stop().await;
         if let Some(hook) = self.hook {
             run_blocking(move || hook.finish()).await;
         }
         if let Some(trace) = self.trace {
             run_blocking(move || trace.close()).await;
         }
+        self.server
     }
 
     async fn count_members(&self) -> usize {

@@ -166,7 +166,9 @@ fn describe_phase(status: &Value) -> String {
         "teach" => Phase::Teach { version }.describe() + &done,
         "sample" => format!("sampling step {step}{done}"),
         "train" => format!("training step {step}"),
-        "complete" => "complete".into(),
+        "complete" => {
+            status["final_check"].as_str().map_or("complete".into(), |check| format!("running {}", inert(check)))
+        }
         _ => String::new(),
     }
 }

@@ -75,11 +75,10 @@ def run(arguments: Sequence[str], progress: bool) -> str:
         ) as process:
             try:
                 with tie_to_python(process):
-                    messages = relay_messages(process.stderr or [], progress)
+                    messages = follow(process, progress)
                     status = process.wait()
-            except BaseException as error:
-                # On SIGINT, a training run saves its last step.
-                stop(process, signal.SIGINT if isinstance(error, KeyboardInterrupt) else signal.SIGTERM)
+            except BaseException:
+                stop(process)
                 raise
         output.seek(0)
         printed = output.read()
@@ -126,6 +125,17 @@ def close_lifelines() -> None:
 os.register_at_fork(after_in_child=close_lifelines)
 
 
+def follow(process: subprocess.Popen[str], progress: bool) -> list[str]:
+    """Relays the command's messages until it ends, and returns the last of them."""
+    try:
+        return relay_messages(process.stderr or [], progress)
+    except KeyboardInterrupt:
+        # A training run saves its last step, under its own deadline. Another interrupt ends this wait.
+        process.send_signal(signal.SIGINT)
+        relay_messages(process.stderr or [], progress=True)
+        raise
+
+
 def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
     """Copies messages to Python's own stream, which a notebook shows, and returns the last of them."""
     kept: deque[str] = deque(maxlen=KEPT_LINES)
@@ -137,9 +147,9 @@ def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
     return list(kept)
 
 
-def stop(process: subprocess.Popen[str], stop_signal: signal.Signals) -> None:
+def stop(process: subprocess.Popen[str]) -> None:
     """Asks the command to stop, and kills it if it does not. Its workers end with it either way."""
-    process.send_signal(stop_signal)
+    process.terminate()
     try:
         # The pipe closes once the command and the runs that it started have all ended.
         process.communicate(timeout=STOP_SECONDS)

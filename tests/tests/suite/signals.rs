@@ -73,20 +73,35 @@ fn ctrl_c_saves_the_last_step_and_changes_no_weight() {
     }
 }
 
-#[test]
-fn another_ctrl_c_stops_at_once_and_the_resume_shows_what_it_repeats() {
-    let scratch = tempfile::tempdir().unwrap();
-    let dir = scratch.path().join("run");
-    let mut command = small(&dir, 1, &tiny(&UNSAVED));
+/// Starts a run, and presses Ctrl-C after step 2, which its learner cannot save.
+fn interrupt_with_hung_learner(dir: &Path) -> Cluster {
+    let mut command = small(dir, 1, &tiny(&UNSAVED));
     // The run must not notice that its learner hangs.
     command.arg("--set=cluster.heartbeat_seconds=60");
-    let pauses = Pauses::new(&mut command, &dir, &[2]);
-    let mut cluster = Cluster::spawn(&dir, &mut command);
+    let pauses = Pauses::new(&mut command, dir, &[2]);
+    let cluster = Cluster::spawn(dir, &mut command);
     pauses.wait_for(&cluster, 2, LIMIT);
     stop(cluster.pid_of("learner-0", LIMIT));
     pauses.release(2);
     signal(cluster.pid(), libc::SIGINT);
     cluster.wait_for("the note", LIMIT, |_| cluster.log().contains("saving step 2").then_some(()));
+    cluster
+}
+
+#[test]
+fn sigterm_right_after_ctrl_c_stops_at_once() {
+    // The child of a command such as `table` gets both signals from one key press.
+    let scratch = tempfile::tempdir().unwrap();
+    let mut cluster = interrupt_with_hung_learner(&scratch.path().join("run"));
+    signal(cluster.pid(), libc::SIGTERM);
+    assert_eq!(cluster.status(LIMIT).code(), Some(128 + libc::SIGINT), "{}", cluster.log());
+}
+
+#[test]
+fn another_ctrl_c_stops_at_once_and_the_resume_shows_what_it_repeats() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    let mut cluster = interrupt_with_hung_learner(&dir);
     // An earlier signal would pass for the same key press.
     std::thread::sleep(Duration::from_secs(1));
     signal(cluster.pid(), libc::SIGINT);

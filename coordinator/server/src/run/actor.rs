@@ -279,6 +279,7 @@ impl Actor {
             Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, Departure::GroupEnded)),
             Command::Preempt => self.preempt().await,
             Command::Interrupt => self.interrupt().await,
+            Command::FinalCheck { name } => self.observed.tally.final_check = name,
             Command::Status { reply } => drop(reply.send(self.status())),
             Command::Stop { end } => self.finish(end).await,
         }

@@ -111,6 +111,7 @@ pub(super) enum Command {
     GroupGone,
     Preempt,
     Interrupt,
+    FinalCheck { name: Option<&'static str> },
     Status { reply: oneshot::Sender<serde_json::Value> },
     Stop { end: RunEnd },
 }
@@ -283,6 +284,12 @@ impl Handle {
     #[doc(hidden)]
     pub async fn interrupt(&self) {
         let _ = self.commands.send(Command::Interrupt).await;
+    }
+
+    /// Names in the status the measurement that is running after the last step. `None` when it has ended.
+    #[doc(hidden)]
+    pub async fn show_final_check(&self, name: Option<&'static str>) {
+        let _ = self.commands.send(Command::FinalCheck { name }).await;
     }
 
     /// Ends the run and stops granting leases.

@@ -75,12 +75,16 @@ pub(super) fn group(group: &Group, source: &'static str) {
 
 /// Records a teacher's vote. Its responses have a reward of 1 if they give the accepted majority, and 0 otherwise.
 pub(super) fn record_teacher_vote(vote: &VoteRecord) {
-    let agreeing = vote.winner().map_or(0, |winner| winner.samples.len());
-    let mut rewards = vec![1.0; agreeing];
+    let mut rewards = vec![1.0; count_rewarded(vote)];
     rewards.resize(vote.pool() as usize, 0.0);
     record_vote(vote, TEACHER);
     record_rewards(&rewards, TEACHER);
     metric::VOTE_UNPARSED_ANSWERS.with([TEACHER]).increment(u64::from(vote.missing));
+}
+
+/// How many of a teacher's responses give the accepted majority.
+pub(super) fn count_rewarded(vote: &VoteRecord) -> usize {
+    vote.winner().map_or(0, |winner| winner.samples.len())
 }
 
 /// Records a step of self-training as metrics.jsonl does. Each row has the vote that made its pseudo-label, and a

@@ -36,6 +36,9 @@ impl Observed {
     /// Starts from the totals of earlier epochs.
     pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, inputs: &RunInputs, dir: &RunDir) -> Self {
         counts::begin(inputs, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
+        if let Some(newest) = recovery.evaluations.values().rev().find_map(|one| one.metrics(inputs.questions())) {
+            export_accuracy(&newest);
+        }
         let tally = Tally { samples: recovery.samples, quarantined: recovery.quarantined, ..Tally::default() };
         Self {
             observer,
@@ -222,21 +225,25 @@ impl Observed {
 
     /// Reports a complete evaluation.
     pub(super) fn evaluated(&self, version: u64, metrics: EvalMetrics, dir: &RunDir) {
-        for (mode, value) in [
-            ("greedy", metrics.greedy),
-            ("mean", metrics.mean),
-            ("mean_cool", metrics.mean_cool),
-            ("mean_t03", metrics.mean_cool),
-            ("vote", metrics.vote),
-        ] {
-            metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
-        }
-        metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(metrics.vote);
+        export_accuracy(&metrics);
         if let Ok(metrics) = serde_json::to_value(&metrics) {
             extra(tensorboard::add_evaluation(dir.path(), version, &metrics));
         }
         self.observer.event(&Event::Evaluated { version, figures: metrics });
     }
+}
+
+fn export_accuracy(metrics: &EvalMetrics) {
+    for (mode, value) in [
+        ("greedy", metrics.greedy),
+        ("mean", metrics.mean),
+        ("mean_cool", metrics.mean_cool),
+        ("mean_t03", metrics.mean_cool),
+        ("vote", metrics.vote),
+    ] {
+        metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
+    }
+    metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(metrics.vote);
 }
 
 /// Only logs a failed TensorBoard write, since the run does not depend on that file.

@@ -2,6 +2,7 @@
 //! decision uses them.
 
 use super::command::Committing;
+use super::counts::count_rewarded;
 use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
 use quorum_core::anchor::Retention;
@@ -25,6 +26,8 @@ pub(super) struct Tally {
     /// When the first lease of this epoch was granted.
     pub(super) first_lease: Option<f64>,
     pub(super) teacher: TeacherVotes,
+    /// The measurement that is running after the last step.
+    pub(super) final_check: Option<&'static str>,
 }
 
 /// Sums over the teacher's votes in the current phase.
@@ -39,10 +42,7 @@ impl TeacherVotes {
     pub(super) fn add(&mut self, vote: &VoteRecord) {
         self.rows += 1;
         self.agreement += f64::from(vote.agreement);
-        // Responses are rewarded only if their majority is accepted.
-        if vote.majority.is_some() {
-            self.reward += f64::from(vote.agreement);
-        }
+        self.reward += count_rewarded(vote) as f64 / f64::from(vote.pool().max(1));
     }
 
     /// The means, or `None` before the first vote.

@@ -2,7 +2,7 @@
 //! briefly after the run ends, so that a client that polls every second sees the end.
 
 use super::Shared;
-use crate::web::Source;
+use crate::web::{Source, has_listeners};
 use serde_json::Value;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,11 +35,14 @@ impl Look {
             *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         let evaluations = self.source.evaluations(&status);
-        let judged = async { (self.source.judged(evaluations.clone()).await, self.source.outcome(&evaluations).await) };
+        let judged = async {
+            let health = self.source.judged(evaluations.clone()).await;
+            (health, self.source.find_outcome(&evaluations, &status).await)
+        };
         let (health, outcome) = match tokio::time::timeout(HEALTH_TIMEOUT, judged).await {
             Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
-            _ => (Value::Null, self.source.summarize(&evaluations)),
+            _ => (Value::Null, self.source.summarize(&evaluations, &status)),
         };
         status.as_object_mut()?.insert("verdict".into(), health);
         status["outcome"] = serde_json::json!(outcome);
@@ -49,7 +52,7 @@ impl Look {
     /// Waits briefly if a client is watching, so that it sees the end.
     pub(super) async fn farewell(&self) {
         let last_request = *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_request.is_some_and(|at| at.elapsed() < WATCHING) {
+        if has_listeners() || last_request.is_some_and(|at| at.elapsed() < WATCHING) {
             tokio::time::sleep(FAREWELL).await;
         }
     }

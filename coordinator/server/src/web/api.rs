@@ -124,6 +124,11 @@ impl Seat {
     }
 }
 
+/// Whether any dashboard is listening for events.
+pub(crate) fn has_listeners() -> bool {
+    TAKEN.load(Ordering::Acquire) > 0
+}
+
 impl Drop for Seat {
     fn drop(&mut self) {
         TAKEN.fetch_sub(1, Ordering::AcqRel);

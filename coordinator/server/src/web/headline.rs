@@ -38,6 +38,18 @@ pub(super) fn describe_method(config: &RunConfig) -> String {
     }
 }
 
+/// The outcome while a model only answers questions, for example as a voter before training.
+pub(super) fn describe_answering() -> Outcome {
+    let finding = "a model is answering questions".to_owned();
+    Outcome {
+        line: finding.clone(),
+        finding,
+        evidence: "this stage does not train".to_owned(),
+        next: "wait for its answers".to_owned(),
+        ..Outcome::default()
+    }
+}
+
 /// The outcome of the newest of `evaluations`. If the run will evaluate again, it says when.
 pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig) -> Outcome {
     let mut outcome = Outcome::from_newest(evaluations);
@@ -63,7 +75,7 @@ pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig) -> 
         outcome.finding = format!("{:.1} % at the start; measured again after step {next_step}", 100.0 * accuracy);
         outcome.evidence = format!("the start model's greedy answers to {} held-out rows", start["n"]);
         outcome.is_start_only = true;
-        outcome.next = format!("let the run reach step {next_step}");
+        outcome.next = "wait for that measurement".to_owned();
     } else {
         outcome.finding = "the run measures the start model first".to_owned();
         outcome.evidence = "not all held-out rows are answered yet".to_owned();

@@ -17,6 +17,7 @@ mod tests;
 mod visits;
 mod voters;
 
+pub(crate) use api::has_listeners;
 pub use api::image_type;
 pub use door::{Caller, Plain, Secure, welcoming};
 pub use host::local_names;

@@ -2,7 +2,7 @@
 //! the live coordinator, if any.
 
 use super::columns::Columns;
-use super::headline::{describe_method, name_model, summarize_evaluations};
+use super::headline::{describe_answering, describe_method, name_model, summarize_evaluations};
 use super::news::News;
 use super::snapshots::Snapshots;
 use super::visits::Visits;
@@ -62,6 +62,10 @@ impl IntoResponse for ApiError {
         };
         (status, Json(json!({ "error": self.to_string() }))).into_response()
     }
+}
+
+fn is_running(status: &Value) -> bool {
+    status["state"] == "running"
 }
 
 /// Read access to one run.
@@ -206,20 +210,36 @@ impl Source {
     }
 
     /// What these evaluations alone show. This reads nothing from the disk.
-    pub(crate) fn summarize(&self, evaluations: &Value) -> Outcome {
-        summarize_evaluations(evaluations, &self.inputs.config)
+    pub(crate) fn summarize(&self, evaluations: &Value, status: &Value) -> Outcome {
+        if !is_running(status) {
+            Outcome::from_newest(evaluations)
+        } else if self.inputs.sample_only.is_some() {
+            describe_answering()
+        } else {
+            summarize_evaluations(evaluations, &self.inputs.config)
+        }
     }
 
     /// Whether the model improved, according to these evaluations and the run's comparisons.
     pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
-        let own = self.summarize(evaluations);
+        self.find_outcome(evaluations, &self.status().await).await
+    }
+
+    /// As [`Self::outcome`], for a caller that has the run's status already.
+    pub(crate) async fn find_outcome(
+        self: &Arc<Self>,
+        evaluations: &Value,
+        status: &Value,
+    ) -> Result<Outcome, ApiError> {
+        let own = self.summarize(evaluations, status);
+        let is_running = is_running(status);
         self.read(move |source| {
             let dir = Path::new(&source.run_dir);
             let config = &source.inputs.config;
             let columns = source.columns()?;
             let digest = columns.digest().to_owned();
             // A later step may still find something to train on.
-            let is_over = !source.is_live() || columns.len() as u64 >= config.run.steps;
+            let is_over = !is_running || columns.len() as u64 >= config.run.steps;
             let no_signal = if is_over { NoSignal::find(columns.points(), config) } else { None };
             drop(columns);
             Ok(Comparisons::shown(dir).combine_outcomes(dir, &digest, own).with_no_signal(no_signal))
@@ -246,7 +266,7 @@ impl Source {
         let evaluated =
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
         let (steps, digest, health) = self.judged(evaluations.clone()).await?;
-        let outcome = self.outcome(&evaluations).await?;
+        let outcome = self.find_outcome(&evaluations, &status).await?;
         let now = status.get("reason").filter(|_| status.get("state").is_some_and(|state| state == "halted"));
         let halted = now.and_then(Value::as_str).or(self.halted.as_deref());
         Ok(json!({

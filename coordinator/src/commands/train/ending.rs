@@ -18,7 +18,8 @@ const EXIT_PREEMPTED: u8 = 75;
 /// As in a shell, the exit status after a stop signal is this plus the signal's number.
 const EXIT_STOPPED: u8 = 128;
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A signal that follows Ctrl-C this closely is the same key press, forwarded by a parent such as Python or `timeout`.
+const SIGINT: u8 = libc::SIGINT as u8;
+/// A SIGINT that follows Ctrl-C this closely is the same key press, forwarded by a parent such as Python or `timeout`.
 const FORWARDING_TIME: Duration = Duration::from_millis(500);
 
 /// Why this command stopped its run.
@@ -37,6 +38,8 @@ pub(super) struct TrainingEnd {
     pub stop_cause: Option<StopCause>,
     /// When the first SIGUSR1 arrived. `None` if there was none, or if the run was stopped afterwards.
     pub preempted_at: Option<Instant>,
+    /// Whether the user pressed Ctrl-C and then let the run save its work.
+    pub was_saved_on_request: bool,
 }
 
 impl TrainingEnd {
@@ -56,7 +59,9 @@ pub(super) async fn wait_for_end(
     let mut preempted_at = None;
     let cause = loop {
         tokio::select! {
-            end = run.ended() => return Ok(TrainingEnd { end, stop_cause: None, preempted_at }),
+            end = run.ended() => {
+                return Ok(TrainingEnd { end, stop_cause: None, preempted_at, was_saved_on_request: false });
+            }
             _ = preemption.recv() => {
                 preempted_at.get_or_insert_with(Instant::now);
                 run.preempt().await;
@@ -66,25 +71,24 @@ pub(super) async fn wait_for_end(
         }
     };
 
-    if cause == StopCause::Signal(libc::SIGINT as u8) {
-        save_last_step(run, &mut stop).await;
-    }
+    let is_ctrl_c = cause == StopCause::Signal(SIGINT);
+    let was_saved_on_request = is_ctrl_c && save_last_step(run, &mut stop).await;
     run.stop(RunEnd::Stopped).await;
-    Ok(TrainingEnd { end: run.ended().await, stop_cause: Some(cause), preempted_at: None })
+    Ok(TrainingEnd { end: run.ended().await, stop_cause: Some(cause), preempted_at: None, was_saved_on_request })
 }
 
-/// Waits until the run has saved its last finished step and stopped, or until another stop signal arrives.
-/// The run enforces the deadline.
-async fn save_last_step(run: &Handle, stop: &mut StopSignals) {
+/// Waits until the run has saved its last finished step and stopped. The run enforces the deadline.
+/// Returns false if another stop signal arrives first.
+async fn save_last_step(run: &Handle, stop: &mut StopSignals) -> bool {
     let interrupted_at = Instant::now();
     run.interrupt().await;
     loop {
-        tokio::select! {
-            _ = run.ended() => return,
-            _ = stop.next() => {}
-        }
-        if interrupted_at.elapsed() > FORWARDING_TIME {
-            return;
+        let number = tokio::select! {
+            _ = run.ended() => return true,
+            number = stop.next() => number,
+        };
+        if number != SIGINT || interrupted_at.elapsed() > FORWARDING_TIME {
+            return false;
         }
     }
 }

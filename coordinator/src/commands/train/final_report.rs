@@ -9,17 +9,20 @@ use quorum_cluster::member::StopSignals;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Level;
 use quorum_preflight::prepare::general::checks_at_end;
+use quorum_server::run::Handle;
 use quorum_store::ledger::{Ledger, supervised_per_step};
 use quorum_store::record::skipped;
 use quorum_store::rundir::{REPORT, RunDir};
 
 /// Writes a finished run's report, and prints it as a table or as a JSON line.
+/// `live` is the run whose dashboard is still being served, if there is one.
 pub(super) async fn write_and_print_report(
     inputs: &RunInputs,
     dir: &RunDir,
     options: &RunOptions,
+    live: Option<Handle>,
 ) -> anyhow::Result<()> {
-    let report = write_checked_report(inputs, dir, options).await?;
+    let report = write_checked_report(inputs, dir, options, live).await?;
     match options.progress.resolved() {
         Style::Json => print(&serde_json::json!({"event": "report", "report": report}).to_string()),
         _ => print(table(&report).trim_end()),
@@ -28,10 +31,15 @@ pub(super) async fn write_and_print_report(
 }
 
 /// Writes the report, and adds the measurements that are due. A stop signal gives up only those.
-async fn write_checked_report(inputs: &RunInputs, dir: &RunDir, options: &RunOptions) -> anyhow::Result<Report> {
+async fn write_checked_report(
+    inputs: &RunInputs,
+    dir: &RunDir,
+    options: &RunOptions,
+    live: Option<Handle>,
+) -> anyhow::Result<Report> {
     let report = write_report(inputs, dir)?;
     let config = &inputs.config;
-    let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty();
+    let is_trained = !report.checkpoint.is_empty() && report.halted.is_empty() && !report.outcome.nothing_learned;
     let is_check_due = is_trained && checks_at_end(config) && forgetting::is_applicable(config);
     // A test gives no outcome if its gain lies in the format of a schema's objects.
     let is_reading_due = is_trained && report.eval.gain.is_some() && report.outcome.level == Level::NotMeasured;
@@ -64,9 +72,15 @@ async fn write_checked_report(inputs: &RunInputs, dir: &RunDir, options: &RunOpt
     };
     let what = if is_reading_due { "the comparison" } else { "the check for forgetting" };
     let mut stop = StopSignals::watch()?;
+    if let Some(run) = &live {
+        run.show_final_check(Some(what)).await;
+    }
     tokio::select! {
         checked = tokio::task::spawn_blocking(measure) => checked?,
         _ = stop.next() => logging::notify(&format!("stopped {what}; `quorum compare` repeats it")),
+    }
+    if let Some(run) = &live {
+        run.show_final_check(None).await;
     }
     write_report(inputs, dir)
 }

@@ -95,9 +95,9 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         for warning in prepared.notes.iter().filter(|note| note.starts_with("warning:")) {
             logging::notify(warning);
         }
-        write_and_print_report(&prepared.material, &prepared.dir, options).await?;
+        write_and_print_report(&prepared.material, &prepared.dir, options, None).await?;
         let run = shell::path(prepared.dir.path());
-        logging::notify(&format!("this run is already finished; to train for longer: quorum extend {run} --steps N"));
+        logging::notify(&format!("this run is finished; to train for longer: quorum extend {run} --steps N"));
         return Ok(ExitCode::SUCCESS);
     }
     train(options, prepared, sockets, &traces, bucket, &mut preemption).await
@@ -129,7 +129,7 @@ async fn train(
 
     if options.stay && ending.is_finished() {
         progress.close();
-        write_and_print_report(&inputs, &dir, options).await?;
+        write_and_print_report(&inputs, &dir, options, Some(active_run.handle.clone())).await?;
         // Keep serving the dashboard until a stop signal arrives.
         StopSignals::watch()?.next().await;
         active_run.end(&RunEnd::Stopped).await;
@@ -137,15 +137,18 @@ async fn train(
         return Ok(ExitCode::SUCCESS);
     }
 
-    active_run.end(&ending.end).await;
+    // The dashboard stays up for the measurements that follow training.
+    let run = active_run.handle.clone();
+    let server = active_run.end_but_keep_serving(&ending.end).await;
     drop(watchdog);
+    progress.close();
+    let reported =
+        if ending.is_finished() { write_and_print_report(&inputs, &dir, options, Some(run)).await } else { Ok(()) };
+    server.farewell().await;
+    server.stop().await;
     dir.remove(ENDPOINTS);
     drop(ledger);
-    progress.close();
-
-    if ending.is_finished() {
-        write_and_print_report(&inputs, &dir, options).await?;
-    }
+    reported?;
     announce_end(ending.end, ending.stop_cause, &dir, options)
 }
 
@@ -219,20 +222,21 @@ async fn start_mirror(bucket: Bucket, prepared: &Prepared) -> anyhow::Result<Mir
 /// Waits for the last copy to the mirror. A stop signal gives it up.
 async fn finish_mirror(mirror: Mirror, ending: &TrainingEnd, config: &RunConfig) -> anyhow::Result<()> {
     let seconds_left = ending.preempted_at.map(|at| config.cluster.preempt_seconds - at.elapsed().as_secs_f64());
+    let can_wait = ending.is_finished() || ending.was_saved_on_request;
     logging::notify("finishing the copy in run.mirror; Ctrl-C gives it up");
     let mut stop = StopSignals::watch()?;
     tokio::select! {
-        () = mirror.finish(time_for_last_copy(ending.is_finished(), seconds_left)) => {}
+        () = mirror.finish(time_for_last_copy(can_wait, seconds_left)) => {}
         _ = stop.next() => mirror.finish(Duration::ZERO).await,
     }
     Ok(())
 }
 
 /// Timeout for the final copy to the mirror. `notice` is the time that a preempted run has left, in seconds.
-fn time_for_last_copy(is_finished: bool, notice: Option<f64>) -> Duration {
+fn time_for_last_copy(can_wait: bool, notice: Option<f64>) -> Duration {
     match notice {
         Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().max(GRACE_PERIOD),
-        None if is_finished => mirror::LONGEST_COPY,
+        None if can_wait => mirror::LONGEST_COPY,
         None => GRACE_PERIOD,
     }
 }
