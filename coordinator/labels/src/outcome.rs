@@ -152,7 +152,7 @@ impl Outcome {
         Self {
             line: format!("{cause}; {remedy}"),
             finding: cause,
-            evidence: "no step had a group to train on".into(),
+            evidence: "none of the training questions gave a signal to learn from".into(),
             next: remedy,
             nothing_learned: true,
             ..self

@@ -29,7 +29,10 @@ pub(crate) fn choose(
         Some(step) => {
             bail!("run {} has no checkpoint of step {step}; it has: {}", run.display(), other_steps.join(", "))
         }
-        None => bail!("run {} has no checkpoint yet", run.display()),
+        None => {
+            let remedy = "resume it, and press Ctrl-C after a new step to save one";
+            bail!("run {} has no checkpoint yet; {remedy}", run.display())
+        }
     }
 }
 
@@ -65,7 +68,8 @@ pub(super) fn load_weights(
     dir: &Path,
     parts: &Partition,
 ) -> anyhow::Result<Vec<f32>> {
-    let remedy = "use another checkpoint with --step";
+    let remedy = "use another checkpoint with --step, or train those steps again with `quorum rewind --older` and \
+                  `quorum resume`";
     let layout = &parts.trainable;
     let is_sharded = config.learner.uses_torch();
     let file_name = if parts.lora.is_some() { ADAPTER } else { MODEL };

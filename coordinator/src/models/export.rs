@@ -135,7 +135,7 @@ fn make_documents(config: &RunConfig, facts: &Facts) -> Vec<(&'static str, Strin
     documents
 }
 
-/// Warns if the model learned nothing, or was measured as worse than the start model, on its task or on other questions.
+/// Warns if the model learned nothing, or was measured as worse than the start model on any questions.
 fn warn_of_regressions(facts: &Facts) {
     let outcome = facts.outcome();
     if outcome.nothing_learned {

@@ -43,6 +43,7 @@ pub(crate) fn make_loopback_cluster(given: &ClusterSection) -> ClusterSection {
         heartbeat_seconds: given.heartbeat_seconds,
         join_seconds: given.join_seconds,
         step_seconds: given.step_seconds,
+        check_memory: given.check_memory,
         prompts_per_lease: given.prompts_per_lease,
         max_message_bytes: given.max_message_bytes,
         ..ClusterSection::default()

@@ -95,7 +95,7 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
     let _ = writeln!(
         out,
         "Result: **{}**: {}.\n\n{}\n",
-        outcome.level,
+        outcome.heading(),
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
     );

@@ -35,13 +35,13 @@ pub(super) fn format_step_metrics(metrics: &Value, pace: StepPace) -> Vec<String
     let rows = Outcome::ALL.iter().filter_map(|outcome| value(&format!("votes_{}", outcome.label()))).sum();
     let reward = number("reward_mean", 3);
     let agreement = number("agreement_mean", 3);
-    vec![
-        format!("reward {reward}"),
-        format!("agreement {agreement}"),
-        left,
-        row_rate(rows, pace.seconds),
-        format!("{} tok/s", thousands(pace.tokens_per_second)),
-    ]
+    let mut parts =
+        vec![format!("reward {reward}"), format!("agreement {agreement}"), left, row_rate(rows, pace.seconds)];
+    // After a resume, all of a step's responses may come from the ledger.
+    if pace.tokens_per_second > 0.0 {
+        parts.push(format!("{} tok/s", thousands(pace.tokens_per_second)));
+    }
+    parts
 }
 
 pub(super) fn format_evaluation(version: u64, metrics: &EvalMetrics) -> String {

@@ -26,36 +26,35 @@ pub(super) fn unanswered(c: &RunConfig) -> Remedy {
     let off = [("vote.extract.phrase", extract.phrase), ("vote.extract.last_number", extract.last_number)];
     let off: Vec<String> = off.iter().filter(|(_, on)| !on).map(|(key, _)| format!("{key} = true")).collect();
     let found = off.join(" and ");
-    let (keys, text): Remedy = match (asks(c), off.is_empty()) {
+    let first =
+        if extract.whole { "" } else { "if the model answers in a few words, pass --short-answers; otherwise " };
+    match (asks(c), off.is_empty()) {
         (false, false) => (
             &["data.suffix", "vote.extract"],
             format!(
-                "they end without a \\boxed{{…}}, which nothing here asks for: set data.suffix = \"method\", or \
+                "they end without a \\boxed{{…}}, which nothing here asks for: {first}set data.suffix = \"method\", or \
                  extract unboxed answers with {found}"
             ),
         ),
         (false, true) => (
             &["data.suffix"],
-            "they end without an extractable answer: ask for it with data.suffix = \"method\"".to_owned(),
+            format!("they end without an extractable answer: {first}ask for it with data.suffix = \"method\""),
         ),
         (true, false) => (
             &["vote.extract", "model.path"],
             format!(
-                "they end without the \\boxed{{…}} that the prompts ask for: extract unboxed answers with {found}, or \
-                 use a model that follows instructions"
+                "they end without the \\boxed{{…}} that the prompts ask for: {first}extract unboxed answers with \
+                 {found}, or use a model that follows instructions"
             ),
         ),
         (true, true) => (
             &["model.path", "data.suffix"],
-            "they end without an extractable answer, though the prompts ask for it: use a model that follows \
-             instructions"
-                .to_owned(),
+            format!(
+                "they end without an extractable answer, though the prompts ask for it: {first}use a model that \
+                 follows instructions"
+            ),
         ),
-    };
-    if extract.whole {
-        return (keys, text);
     }
-    (keys, format!("if the model answers in a few words, pass --short-answers. Otherwise, {text}"))
 }
 
 /// Advice for groups with too few answers to vote; names the stricter of the two limits.

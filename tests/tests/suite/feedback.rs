@@ -78,6 +78,8 @@ fn a_run_that_learned_nothing_leads_with_that_and_its_export_warns() {
     assert_eq!(report(&dir)["outcome"]["level"], "cannot_tell");
     let warning = read_stderr(coordinator(&["export"]).arg(&dir).arg("--to").arg(scratch.path().join("model")));
     assert!(warning.contains("warning: nothing was learned"), "{warning}");
+    let card = fs::read_to_string(scratch.path().join("model/README.md")).unwrap();
+    assert!(card.contains("Result: **nothing was learned**"), "{card}");
 }
 
 #[test]
@@ -102,7 +104,7 @@ fn a_run_that_is_too_large_only_in_the_worst_case_warns_and_trains() {
     let dir = scratch.path().join("run");
     let messages = read_stderr(&mut small(&dir, 1, &tiny(&["run.steps=1", "cluster.prompts_per_lease=100000000"])));
     assert!(messages.contains("warning: in the worst case"), "{messages}");
-    assert!(messages.contains("--set cluster.prompts_per_lease=1\n"), "{messages}");
+    assert!(messages.contains("--set cluster.prompts_per_lease=1`"), "{messages}");
     assert_eq!(report(&dir)["steps"], 1);
 }
 

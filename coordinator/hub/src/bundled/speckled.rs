@@ -47,7 +47,8 @@ fn make_lines(root: &Path, name: &str) -> io::Result<String> {
     let mut lines = String::new();
     for record in clean.records().iter().take(MAX_ROWS) {
         let image = record.images.first().ok_or_else(|| io::Error::other("a bundled question has no image"))?;
-        let speckled = add_specks(&image.bytes, Stream::named(name, &[record.row])).map_err(io::Error::other)?;
+        let png = image.load().map_err(io::Error::other)?;
+        let speckled = add_specks(&png, Stream::named(name, &[record.row])).map_err(io::Error::other)?;
         let mut line = json!({"id": record.id, "question": record.question});
         if let Some(answer) = &record.answer {
             line["answer"] = json!(answer);

@@ -59,11 +59,16 @@ pub fn find_shortage(inputs: &RunInputs, setting: Setting, machine: Machine) -> 
 /// The same run with short responses, prompts of the usual length, and one prompt at a time on each worker.
 fn assume_best_case(demand: &Demand) -> Demand {
     let prompt = demand.prompt;
+    // A thread without work takes no memory.
+    let packs_at_once = demand.prompts_per_step.div_ceil(demand.gradient_batches) * demand.views;
+    let busy_lanes = packs_at_once.min(demand.lanes).div_ceil(demand.ranks);
     Demand {
         max_new_tokens: demand.max_new_tokens.min(SHORT_ANSWER),
         eval_tokens: demand.eval_tokens.min(SHORT_ANSWER),
         lesson_tokens: 0,
         prompts_per_lease: 1,
+        worker_threads: 1,
+        learner_threads: demand.learner_threads.min(busy_lanes),
         prompt: PromptSize { longest_tokens: prompt.usual_tokens, longest_patches: prompt.usual_patches, ..prompt },
         ..demand.clone()
     }
@@ -76,7 +81,7 @@ fn describe_remedy(plan: &MemoryPlan) -> String {
                 the memory"
             .to_owned();
     };
-    format!("It needs at most {} with: {}", bytes(remedy.total), format_flags(&remedy.change))
+    format!("It needs at most {} with `{}`", bytes(remedy.total), format_flags(&remedy.change))
 }
 
 fn format_flags(change: &str) -> String {
@@ -91,6 +96,13 @@ fn format_flags(change: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_best_case_counts_only_the_threads_that_have_work() {
+        let step = Demand { prompts_per_step: 6, gradient_batches: 2, views: 1, ..Demand::default() };
+        let best = assume_best_case(&Demand { lanes: 8, ranks: 1, learner_threads: 64, worker_threads: 64, ..step });
+        assert_eq!((best.learner_threads, best.worker_threads), (3, 1));
+    }
 
     #[test]
     fn remedies_can_be_pasted_into_a_shell() {

@@ -127,13 +127,16 @@ fn describe_finished_run(dir: &Path) -> RunFinished {
     let halted = report.get("halted").and_then(Value::as_str);
     let quoted_dir = quorum_core::shell::path(dir);
     let dir = dir.display().to_string();
-    let complete = format!(
-        "the run in {dir} is finished: open it with `quorum view {quoted_dir}`, export its model with `quorum export \
-         {quoted_dir} --to DIR`, or add steps with `quorum extend {quoted_dir} --steps N`"
-    );
+    let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
+    let mut complete = format!("the run in {dir} is finished: open it with `quorum view {quoted_dir}`");
+    if !outcome.as_ref().is_some_and(|outcome| outcome.nothing_learned) {
+        complete += &format!(
+            ", export its model with `quorum export {quoted_dir} --to DIR`, or add steps with `quorum extend \
+             {quoted_dir} --steps N`"
+        );
+    }
 
     let state = if halted.is_some() { "halted" } else { "complete" };
-    let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
     let status = json!({
         "state": state,
         "outcome": outcome,
@@ -162,7 +165,8 @@ fn explain_missing_endpoints(dir: &Path) -> anyhow::Error {
         anyhow!(describe_finished_run(dir))
     } else if dir.join(LEDGER).is_file() {
         anyhow!(
-            "no coordinator runs in {}, and the run is not finished; resume with `quorum resume {}`",
+            "no coordinator runs in {}, and the run is not finished. If it is still starting, ask again; otherwise \
+             resume with `quorum resume {}`",
             dir.display(),
             quorum_core::shell::path(dir)
         )

@@ -31,10 +31,9 @@ pub(super) fn check(options: &RunOptions, inputs: &RunInputs) -> Result<(), Prep
         return Ok(());
     }
 
-    let mut lines = vec![shortage.message];
+    let mut message = shortage.message;
     if config.train.lora.rank == 0 {
-        lines.push("for a small MM-UPT run, use --recipe mm_upt_lora --short-answers --set data.tiles=false".into());
+        message += ". For a small MM-UPT run, use `--recipe mm_upt_lora --short-answers --set data.tiles=false`";
     }
-    lines.push("to start this run anyway, add --set cluster.check_memory=false".into());
-    Err(PrepareError::Unfit(lines.join("\n")))
+    Err(PrepareError::Unfit(format!("{message}. To start this run anyway, add --set cluster.check_memory=false")))
 }
