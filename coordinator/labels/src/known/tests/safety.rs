@@ -86,7 +86,7 @@ fn the_prior_is_corrected_where_a_models_scores_divide_a_files_vote() {
     for (answers, is_corrected) in [(["apple", "pear", "plum", "plum"], true), (NAMES, false)] {
         let labelled = with_consistent_file(answers, "pool.prior=1").relabel([]);
         assert!(labelled.fusion.unwrap().questions[0].weighing.weights[1] > 0.5);
-        assert_eq!(labelled.notes.iter().any(|note| note.contains("pool.prior=0")), is_corrected);
+        assert_eq!(labelled.notes.iter().any(|note| note.contains("pool.prior")), is_corrected);
     }
 }
 
