@@ -9,6 +9,8 @@ rule_files: [/etc/prometheus/alerts.yml]
 scrape_configs:
   - job_name: quorum-coordinator
     scheme: https
+    # quorum_coordinator_workers keeps its own `role`.
+    honor_labels: true
     tls_config: &coordinator {ca_file: /etc/quorum/ca.pem, server_name: coordinator}
     authorization: &token {type: Bearer, credentials_file: /etc/quorum/token}
     static_configs:
