@@ -1,6 +1,8 @@
 # Alert rules of Quorum. Each has a line in deploy/runbook.md and two cases in alerts_test.yml.
 groups:
   - name: quorum
+    # Prometheus's default of a minute is too slow for LearnerLost and NoReadyWorkers.
+    interval: 15s
     rules:
       - alert: LearnerStalled
         expr: >-
@@ -10,8 +12,19 @@ groups:
           severity: critical
         annotations:
           summary: "No optimiser step for {{ $value | humanizeDuration }}"
-          description: "The learner is alive (its page is scraped) but has finished no step for half an hour."
+          description: "Steps remain, and none has finished for half an hour."
           runbook: deploy/runbook.md#learnerstalled
+      - alert: LearnerLost
+        expr: >-
+          max by (job) (quorum_coordinator_workers{role="learner",state="lost"}) > 0 unless on (job) quorum_coordinator_steps_remaining == 0
+        # A rank counts as lost after 10 s of silence, so this fires within a minute of an outage.
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The coordinator has lost {{ $value }} of the learner's ranks"
+          description: "The run is paused until the learner returns or is replaced. It fails after the learner's --reconnect-seconds."
+          runbook: deploy/runbook.md#learnerlost
       - alert: CoordinatorDown
         expr: >-
           max by (job) (last_over_time(quorum_coordinator_epoch[1h])) unless on (job) quorum_coordinator_epoch unless on (job) max by (job) (last_over_time(quorum_coordinator_steps_remaining[1h])) == 0
@@ -22,16 +35,27 @@ groups:
           summary: "The coordinator's page is gone and steps remain"
           description: "It was there within the last hour. Workers and learner wait for it for --reconnect-seconds, then end."
           runbook: deploy/runbook.md#coordinatordown
+      # If the coordinator is the target that is down, its last known number of steps counts.
+      - alert: ScrapeTargetDown
+        expr: >-
+          up == 0 and on (job) (quorum_coordinator_steps_remaining or on (job) last_over_time(quorum_coordinator_steps_remaining[1h])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: "The run has steps left, and the panels and alerts that need this target have no data."
+          runbook: deploy/runbook.md#scrapetargetdown
       - alert: NoReadyWorkers
         expr: >-
           sum by (job) (quorum_coordinator_workers{role="rollout_worker",state="ready"}) == 0 and sum by (job) (quorum_coordinator_prompts{state=~"ready|leased"}) > 0
-        # Below the 60 s of cluster.join_seconds after which a run without workers ends.
+        # Below the 60 s of cluster.join_seconds, after which a run ends if no worker has joined or the last one has left.
         for: 30s
         labels:
           severity: critical
         annotations:
           summary: "Prompts wait and no rollout worker is ready"
-          description: "The run stands still until a worker joins; after cluster.join_seconds it ends with an error."
+          description: "The run is paused until a worker joins. It fails after a lost worker's --reconnect-seconds, or after cluster.join_seconds if none was lost."
           runbook: deploy/runbook.md#noreadyworkers
       - alert: CheckpointTooOld
         expr: >-

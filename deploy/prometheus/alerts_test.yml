@@ -16,7 +16,7 @@ tests:
               job: quorum
             exp_annotations:
               summary: "No optimiser step for 59m 0s"
-              description: "The learner is alive (its page is scraped) but has finished no step for half an hour."
+              description: "Steps remain, and none has finished for half an hour."
               runbook: deploy/runbook.md#learnerstalled
   - name: LearnerStalled is silent
     interval: 1m
@@ -37,6 +37,41 @@ tests:
     alert_rule_test:
       - eval_time: 60m
         alertname: LearnerStalled
+        exp_alerts: []
+  - name: LearnerLost fires
+    # The learner is cut off at 5 s, and counts as lost from the scrape at 20 s on.
+    interval: 5s
+    input_series:
+      - series: 'quorum_coordinator_workers{job="quorum",role="learner",state="lost"}'
+        values: '0x3 1x20'
+      - series: 'quorum_coordinator_steps_remaining{job="quorum",role="coordinator"}'
+        values: '7x24'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: LearnerLost
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: quorum
+            exp_annotations:
+              summary: "The coordinator has lost 1 of the learner's ranks"
+              description: "The run is paused until the learner returns or is replaced. It fails after the learner's --reconnect-seconds."
+              runbook: deploy/runbook.md#learnerlost
+  - name: LearnerLost is silent
+    interval: 5s
+    input_series:
+      # One learner is back, one run has lost only a worker, and one has taken its last step.
+      - series: 'quorum_coordinator_workers{job="back",role="learner",state="lost"}'
+        values: '1x12 0x12'
+      - series: 'quorum_coordinator_workers{job="worker",role="rollout_worker",state="lost"}'
+        values: '1x24'
+      - series: 'quorum_coordinator_workers{job="ended",role="learner",state="lost"}'
+        values: '1x24'
+      - series: 'quorum_coordinator_steps_remaining{job="ended",role="coordinator"}'
+        values: '0x24'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LearnerLost
         exp_alerts: []
   - name: CoordinatorDown fires
     interval: 5s
@@ -72,6 +107,64 @@ tests:
       - eval_time: 3m
         alertname: CoordinatorDown
         exp_alerts: []
+  - name: ScrapeTargetDown fires
+    interval: 5s
+    input_series:
+      # One run has lost its only target. Another has a target for each process, and a worker's is down.
+      - series: 'up{job="single",instance="head:7071",role="coordinator"}'
+        values: '1x12 0x24'
+      - series: 'quorum_coordinator_steps_remaining{job="single",instance="head:7071",role="coordinator"}'
+        values: '7x12 stale'
+      - series: 'up{job="several",instance="head:7071",role="coordinator"}'
+        values: '1x36'
+      - series: 'up{job="several",instance="gpu1:7072",role="rollout_worker"}'
+        values: '0x36'
+      - series: 'quorum_coordinator_steps_remaining{job="several",instance="head:7071",role="coordinator"}'
+        values: '7x36'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: ScrapeTargetDown
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: single
+              instance: "head:7071"
+              role: coordinator
+            exp_annotations:
+              summary: "Prometheus cannot scrape head:7071"
+              description: "The run has steps left, and the panels and alerts that need this target have no data."
+              runbook: deploy/runbook.md#scrapetargetdown
+          - exp_labels:
+              severity: warning
+              job: several
+              instance: "gpu1:7072"
+              role: rollout_worker
+            exp_annotations:
+              summary: "Prometheus cannot scrape gpu1:7072"
+              description: "The run has steps left, and the panels and alerts that need this target have no data."
+              runbook: deploy/runbook.md#scrapetargetdown
+  - name: ScrapeTargetDown is silent
+    interval: 5s
+    input_series:
+      # A run that has ended after its last step.
+      - series: 'up{job="ended",instance="head:7071"}'
+        values: '1x12 0x24'
+      - series: 'quorum_coordinator_steps_remaining{job="ended",instance="head:7071"}'
+        values: '7x10 0 0 stale'
+      # A run whose coordinator moved to another address and took the last step there.
+      - series: 'up{job="moved",instance="gpu1:7072"}'
+        values: '1x12 0x24'
+      - series: 'quorum_coordinator_steps_remaining{job="moved",instance="old:7071"}'
+        values: '7x4 stale'
+      - series: 'quorum_coordinator_steps_remaining{job="moved",instance="new:7071"}'
+        values: '_x6 7x4 0x25'
+      # Another program's target.
+      - series: 'up{job="node",instance="gpu1:9100"}'
+        values: '0x36'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: ScrapeTargetDown
+        exp_alerts: []
   - name: NoReadyWorkers fires
     # Within the default cluster.join_seconds.
     interval: 5s
@@ -91,7 +184,7 @@ tests:
               job: quorum
             exp_annotations:
               summary: "Prompts wait and no rollout worker is ready"
-              description: "The run stands still until a worker joins; after cluster.join_seconds it ends with an error."
+              description: "The run is paused until a worker joins. It fails after a lost worker's --reconnect-seconds, or after cluster.join_seconds if none was lost."
               runbook: deploy/runbook.md#noreadyworkers
   - name: NoReadyWorkers is silent
     interval: 1m
