@@ -32,7 +32,12 @@
   let told = Date.now();
   const since = () => (Date.now() - told) / 1000;
   const LATE = 6;
+  // The fleet by id: each member's newest status, its `state`, and `at`, the time when it last took part.
   const seen = new Map();
+  // How long a member that the status no longer lists stays in the fleet.
+  const REMEMBERED_MS = 600000;
+  // Whether the run waits for a lost member. It then has no speed and no time left.
+  const isPaused = () => Boolean(run.live && run.status?.waiting?.lost);
 
   // Counts what the current stage works through: repeated steps, rows or steps.
   function progressTile(status) {
@@ -61,12 +66,15 @@
     if (Q.votes && agreement !== null) list.push(tile(Q.percent(agreement), whose + 'vote agreement'));
     if (!Q.samples && last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
     if (newest) list.push(tile(Q.percent(newest.greedy), 'held-out accuracy ' + (versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start')));
-    if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
+    if (isPaused()) list.push(tile('Paused', 'waiting for a lost member'));
+    else if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
     else if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
     if (Q.samples && step !== null) list.push(tile(step < 60 ? step.toFixed(1) + ' s' : time(step), 'per step'));
     if (run.live) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
-      list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds + (s.complete && !s.final_check ? 0 : since())), left > 0 && step !== null ? 'training time left' : 'so far'));
+      const isOver = s.complete && !s.final_check;
+      if (left > 0 && step !== null && !isPaused()) list.push(tile(time(left * step), 'training time left'));
+      else list.push(tile(time(s.seconds + (isOver ? 0 : since())), 'so far'));
     }
     $('tiles').replaceChildren(...list);
   }
@@ -91,26 +99,63 @@
     document.title = heading(headline) + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
   }
 
+  // The coordinator puts ids between backticks.
+  const withCode = (text) => text.split('`').map((part, i) => (i % 2 ? h('code', null, part) : part));
+
   function waiting() {
     const w = run.live && run.status && run.status.waiting;
-    $('waiting').hidden = !w;
-    if (w) $('waiting').textContent = 'Waiting for ' + w.for + ': ' + time(w.seconds + since()) + ' of at most ' + time(w.limit_seconds) + '.';
+    const box = $('waiting');
+    box.hidden = !w;
+    if (!w) return;
+    const waited = time(w.seconds + since()) + ' of at most ' + time(w.limit_seconds);
+    box.classList.toggle('lost', isPaused());
+    if (isPaused()) box.replaceChildren('Lost ', ...withCode(w.lost), '. The run is paused and has waited ' + waited + '.');
+    else box.textContent = 'Waiting for ' + w.for + ': ' + waited + '.';
   }
+
+  // A member is `lost` while the coordinator says so, and `gone` once the status no longer lists it.
+  function updateSeen(now) {
+    for (const member of seen.values()) member.state = 'gone';
+    for (const m of run.status?.lost_members || []) seen.set(m.id, { ...m, state: 'lost', at: told - 1000 * m.lost_seconds_ago });
+    for (const m of run.status?.members || []) seen.set(m.id, { ...m, state: m.last_seen_seconds_ago > LATE ? 'late' : 'here', at: now });
+    for (const [id, member] of seen) if (member.state === 'gone' && now - member.at > REMEMBERED_MS) seen.delete(id);
+  }
+
+  function lastSeen(member, now) {
+    if (member.state === 'here') return 'just now';
+    if (member.state === 'late') return time(member.last_seen_seconds_ago + since()) + ' ago';
+    return member.state + ' ' + time((now - member.at) / 1000) + ' ago';
+  }
+
+  function fleetRow(member, now) {
+    const isPresent = member.state === 'here' || member.state === 'late';
+    const isWorker = member.role !== 'learner';
+    const mark = member.state === 'lost' ? 'lost' : isPresent && member.starting ? 'starting' : null;
+    const cell = (text) => h('td', null, text || '–');
+    const number = (applies, value) => h('td', { class: 'n' }, applies ? String(value) : '–');
+    return h('tr', { class: member.state, 'data-id': member.id },
+      h('td', { title: member.pid ? 'process ' + member.pid : '' }, member.id, mark && h('span', { class: 'chip ' + mark }, mark)),
+      cell(member.host),
+      cell(member.role.replace('_', ' ')),
+      cell(member.instruction_set),
+      number(true, member.version),
+      number(isWorker && isPresent, member.leases),
+      number(isWorker, member.delivered),
+      number(isWorker && isPresent && !isPaused(), Q.number(member.tokens_per_second)),
+      number(true, lastSeen(member, now)));
+  }
+
+  // Lost members come first, so that a large fleet does not hide them.
+  const PLACE = { lost: 0, here: 1, late: 1, gone: 2 };
 
   function fleet() {
     $('fleet-section').hidden = !run.live;
     if (!run.live) return;
-    const now = Date.now(), members = (run.status && run.status.members) || [];
-    for (const [, row] of seen) row.here = false;
-    for (const m of members) seen.set(m.id, { ...m, here: true, at: now });
-    for (const [id, row] of seen) if (!row.here && now - row.at > 600000) seen.delete(id);
-    const rows = [...seen.values()].sort((a, b) => (b.here - a.here) || a.id.localeCompare(b.id, undefined, { numeric: true }));
-    const late = (row) => row.here && row.last_seen_seconds_ago > LATE;
-    const ago = (row) => !row.here ? 'gone ' + time((now - row.at) / 1000) + ' ago' : late(row) ? time(row.last_seen_seconds_ago + since()) + ' ago' : 'just now';
-    $('fleet').tBodies[0].replaceChildren(...rows.map((m) => h('tr', { class: !m.here ? 'gone' : late(m) ? 'late' : null, 'data-id': m.id },
-      h('td', { title: m.pid ? 'process ' + m.pid : '' }, m.id), h('td', null, m.role.replace('_', ' ')), h('td', null, m.instruction_set || '–'),
-      h('td', { class: 'n' }, String(m.version)), h('td', { class: 'n' }, m.role === 'learner' ? '–' : String(m.leases)), h('td', { class: 'n' }, m.role === 'learner' ? '–' : String(m.delivered)),
-      h('td', { class: 'n' }, m.role === 'learner' ? '–' : Q.number(m.tokens_per_second)), h('td', { class: 'n' }, ago(m)))));
+    const now = Date.now();
+    updateSeen(now);
+    const inOrder = (a, b) => PLACE[a.state] - PLACE[b.state] || a.id.localeCompare(b.id, undefined, { numeric: true });
+    const members = [...seen.values()].sort(inOrder);
+    $('fleet').tBodies[0].replaceChildren(...members.map((member) => fleetRow(member, now)));
   }
 
   function accuracy() {
