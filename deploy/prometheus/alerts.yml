@@ -49,7 +49,7 @@ groups:
       - alert: NoReadyWorkers
         expr: >-
           sum by (job) (quorum_coordinator_workers{role="rollout_worker",state="ready"}) == 0 and sum by (job) (quorum_coordinator_prompts{state=~"ready|leased"}) > 0
-        # Below the 60 s of cluster.join_seconds, after which a run ends if no worker has joined or the last one has left.
+        # Below the 60 s of cluster.join_seconds, after which a run ends if no worker joined or the last one left.
         for: 30s
         labels:
           severity: critical
