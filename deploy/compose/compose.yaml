@@ -89,6 +89,7 @@ services:
       - ${QUORUM_DATA:-../../assets/data}:/data:ro
     deploy: {resources: {limits: {cpus: "${QUORUM_CPUS:-2}", memory: "${QUORUM_LEARNER_MEMORY:-4g}", pids: 256}}}
 
+  # A worker's cache is in the anonymous volume that the image declares at /var/lib/quorum.
   worker-0: &worker
     <<: *process
     depends_on: [coordinator]

@@ -29,9 +29,9 @@ COPY assets /opt/quorum/assets
 COPY configs /opt/quorum/configs
 COPY LICENSE NOTICE /opt/quorum/
 WORKDIR /opt/quorum
-# Nothing but the run directory is ever written: start with --read-only and a volume here.
+# Nothing but the run directory and the cache is ever written: start with --read-only and a volume here.
 VOLUME /var/lib/quorum
-ENV QUORUM_SET=run.dir=/var/lib/quorum/run
+ENV QUORUM_SET=run.dir=/var/lib/quorum/run QUORUM_CACHE_DIR=/var/lib/quorum/.cache
 USER 10001:10001
 EXPOSE 7070 7071 7072
 # A process is healthy if the coordinator answers it and, where QUORUM_ID names a worker or learner, knows it as a
