@@ -696,6 +696,11 @@ metadata:
     helm.sh/chart: quorum-0.3.0
   name: quorum-worker
 spec:
+  advanced:
+    horizontalPodAutoscalerConfig:
+      behavior:
+        scaleDown:
+          stabilizationWindowSeconds: 600
   cooldownPeriod: 600
   maxReplicaCount: 64
   minReplicaCount: 0

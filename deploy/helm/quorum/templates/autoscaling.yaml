@@ -32,8 +32,12 @@ spec:
   scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: {{ $name }}-worker }
   minReplicaCount: {{ .Values.autoscaling.minReplicas }}
   maxReplicaCount: {{ .Values.autoscaling.maxReplicas }}
-  # Between two steps the queue is empty for a moment.
+  # The queue is empty while the learner updates. The cooldown delays only scaling to zero; the window delays the rest.
   cooldownPeriod: 600
+  advanced:
+    horizontalPodAutoscalerConfig:
+      behavior:
+        scaleDown: { stabilizationWindowSeconds: 600 }
   triggers:
     - type: prometheus
       metadata:
