@@ -110,7 +110,8 @@ tls:
   issuerRef: { name: "", kind: Issuer, group: cert-manager.io }
 
 monitoring:
-  podMonitor: { enabled: true, interval: 15s, labels: {} }
+  # The dashboards' rates need an interval no longer than the scrape interval of Grafana's data source.
+  podMonitor: { enabled: true, interval: 5s, labels: {} }
   prometheusRule: { enabled: true, labels: {} }
   # ConfigMaps for Grafana's sidecar.
   dashboards: { enabled: true, labels: { grafana_dashboard: "1" } }

@@ -794,10 +794,15 @@ spec:
       credentials:
         key: token
         name: vote-token
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: http
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: vote
       targetLabel: job
@@ -839,10 +844,15 @@ spec:
       credentials:
         key: token
         name: vote-token
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: vote
       targetLabel: job

@@ -442,10 +442,15 @@ metadata:
   name: quorum-coordinator
 spec:
   podMetricsEndpoints:
-  - interval: 15s
+  - honorLabels: true
+    interval: 5s
     path: /metrics
     port: http
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -475,10 +480,15 @@ metadata:
   name: quorum-member
 spec:
   podMetricsEndpoints:
-  - interval: 15s
+  - honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job

@@ -592,10 +592,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: http
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -636,10 +641,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job

@@ -634,10 +634,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: http
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -678,10 +683,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -700,10 +710,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics-1
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -722,10 +737,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics-2
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job
@@ -744,10 +764,15 @@ spec:
       credentials:
         key: token
         name: quorum-member
-    interval: 15s
+    honorLabels: true
+    interval: 5s
     path: /metrics
     port: metrics-3
     relabelings:
+    - action: keep
+      regex: Running
+      sourceLabels:
+      - __meta_kubernetes_pod_phase
     - action: replace
       replacement: quorum
       targetLabel: job

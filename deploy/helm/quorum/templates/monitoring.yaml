@@ -25,6 +25,8 @@ spec:
     - port: {{ $port }}
       path: /metrics
       interval: {{ $root.Values.monitoring.podMonitor.interval }}
+      # quorum_coordinator_workers keeps its own `role`.
+      honorLabels: true
       {{- if $tls }}
       scheme: https
       authorization:
@@ -40,6 +42,8 @@ spec:
           {{- end }}
       {{- end }}
       relabelings:
+        # A pod that is still waiting for its vLLM is not a target that is down.
+        - { action: keep, sourceLabels: [__meta_kubernetes_pod_phase], regex: Running }
         # Dashboards and alerts see one job a release.
         - { action: replace, targetLabel: job, replacement: {{ $name }} }
         - { action: replace, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], targetLabel: role }
