@@ -3,6 +3,7 @@
 import argparse
 import json
 import pathlib
+import re
 import subprocess
 import sys
 
@@ -16,6 +17,7 @@ CHART = ROOT / "deploy/helm/quorum"
 GOLDEN = ROOT / "tests/golden/helm"
 DASHBOARDS = ROOT / "deploy/grafana/dashboards"
 RULES = ROOT / "deploy/prometheus/alerts.yml"
+IMAGE_CACHE = re.search(r"QUORUM_CACHE_DIR=(\S+)", (ROOT / "deploy/docker/Dockerfile").read_text())[1]
 VERSIONS = ["1.31", "1.34", "1.36"]
 GOLDEN_VERSION = "1.34"
 OPERATOR = ["monitoring.coreos.com/v1/PodMonitor", "monitoring.coreos.com/v1/PrometheusRule"]
@@ -36,6 +38,10 @@ REFUSED = [
     (["run.name=../other"], "name"),
     (["run.settings.cluster\\.listen=0.0.0.0:1"], "set by the chart"),
     (["run.settings.steps=3"], "steps"),
+    (["env[0].name=QUORUM_ID", "env[0].value=mine"], "QUORUM_ID is set by the chart"),
+    (["env[0].value=nameless"], "name"),
+    (["workers.engine.env[0].name=HOME", "workers.engine.env[0].value=/"], "HOME is set by the chart"),
+    (["workers.engine.loraRank=-1"], "loraRank"),
 ]
 
 
@@ -94,6 +100,12 @@ def pods(documents):
             yield job["name"], job["template"]["spec"]["template"]["spec"]
 
 
+def can_write_cache(container):
+    variables = {entry["name"]: entry.get("value") for entry in container.get("env", [])}
+    cache = pathlib.PurePosixPath(variables.get("QUORUM_CACHE_DIR", IMAGE_CACHE))
+    return any(cache.is_relative_to(mount["mountPath"]) and not mount.get("readOnly") for mount in container["volumeMounts"])
+
+
 def check_safety(where, documents, faults):
     found = list(pods(documents))
     if len(found) != 3:
@@ -112,6 +124,7 @@ def check_safety(where, documents, faults):
                 (security.get("capabilities") == {"drop": ["ALL"]}, "keeps capabilities"),
                 ({"startupProbe", "readinessProbe", "livenessProbe"} <= container.keys(), "lacks a probe"),
                 ("memory" in container["resources"].get("limits", {}), "has no memory limit"),
+                (can_write_cache(container), "cannot write its cache"),
             ]
         for good, what in wanted:
             if not good:

@@ -20,6 +20,12 @@ run:
   # Filter of the logs.
   log: info
 
+# Environment variables of the coordinator, the learner and the workers, written as in a container, e.g.
+#   - { name: QUORUM_CACHE_DIR, value: /tmp/cache }
+#   - { name: HF_TOKEN, valueFrom: { secretKeyRef: { name: hub, key: token } } }
+# The images keep their cache in /var/lib/quorum/.cache: on the run's volume, or for a worker in an emptyDir.
+env: []
+
 # StatefulSet: coordinator and learner stay up after the run, with their pages.
 # JobSet (jobset.sigs.k8s.io): they end with it.
 controlPlane:
@@ -60,9 +66,15 @@ workers:
     image: ""
     # The run's model: a directory below /data.
     model: ""
-    # Further arguments of `vllm serve`, e.g. [--max-model-len=4096]; `--mm-processor-kwargs` where data.min_pixels or
-    # data.max_pixels is set.
+    # Further arguments of `vllm serve`, e.g. [--max-model-len=4096]. Unless they are given here, the chart adds the
+    # flags for train.lora.rank, data.min_pixels and data.max_pixels. It reads those from run.settings and, with Helm
+    # 3.17 or later, from run.config and its recipe. Add the flags for data.tiles and --max-num-seqs yourself
+    # (docs/gpu.md).
     args: []
+    # The run's train.lora.rank if the chart cannot read it, as when QUORUM_SET sets it; 0 = read it.
+    loraRank: 0
+    # Environment variables of vLLM, written as in `env`.
+    env: []
     resources:
       requests: { cpu: "4", memory: 32Gi }
       limits: { memory: 64Gi }

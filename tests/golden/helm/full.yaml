@@ -288,6 +288,13 @@ spec:
           value: /etc/quorum/member/key.pem
         - name: QUORUM_TOKEN_FILE
           value: /etc/quorum/member/token
+        - name: QUORUM_CACHE_DIR
+          value: /tmp/cache
+        - name: HF_TOKEN
+          valueFrom:
+            secretKeyRef:
+              key: token
+              name: hub
         image: registry.example/quorum:0.1.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
@@ -331,6 +338,8 @@ spec:
             scheme: HTTPS
           periodSeconds: 5
         volumeMounts:
+        - mountPath: /var/lib/quorum
+          name: cache
         - mountPath: /tmp
           name: tmp
         - mountPath: /etc/quorum/member
@@ -349,6 +358,8 @@ spec:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 310
       volumes:
+      - emptyDir: {}
+        name: cache
       - emptyDir: {}
         name: tmp
       - name: certs
@@ -460,6 +471,14 @@ spec:
         - --set=cluster.token_file=/etc/quorum/coordinator/token
         command:
         - coordinator
+        env:
+        - name: QUORUM_CACHE_DIR
+          value: /tmp/cache
+        - name: HF_TOKEN
+          valueFrom:
+            secretKeyRef:
+              key: token
+              name: hub
         image: registry.example/quorum:0.1.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
@@ -620,6 +639,13 @@ spec:
           value: /etc/quorum/member/key.pem
         - name: QUORUM_TOKEN_FILE
           value: /etc/quorum/member/token
+        - name: QUORUM_CACHE_DIR
+          value: /tmp/cache
+        - name: HF_TOKEN
+          valueFrom:
+            secretKeyRef:
+              key: token
+              name: hub
         image: registry.example/quorum:0.1.0
         imagePullPolicy: IfNotPresent
         livenessProbe:

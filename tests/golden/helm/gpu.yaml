@@ -312,6 +312,8 @@ spec:
             scheme: HTTPS
           periodSeconds: 5
         volumeMounts:
+        - mountPath: /var/lib/quorum
+          name: cache
         - mountPath: /tmp
           name: tmp
         - mountPath: /etc/quorum/member
@@ -334,6 +336,8 @@ spec:
         key: nvidia.com/gpu
         operator: Exists
       volumes:
+      - emptyDir: {}
+        name: cache
       - emptyDir: {}
         name: tmp
       - name: certs

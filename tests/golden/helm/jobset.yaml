@@ -200,6 +200,8 @@ spec:
             scheme: HTTP
           periodSeconds: 5
         volumeMounts:
+        - mountPath: /var/lib/quorum
+          name: cache
         - mountPath: /tmp
           name: tmp
       enableServiceLinks: false
@@ -213,6 +215,8 @@ spec:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 130
       volumes:
+      - emptyDir: {}
+        name: cache
       - emptyDir: {}
         name: tmp
 ---

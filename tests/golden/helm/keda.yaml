@@ -309,6 +309,8 @@ spec:
             scheme: HTTPS
           periodSeconds: 5
         volumeMounts:
+        - mountPath: /var/lib/quorum
+          name: cache
         - mountPath: /tmp
           name: tmp
         - mountPath: /etc/quorum/member
@@ -325,6 +327,8 @@ spec:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 130
       volumes:
+      - emptyDir: {}
+        name: cache
       - emptyDir: {}
         name: tmp
       - name: certs

@@ -312,6 +312,8 @@ spec:
             scheme: HTTPS
           periodSeconds: 5
         volumeMounts:
+        - mountPath: /var/lib/quorum
+          name: cache
         - mountPath: /tmp
           name: tmp
         - mountPath: /engine
@@ -327,6 +329,8 @@ spec:
         - --enable-scale-out
         - --logprobs-mode=processed_logprobs
         - --tensor-parallel-size=2
+        - --enable-lora
+        - --max-lora-rank=16
         - --max-model-len=4096
         command:
         - vllm
@@ -343,6 +347,8 @@ spec:
           value: /tmp
         - name: USER
           value: quorum
+        - name: VLLM_LOGGING_LEVEL
+          value: WARNING
         image: vllm/vllm-openai:v0.32.0
         imagePullPolicy: IfNotPresent
         name: engine
@@ -392,6 +398,8 @@ spec:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 130
       volumes:
+      - emptyDir: {}
+        name: cache
       - emptyDir: {}
         name: tmp
       - emptyDir: {}
@@ -447,6 +455,7 @@ spec:
         - --log=info
         - --set=cluster.join_seconds=1800
         - --set=model.path=/data/model
+        - --set=train.lora.rank=12
         - --set=train.precision=bf16
         - --set=run.dir=/var/lib/quorum/run
         - --set=learner.ranks=1

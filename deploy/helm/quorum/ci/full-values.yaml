@@ -10,6 +10,9 @@ run:
     [checkpoint]
     every = 5
   log: debug
+env:
+  - { name: QUORUM_CACHE_DIR, value: /tmp/cache }
+  - { name: HF_TOKEN, valueFrom: { secretKeyRef: { name: hub, key: token } } }
 coordinator: { nodeSelector: { pool: control } }
 learner: { tolerations: [{ key: dedicated, operator: Equal, value: learner, effect: NoSchedule }] }
 workers: { replicas: 6, drainSeconds: 300 }

@@ -178,6 +178,14 @@ livenessProbe:
 {{- if gt (int .Values.autoscaling.minReplicas) (int .Values.autoscaling.maxReplicas) -}}
 {{- fail "autoscaling.minReplicas is above autoscaling.maxReplicas" -}}
 {{- end -}}
+{{- $own := list "HOME" "POD_IP" "RANK" "QUORUM_COORDINATOR" "QUORUM_ID" "QUORUM_TLS_CA" "QUORUM_TLS_CERT" "QUORUM_TLS_KEY" "QUORUM_TOKEN_FILE" -}}
+{{- range .Values.env -}}
+{{- if has .name $own }}{{ fail (printf "env: %s is set by the chart" .name) }}{{ end -}}
+{{- end -}}
+{{- $ofEngine := list "HOME" "USER" "VLLM_ALLOW_RUNTIME_LORA_UPDATING" "VLLM_NO_USAGE_STATS" "VLLM_SERVER_DEV_MODE" -}}
+{{- range .Values.workers.engine.env -}}
+{{- if has .name $ofEngine }}{{ fail (printf "workers.engine.env: %s is set by the chart" .name) }}{{ end -}}
+{{- end -}}
 {{- range $key := list "run.dir" "learner.ranks" "cluster.listen" "cluster.http" "cluster.tls_cert" "cluster.tls_key" "cluster.tls_client_ca" "cluster.token_file" -}}
 {{- if hasKey $.Values.run.settings $key -}}
 {{- fail (printf "run.settings: %s is set by the chart (run.name, learner.ranks, tls)" $key) -}}

@@ -54,6 +54,9 @@ spec:
         - --set=cluster.tls_client_ca=/etc/quorum/coordinator/ca.pem
         - --set=cluster.token_file=/etc/quorum/coordinator/token
         {{- end }}
+      {{- with .Values.env }}
+      env: {{- toYaml . | nindent 8 }}
+      {{- end }}
       ports:
         - { name: grpc, containerPort: 7070 }
         - { name: http, containerPort: 7071 }
@@ -153,6 +156,9 @@ spec:
         - name: RANK
           valueFrom: { fieldRef: { fieldPath: {{ $.rank | quote }} } }
         {{- include "quorum.memberEnv" . | nindent 8 }}
+        {{- with .Values.env }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       ports:
         {{- range $i, $port := include "quorum.metricsPorts" . | fromJsonArray }}
         - { name: {{ $port }}, containerPort: {{ add 7072 $i }} }

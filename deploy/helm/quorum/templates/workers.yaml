@@ -53,7 +53,7 @@ spec:
             {{- if gt $all 1 }}
             - --tensor-parallel-size={{ $all }}
             {{- end }}
-            {{- range $engine.args }}
+            {{- range concat (include "quorum.engineFlags" . | fromJsonArray) ($engine.args | default list) }}
             - {{ . | quote }}
             {{- end }}
           env:
@@ -63,6 +63,9 @@ spec:
             # Caches and compiled kernels; its user has no name in the image.
             - { name: HOME, value: /tmp }
             - { name: USER, value: quorum }
+            {{- with $engine.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           # From inside, as it listens there.
           startupProbe:
             exec: { command: [python3, -c, "import urllib.request; urllib.request.urlopen('http://127.0.0.1:8000/health', timeout=5)"] }
@@ -113,6 +116,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             {{- end }}
             {{- include "quorum.memberEnv" . | nindent 12 }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - { name: metrics, containerPort: 7072 }
             {{- if .Values.workers.relay }}
@@ -127,6 +133,7 @@ spec:
             {{- end }}
             {{- toYaml $resources | nindent 12 }}
           volumeMounts:
+            - { name: cache, mountPath: /var/lib/quorum }
             - { name: tmp, mountPath: /tmp }
             {{- if $engine.image }}
             - { name: engine, mountPath: /engine }
@@ -135,6 +142,9 @@ spec:
             - { name: certs, mountPath: /etc/quorum/member, readOnly: true }
             {{- end }}
       volumes:
+        # For the image's QUORUM_CACHE_DIR, which the other pods have on the run's volume.
+        - name: cache
+          emptyDir: {}
         - name: tmp
           emptyDir: {}
         {{- if $engine.image }}
