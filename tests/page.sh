@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The live page in a real browser during a real run. Needs target/release executables, Node.js with npm, and Debian's chromium.
+# The live page in a real browser during a real run, and during one that loses its learner.
+# Needs target/release executables, Node.js with npm, and Debian's chromium.
 # tests/page.sh [SHOTS_DIR]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,17 +10,33 @@ bin=${QUORUM_BIN:-target/release}
 [ -x "$bin/coordinator" ] || { echo "build first: cargo build --release"; exit 1; }
 
 dir=$(mktemp -d)
-pid=
-cleanup() { [ -n "$pid" ] && kill "$pid" 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"; }
-trap cleanup EXIT
+pids=()
+stop() { [ ${#pids[@]} = 0 ] || kill "${pids[@]}" 2>/dev/null || true; wait 2>/dev/null; pids=(); }
+trap 'stop; rm -rf "$dir"' EXIT
 
-mkdir -p target/page && cp tests/page/package.json tests/page/page.mjs target/page/
+mkdir -p target/page && cp tests/page/{package.json,browser.mjs,page.mjs,fleet.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
-"$bin/coordinator" --preset digits-grpo --workers 2 --progress plain \
-  --set run.dir="$dir/run" --set run.steps=400 --set rollout.prompts_per_step=16 --set eval.questions=32 \
-  --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 >"$dir/out" 2>&1 &
-pid=$!
-for _ in $(seq 300); do [ -s "$dir/run/endpoints.json" ] && break; kill -0 $pid 2>/dev/null || { cat "$dir/out"; exit 1; }; sleep 0.1; done
-http=$(sed -E 's/.*"http":"([^"]+)".*/\1/' "$dir/run/endpoints.json")
-node target/page/page.mjs "http://$http/" "${1:-}" || { tail -20 "$dir/out"; exit 1; }
+# start NAME FLAG...: starts a coordinator with the run directory $dir/NAME, and waits until it listens.
+start() {
+  local run=$dir/$1
+  shift
+  "$bin/coordinator" "$@" --progress plain --set run.dir="$run" --set run.steps=400 \
+    --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 >"$dir/out" 2>&1 &
+  pids+=($!)
+  for _ in $(seq 300); do [ -s "$run/endpoints.json" ] && break; kill -0 $! 2>/dev/null || { cat "$dir/out"; exit 1; }; sleep 0.1; done
+}
+# endpoint NAME KEY: an address of that run.
+endpoint() { sed -E "s/.*\"$2\":\"([^\"]+)\".*/\1/" "$dir/$1/endpoints.json"; }
+
+start run --preset digits-grpo --workers 2 --set rollout.prompts_per_step=16 --set eval.questions=32
+node target/page/page.mjs "http://$(endpoint run http)/" "${1:-}" || { tail -20 "$dir/out"; exit 1; }
+stop
+
+# The members are started here, because a coordinator would replace a silent process of its own.
+start fleet --config tests/configs/small.toml --workers 0
+for member in learner rollout-worker; do
+  "$bin/$member" --coordinator "$(endpoint fleet url)" --id "$member-0" >"$dir/$member.log" 2>&1 &
+  pids+=($!)
+done
+node target/page/fleet.mjs "http://$(endpoint fleet http)/" "${1:-}" || { tail -n 20 "$dir/out" "$dir"/*.log; exit 1; }

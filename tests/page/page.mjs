@@ -31,6 +31,17 @@ try {
   check((await page.locator('#verdict b').textContent()) !== 'Starting', 'the verdict is given: ' + (await page.locator('#verdict').textContent()));
   check((await page.locator('#outcome b').textContent()) === 'Measured so far', 'no gain is claimed before a second evaluation');
 
+  // In every width, a label stays on one line with its number.
+  for (const width of [390, 800, 1280]) {
+    await page.setViewportSize({ width, height: 900 });
+    const broken = await page.evaluate(() => [...document.querySelectorAll('.legend i, .tile b')].filter((element) => {
+      const range = document.createRange();
+      range.selectNodeContents(element);
+      return new Set([...range.getClientRects()].map((box) => box.top)).size > 1;
+    }).map((element) => element.textContent));
+    check(broken.length === 0, `no figure wraps at ${width} pixels ${broken}`);
+  }
+
   // A killed worker.
   const worker = await page.locator('#fleet tr[data-id="worker-1"] td').first().getAttribute('title');
   const pid = Number((worker || '').replace('process ', ''));
@@ -38,11 +49,11 @@ try {
   process.kill(pid, 'SIGKILL');
   await until('the fleet follows a killed worker', 5, (old) => {
     const row = document.querySelector('#fleet tr[data-id="worker-1"]');
-    return row && (row.className === 'gone' || row.children[0].title !== old);
+    return row && (['gone', 'lost'].includes(row.className) || row.children[0].title !== old);
   }, worker);
   await until('and its successor', 15, (old) => {
     const row = document.querySelector('#fleet tr[data-id="worker-1"]');
-    return row && row.className !== 'gone' && row.children[0].title !== old;
+    return row && row.className === 'here' && row.children[0].title !== old;
   }, worker);
 
   // A group.
