@@ -1,4 +1,5 @@
-"""Starts Prometheus and a small real run that it scrapes, and demands data for every expression of every dashboard, clean pages and loaded rules."""
+"""Starts Prometheus and a small real run that it scrapes as one target. Demands data for every expression of every
+dashboard, clean pages, loaded rules, nothing counted twice, and an alert when the learner stops."""
 
 import argparse
 import json
@@ -14,6 +15,7 @@ import urllib.parse
 import urllib.request
 
 import promql_parser
+import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PATIENCE = 100.0
@@ -21,7 +23,10 @@ PATIENCE = 100.0
 WITHOUT_DATA = {
     "quorum_learner_gpu_memory_bytes": "there is no GPU",
 }
-SETTINGS = ["run.steps=400", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8"]
+SETTINGS = ["run.steps=4000", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8"]
+MEMBERS = {"learner-0": "learner", "worker-0": "rollout-worker", "worker-1": "rollout-worker"}
+# Seconds from the learner's last sign of life to the alert.
+ALERT_SECONDS = 60.0
 
 
 def panels():
@@ -55,6 +60,12 @@ def has_data(prometheus, expression):
     return any(math.isfinite(float(value)) for series in result for _, value in series["values"])
 
 
+def query(prometheus, expression):
+    """The expression's current values."""
+    reply = json.loads(get(f"{prometheus}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"))
+    return [float(series["value"][1]) for series in reply["data"]["result"]]
+
+
 def wait_for(what, look, patience=60.0):
     end = time.time() + patience
     while time.time() < end:
@@ -71,7 +82,6 @@ def wait_for(what, look, patience=60.0):
 def start_prometheus(scratch, http):
     port = free_port()
     config = (ROOT / "deploy/prometheus/prometheus.yml").read_text().replace("127.0.0.1:7071", http)
-    config = config.replace("scrape_interval: 5s", "scrape_interval: 1s").replace("refresh_interval: 5s", "refresh_interval: 1s")
     (scratch / "prometheus.yml").write_text(config)
     log = open(scratch / "prometheus.log", "w")
     flags = [f"--config.file={scratch}/prometheus.yml", f"--storage.tsdb.path={scratch}/tsdb", f"--web.listen-address=127.0.0.1:{port}"]
@@ -86,14 +96,15 @@ def check_pages(http):
     targets = json.loads(get(f"http://{http}/sd"))
     roles = sorted(t["labels"]["role"] for t in targets)
     addresses = [http] + [t["targets"][0] for t in targets]
+    urls = [f"http://{address}/metrics" for address in addresses] + [f"http://{http}/metrics/all"]
     faults = [] if roles == ["learner", "rollout_worker", "rollout_worker"] else [f"/sd lists {roles}"]
-    for address in addresses:
-        page = get(f"http://{address}/metrics")
+    for url in urls:
+        page = get(url)
         found = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True)
         if found.returncode != 0 or found.stdout.strip() or found.stderr.strip():
-            faults.append(f"promtool check metrics {address}: {found.stdout}{found.stderr}")
+            faults.append(f"promtool check metrics {url}: {found.stdout}{found.stderr}")
         if "quorum_build_info{" not in page:
-            faults.append(f"{address} has no quorum_build_info")
+            faults.append(f"{url} has no quorum_build_info")
     return faults
 
 
@@ -107,6 +118,51 @@ def check_panels(prometheus, run):
     return [f"no data: {dashboard} / {panel}: {expression}" for dashboard, panel, expression in missing]
 
 
+def check_intervals():
+    """Grafana takes its rate windows from the data source's interval, so every configuration must scrape that often."""
+
+    def read(path):
+        return yaml.safe_load((ROOT / "deploy" / path).read_text())
+
+    wanted = read("grafana/provisioning/datasources/quorum.yml")["datasources"][0]["jsonData"]["timeInterval"]
+    configs = ["prometheus/prometheus.yml", "prometheus/prometheus-tls.yml", "compose/prometheus.yml"]
+    intervals = {path: read(path)["global"]["scrape_interval"] for path in configs}
+    intervals["the chart"] = read("helm/quorum/values.yaml")["monitoring"]["podMonitor"]["interval"]
+    return [f"{name} scrapes every {interval}, not {wanted}" for name, interval in intervals.items() if interval != wanted]
+
+
+def check_labels(prometheus):
+    """One target gives each process once, and the series keep the labels that the rules select."""
+    wanted = {
+        "up": [1],
+        "count(quorum_build_info)": [1 + len(MEMBERS)],
+        'count(quorum_build_info{role="coordinator"})': [1],
+        'count(quorum_build_info{role="learner",instance="learner-0",host!=""})': [1],
+        'sum(quorum_coordinator_workers{role="rollout_worker",state=~"ready|suspect"})': [2],
+    }
+    found = {expression: query(prometheus, expression) for expression in wanted}
+    return [f"{expression} is {found[expression]}, not {values}" for expression, values in wanted.items() if found[expression] != values]
+
+
+def check_lost_learner(prometheus, http, learner):
+    """While the learner is stopped, the alert fires and the counters stand still, so that they can be compared."""
+    learner.send_signal(signal.SIGSTOP)
+    try:
+        stopped = time.time()
+        wait_for("LearnerLost", lambda: query(prometheus, 'ALERTS{alertname="LearnerLost",alertstate="firing"}'), ALERT_SECONDS)
+        print(f"LearnerLost fires after {time.time() - stopped:.0f} s")
+        faults = [] if query(prometheus, "quorum_learner_last_step_timestamp_seconds") else ["the time of the last step is lost with the learner"]
+
+        pages = "".join(get(f"http://{target['targets'][0]}/metrics") for target in json.loads(get(f"http://{http}/sd")))
+        tokens = sum(float(count) for count in re.findall(r"^quorum_rollout_generated_tokens_total\S* (\S+)$", pages, re.MULTILINE))
+        scraped = query(prometheus, "sum(quorum_rollout_generated_tokens_total)")
+        faults += [] if scraped == [tokens] else [f"the workers generated {tokens} tokens, and Prometheus counts {scraped}"]
+    finally:
+        learner.send_signal(signal.SIGCONT)
+    wait_for("the end of LearnerLost", lambda: not query(prometheus, 'ALERTS{alertname="LearnerLost"}'))
+    return faults
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--executables", required=True, type=pathlib.Path)
@@ -115,18 +171,27 @@ def main():
     for dashboard, panel, expression in panels():
         promql_parser.parse(concrete(expression))
     run_dir = args.scratch / "run"
-    command = [args.executables.resolve() / "coordinator", "--workers", "2", "--config", "tests/configs/small.toml", "--progress", "plain"]
+    executables = args.executables.resolve()
+    # The members are started here, because a coordinator would replace a silent process of its own.
+    command = [executables / "coordinator", "--workers", "0", "--config", "tests/configs/small.toml", "--progress", "plain"]
     for setting in [*SETTINGS, f"run.dir={run_dir}"]:
         command += ["--set", setting]
     log = open(args.scratch / "run.log", "w")
     started = [subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=log)]
     try:
-        http = wait_for("the coordinator", lambda: json.loads((run_dir / "endpoints.json").read_text())["http"])
+        endpoints = wait_for("the coordinator", lambda: json.loads((run_dir / "endpoints.json").read_text()))
+        http = endpoints["http"]
+        members = {}
+        for name, executable in MEMBERS.items():
+            command = [executables / executable, "--coordinator", endpoints["url"], "--id", name, "--metrics", "127.0.0.1:0"]
+            members[name] = subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=log)
+            started.append(members[name])
         process, prometheus = start_prometheus(args.scratch, http)
         started.append(process)
-        wait_for("learner and workers", lambda: len(json.loads(get(f"http://{http}/sd"))) == 3)
-        faults = check_panels(prometheus, started[0])
+        wait_for("learner and workers", lambda: len(json.loads(get(f"http://{http}/sd"))) == len(MEMBERS))
+        faults = check_intervals() + check_panels(prometheus, started[0]) + check_labels(prometheus)
         faults += check_pages(http) if started[0].poll() is None else ["the run ended too early"]
+        faults += check_lost_learner(prometheus, http, members["learner-0"])
         rules = [r for g in json.loads(get(f"{prometheus}/api/v1/rules"))["data"]["groups"] for r in g["rules"]]
         faults += [f"rule {r['name']}: {r.get('lastError')}" for r in rules if r["health"] == "err"]
         wanted = (ROOT / "deploy/prometheus/alerts.yml").read_text().count("- alert:")
