@@ -2,6 +2,7 @@
 
 use crate::listen::Guest;
 use crate::member::ClientError;
+use crate::secret::SecretRole;
 use crate::watched::{lines, watch};
 use std::collections::HashSet;
 use std::path::Path;
@@ -56,8 +57,11 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Identifies the caller from a request's extensions.
+    /// Identifies the caller from a request's extensions, where the role of a verified secret counts first.
     pub fn identify(call: &Extensions) -> Self {
+        if let Some(role) = call.get::<SecretRole>() {
+            return Self { roles: role.roles(), key: None };
+        }
         let chain = call.get::<TlsConnectInfo<Guest>>().and_then(TlsConnectInfo::peer_certs);
         match chain.as_deref().and_then(|chain| chain.first()) {
             Some(certificate) => Self::named_in(certificate).unwrap_or(Self { roles: Roles::VIEWER, key: None }),

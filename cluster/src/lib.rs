@@ -16,7 +16,11 @@ pub mod member;
 pub mod network;
 pub mod os;
 pub mod outlet;
+#[doc(hidden)]
+pub mod own_name;
 pub mod process;
+#[doc(hidden)]
+pub mod secret;
 pub mod tls;
 pub mod token;
 pub mod typed;

@@ -18,6 +18,9 @@ const QUEUE: usize = 64;
 /// The DNS name in every worker or learner certificate from `quorum certs`. Clients that connect by IP address verify
 /// this name.
 pub const MEMBER_NAME: &str = "quorum-member";
+/// The DNS name in the certificate that a coordinator makes for itself. Clients with a secret verify this name.
+#[doc(hidden)]
+pub const COORDINATOR_NAME: &str = "quorum-coordinator";
 
 /// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with
 /// `insecure`.
@@ -26,7 +29,7 @@ pub fn may_listen(address: SocketAddr, tls: bool, token: bool, insecure: bool) -
 }
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange; aws-lc, which has, is a large C library to build")]
-fn provider() -> CryptoProvider {
+pub(crate) fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
@@ -56,13 +59,26 @@ pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemEr
         return Err(named(cert, &"there is no certificate in it"));
     }
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|e| named(key, &e))?;
-    let config = ServerConfig::builder_with_provider(Arc::new(provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|e| named(cert, &e))?
-        .with_no_client_auth()
-        .with_single_cert(chain, secret)
-        .map_err(|e| named(cert, &format!("{e} with {}", key.display())))?;
-    Ok(Arc::new(config))
+    build_server_config(chain, secret).map_err(|e| named(cert, &format!("{e} with {}", key.display())))
+}
+
+/// As [`server_config`], from PEM texts.
+///
+/// # Errors
+/// A text cannot be parsed, or the two do not match.
+#[doc(hidden)]
+pub fn server_config_from_pem(chain: &str, key: &str) -> Result<Arc<ServerConfig>, String> {
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| e.to_string())?;
+    build_server_config(chain.map_err(|e| e.to_string())?, key).map_err(|e| e.to_string())
+}
+
+fn build_server_config(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<Arc<ServerConfig>, tokio_rustls::rustls::Error> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_no_client_auth().with_single_cert(chain, key)?))
 }
 
 /// A listener that yields connections after their TLS handshake. Stops when dropped.

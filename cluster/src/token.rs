@@ -2,6 +2,7 @@
 //! The file may change at any time.
 
 use crate::member::ClientError;
+use crate::secret::Secret;
 use crate::watched::{lines, watch};
 use std::path::Path;
 use tokio::sync::watch::Receiver;
@@ -25,9 +26,20 @@ impl Token {
         watch(what, path, update).map(Self)
     }
 
+    /// A token that accepts these secrets, and sends the first.
+    #[doc(hidden)]
+    pub fn from_secrets<'a>(secrets: impl IntoIterator<Item = &'a Secret>) -> Self {
+        let headers = secrets.into_iter().filter_map(|secret| format!("Bearer {}", secret.expose()).parse().ok());
+        let (_, receiver) = tokio::sync::watch::channel(headers.collect());
+        Self(receiver)
+    }
+
     /// The `authorization` header to send.
     pub(crate) fn header(&self) -> Option<AsciiMetadataValue> {
-        self.0.borrow().first().cloned()
+        let mut header = self.0.borrow().first().cloned()?;
+        // This keeps it out of the HTTP/2 library's debug log.
+        header.set_sensitive(true);
+        Some(header)
     }
 
     /// Whether an `authorization` header has an accepted token.

@@ -1,8 +1,9 @@
 //! Documents and their pages. Nothing is drawn here: an executable that reads documents installs a [`Renderer`], so
 //! that the learner and the workers need none.
 
+use quorum_core::config::CacheSection;
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// Joins a document's name and a page's number, as in a link to a PDF's page.
 const PAGE_MARK: &str = "#page=";
@@ -10,6 +11,7 @@ const PAGE_MARK: &str = "#page=";
 const PDF_PREAMBLE: usize = 1024;
 
 static RENDERER: OnceLock<Renderer> = OnceLock::new();
+static CACHE: Mutex<Option<CacheSection>> = Mutex::new(None);
 
 /// The formats that a [`Renderer`] turns into images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,6 +138,18 @@ pub type Renderer = fn(&PageRequest) -> Result<DrawnDocument, String>;
 /// Lets this process read documents. Only the first call counts.
 pub fn install_renderer(renderer: Renderer) {
     RENDERER.get_or_init(|| renderer);
+}
+
+/// Has this process draw pages into the cache of a command's configuration.
+#[doc(hidden)]
+pub fn use_cache(cache: &CacheSection) {
+    *CACHE.lock().unwrap_or_else(PoisonError::into_inner) = Some(cache.clone());
+}
+
+/// The directory of that cache, or of the default one. `None` if it needs a home directory and there is none.
+#[doc(hidden)]
+pub fn locate_cache() -> Option<PathBuf> {
+    CACHE.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default().root()
 }
 
 pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {

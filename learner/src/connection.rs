@@ -4,12 +4,15 @@
 use crate::collective::Interrupt;
 use crate::encode::Blobs;
 use crate::error::LearnerError;
+use crate::model_files::provide_model;
 use crate::options::Options;
+use crate::run_dir::check_run_dir;
 use quorum_cluster::member::{ClientError, Heartbeat, JoinOptions, Pulse, Session, Vitals};
-use quorum_cluster::weights::{ByteCache, fetch_blob};
+use quorum_cluster::weights::{ByteCache, fetch_blobs};
 use quorum_core::footprint::LEARNER_IMAGES;
 use quorum_proto::v1;
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,13 +24,15 @@ const LONG_POLL: Duration = Duration::from_secs(15);
 /// How much longer than that its answer may take.
 const GRACE: Duration = Duration::from_secs(30);
 /// The pause between two requests to a run that is stopping, which answers them at once.
-const STOPPING_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const STOPPING_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the coordinator asks the learner to do next.
 pub(crate) enum Instruction {
     Train(v1::BatchHead, Vec<v1::BatchItem>),
     /// The run is stopping, and its last step has no checkpoint.
     Save,
+    /// The coordinator has restarted, and lacks the current weights.
+    Publish,
     /// The run has no more steps.
     Finish,
 }
@@ -37,6 +42,8 @@ pub struct Connection {
     pub session: Session,
     /// How long an absent coordinator is waited for.
     pub patience: Duration,
+    /// Where the start model is on this machine.
+    pub(crate) model_dir: PathBuf,
     runtime: Handle,
     heartbeat: Arc<Heartbeat>,
     vitals: Arc<Vitals>,
@@ -67,7 +74,10 @@ impl Connection {
         let runtime_guard = runtime.enter();
         let heartbeat = Arc::new(Heartbeat::start(&session, vitals.clone(), timeout));
         drop(runtime_guard);
+        // An outage must not cost the work of loading either.
+        session.hold(Some(v1::HeldWeights::default()));
         Ok(Self {
+            model_dir: session.reply.learner.as_ref().map(|start| PathBuf::from(&start.model_dir)).unwrap_or_default(),
             session,
             patience: timeout,
             runtime: runtime.clone(),
@@ -76,6 +86,25 @@ impl Connection {
             stop: stop.clone(),
             images: ByteCache::new(LEARNER_IMAGES),
         })
+    }
+
+    /// Checks that this machine has the coordinator's run directory, and fetches the model if it lacks that.
+    ///
+    /// # Errors
+    /// Names the directory that is missing or cannot be written.
+    #[doc(hidden)]
+    pub fn prepare_files(&mut self, options: &Options) -> Result<(), LearnerError> {
+        check_run_dir(self)?;
+        self.vitals.starting.store(true, Ordering::Relaxed);
+        let model_dir = provide_model(self, options.member.link().is_loopback());
+        self.vitals.starting.store(false, Ordering::Relaxed);
+        self.model_dir = model_dir?;
+        Ok(())
+    }
+
+    /// Whether the coordinator has restarted since this learner joined.
+    pub(crate) fn has_outlasted_coordinator(&self) -> bool {
+        self.session.epoch() != self.session.reply.epoch
     }
 
     pub(crate) fn runtime(&self) -> &Handle {
@@ -141,6 +170,10 @@ impl Connection {
     pub fn cause(&self, error: LearnerError) -> LearnerError {
         match error {
             LearnerError::Group { .. } => self.check().err().unwrap_or(error),
+            // The restarted run does not fit this learner's work after all, so the learner must load a checkpoint.
+            LearnerError::NotAccepted { reason, .. } if self.has_outlasted_coordinator() => {
+                ClientError::Fenced { url: self.session.link.url().to_owned(), reason }.into()
+            }
             other => other,
         }
     }
@@ -169,6 +202,17 @@ impl Connection {
         })
     }
 
+    /// As [`Self::interrupt`], but it also gives a reason while the coordinator or another rank is lost. That is no
+    /// cause to give up, but it explains a collective that has failed.
+    pub(crate) fn watch_for_outage(&self) -> Interrupt {
+        let interrupt = self.interrupt();
+        let vitals = self.vitals.clone();
+        Arc::new(move || {
+            let has_outage = vitals.has_outage.load(Ordering::Relaxed);
+            interrupt().or_else(|| has_outage.then(|| "the coordinator or another rank is lost".to_owned()))
+        })
+    }
+
     /// Waits until all ranks have arrived at the coordinator.
     ///
     /// # Errors
@@ -180,7 +224,7 @@ impl Connection {
         loop {
             let reply = self.wait(self.session.retry(CALL, self.patience, || {
                 let link = self.session.link.clone();
-                let request = request.clone();
+                let request = v1::FormGroupRequest { caller: Some(self.session.caller("")), ..request.clone() };
                 async move { link.call(CALL, LONG_POLL + GRACE, link.learner().form_group(request)).await }
             }))?;
 
@@ -209,19 +253,28 @@ impl Connection {
     /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         loop {
-            match self.next_instruction(step)? {
+            match self.next_instruction(step, None)? {
                 Instruction::Train(head, items) => return Ok(Some((head, items))),
                 Instruction::Finish => return Ok(None),
-                Instruction::Save => self.rest(STOPPING_PAUSE)?,
+                Instruction::Save | Instruction::Publish => self.rest(STOPPING_PAUSE)?,
             }
         }
     }
 
-    /// Waits until the coordinator has something to do for a learner that has finished `step` steps.
-    pub(crate) fn next_instruction(&self, step: u64) -> Result<Instruction, LearnerError> {
+    /// Waits until the coordinator has something to do for a learner that has finished `step` steps, and that published
+    /// its weights in the epoch `published_in`.
+    pub(crate) fn next_instruction(&self, step: u64, published_in: Option<u64>) -> Result<Instruction, LearnerError> {
         let session = &self.session;
+        let poll = || async {
+            if published_in.is_some_and(|epoch| epoch != session.epoch()) {
+                return Ok(None);
+            }
+            poll_batch(session, step).await.map(Some)
+        };
         loop {
-            let (head, items) = self.wait(session.retry("NextBatch", self.patience, || poll_batch(session, step)))?;
+            let Some((head, items)) = self.wait(session.retry("NextBatch", self.patience, poll))? else {
+                return Ok(Instruction::Publish);
+            };
             match head.state() {
                 v1::BatchState::Ready => return Ok(Instruction::Train(head, items)),
                 v1::BatchState::RunComplete => return Ok(Instruction::Finish),
@@ -240,21 +293,28 @@ impl Connection {
     /// Names the image that cannot be fetched.
     pub fn images<'a>(&mut self, hashes: impl Iterator<Item = &'a String>) -> Result<Blobs, LearnerError> {
         let mut blobs = Blobs::new();
+        let mut missing = Vec::new();
         for hash in hashes {
-            if blobs.contains_key(hash) {
-                continue;
+            match self.images.get(hash) {
+                Some(bytes) => drop(blobs.insert(hash.clone(), bytes)),
+                None => missing.push(hash.as_str()),
             }
-            let bytes = match self.images.get(hash) {
-                Some(bytes) => bytes,
-                None => {
-                    let session = &self.session;
-                    self.wait(session.retry("FetchBlob", self.patience, || fetch_blob(session, hash)))?
-                }
-            };
+        }
+
+        let mut fetched = self.wait(fetch_blobs(&self.session, &missing, self.patience))?;
+        for (hash, bytes) in missing.into_iter().filter_map(|hash| fetched.remove_entry(hash)) {
+            let bytes = bytes?;
             self.images.put(hash.clone(), bytes.clone());
-            blobs.insert(hash.clone(), bytes);
+            blobs.insert(hash, bytes);
         }
         Ok(blobs)
+    }
+}
+
+impl Drop for Connection {
+    /// Tasks that outlive the learner, such as a checkpoint's, must not bring it back into the run.
+    fn drop(&mut self) {
+        self.session.hold(None);
     }
 }
 

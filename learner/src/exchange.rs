@@ -90,10 +90,13 @@ impl Learner<'_> {
 
     fn send_refusal(&self, groups: Vec<v1::RefusedGroup>) -> Result<(), LearnerError> {
         let session = &self.connection.session;
-        let caller = Some(session.caller(format!("refuse-{}", self.step)));
-        let request = v1::RefuseRequest { caller, step: self.step, groups };
+        let step = self.step;
         let link = &session.link;
-        let attempt = || async { link.call("Refuse", COMMIT_TIMEOUT, link.learner().refuse(request.clone())).await };
+        let attempt = || async {
+            let caller = Some(session.caller(format!("refuse-{step}")));
+            let request = v1::RefuseRequest { caller, step, groups: groups.clone() };
+            link.call("Refuse", COMMIT_TIMEOUT, link.learner().refuse(request)).await
+        };
         self.connection.wait(session.retry("Refuse", RETRY_TIMEOUT, attempt))?;
         Ok(())
     }

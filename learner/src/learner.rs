@@ -49,6 +49,8 @@ pub struct Learner<'g> {
     pub(crate) policy: PolicyDist,
     /// Digest of the current weights, in the form in which they are published.
     pub(crate) digest: String,
+    /// The epoch of the coordinator that got the last weights.
+    pub(crate) published_in: Option<u64>,
     pub(crate) step: u64,
     pub(crate) run_dir: PathBuf,
     pub(crate) threads: usize,
@@ -84,8 +86,16 @@ impl Learner<'_> {
         let start = Instant::now();
         self.connection.holds(self.step);
         let digest = self.digest.clone();
-        let (backend, cx) = self.backend_and_context();
-        backend.publish(cx, &digest)?;
+        // If the coordinator restarts meanwhile, the new one may lack a teacher that the old one got.
+        loop {
+            let epoch = self.connection.session.epoch();
+            let (backend, cx) = self.backend_and_context();
+            backend.publish(cx, &digest)?;
+            self.published_in = Some(epoch);
+            if self.connection.session.epoch() == epoch {
+                break;
+            }
+        }
         self.timer.add("publish", start);
         Ok(())
     }
@@ -225,10 +235,12 @@ impl Learner<'_> {
     /// Prepares the current weights for publishing, and records their digest.
     pub(crate) fn seal(&mut self) -> Result<(), LearnerError> {
         let start = Instant::now();
-        self.digest = self.retry_if_disk_full(WEIGHTS, weight_size(self.parts.precision), |learner| {
+        let digest = self.retry_if_disk_full(WEIGHTS, weight_size(self.parts.precision), |learner| {
             let (backend, cx) = learner.backend_and_context();
             backend.seal(cx)
         })?;
+        let previous_digest = std::mem::replace(&mut self.digest, digest.clone());
+        self.connection.session.hold(Some(v1::HeldWeights { version: self.step, digest, previous_digest }));
         self.timer.add("publish", start);
         Ok(())
     }
@@ -250,7 +262,7 @@ impl Learner<'_> {
         let (checkpoint, checkpoint_manifest) =
             checkpoint.map(|written| (written.name, written.manifest_sha256)).unwrap_or_default();
         let session = &self.connection.session;
-        let request = v1::CommitRequest {
+        let mut request = v1::CommitRequest {
             caller: Some(session.caller(format!("step-{step}"))),
             step,
             version: self.step,
@@ -260,12 +272,34 @@ impl Learner<'_> {
             checkpoint,
             checkpoint_manifest,
         };
-        self.connection.wait(crate::publish::commit(session, &request))?;
+        match self.connection.wait(crate::publish::commit(session, &request)) {
+            Err(LearnerError::NotAccepted { .. }) if self.connection.has_outlasted_coordinator() => {
+                self.commit_after_restart(&mut request)?
+            }
+            result => result?,
+        }
         self.finish_checkpoint_in_background(Some(request));
 
         metrics::export(step, &step_metrics, &self.timer);
         tracing::info!(step = step + 1, digest = %self.digest, loss = step_metrics.get("loss"), "step committed");
         Ok(())
+    }
+
+    /// Gives a restarted coordinator what it lacks of the step, and commits again.
+    fn commit_after_restart(&mut self, request: &mut v1::CommitRequest) -> Result<(), LearnerError> {
+        let checkpoint = self.run_dir.join("checkpoints").join(&request.checkpoint);
+        // Several ranks write a checkpoint together, and the others have gone on by now.
+        if !request.checkpoint.is_empty()
+            && !checkpoint.is_dir()
+            && self.group.share().world == 1
+            && let Some(written) = self.write_checkpoint(true, Instant::now())?
+        {
+            request.checkpoint_manifest = written.manifest_sha256;
+        }
+        if self.published_in != Some(self.connection.session.epoch()) {
+            self.publish()?;
+        }
+        self.connection.wait(crate::publish::commit(&self.connection.session, request))
     }
 
     /// Returns the duration of each phase and the throughput of a step that trained on `tokens` tokens.

@@ -5,7 +5,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use clap::Parser;
-use quorum_cluster::member::{JoinOptions, RUN_FAILED, Session, set_ready, shutdown_signal};
+use quorum_cluster::member::{JoinOptions, MemberFailure, RUN_FAILED, Session, set_ready, shutdown_signal};
 use quorum_cluster::process::NOT_INSTALLED;
 use quorum_cluster::{listen, logging};
 use quorum_engine::Device;
@@ -123,7 +123,7 @@ fn check_backend(options: &Options) -> anyhow::Result<String> {
     Ok(check_torch(&devices)?)
 }
 
-/// Joins, trains, and joins again after being fenced: a new epoch starts from the newest checkpoint.
+/// Joins and trains. If it is fenced and may not carry on, it joins again and starts from the newest checkpoint.
 fn serve(
     options: &Options,
     world_rank: WorldRank,
@@ -133,7 +133,7 @@ fn serve(
     let metrics_address = runtime.block_on(metrics::start(&options.member.page()))?;
     let mut join = make_join_options(options, world_rank, metrics_address);
     loop {
-        let connection = Connection::join(&join, options, runtime, stop)?;
+        let mut connection = Connection::join(&join, options, runtime, stop)?;
         let session = connection.session.clone();
         // Any later join must find the same run with the same configuration.
         join.run_id.clone_from(&session.reply.run_id);
@@ -142,24 +142,35 @@ fn serve(
         set_ready(true);
 
         let mut can_rejoin = true;
-        let result = Group::form(&connection, options).and_then(|mut group| {
+        let formed = connection.prepare_files(options).and_then(|()| Group::form(&connection, options));
+        let result = formed.and_then(|mut group| {
             can_rejoin = group.can_form_again();
             train(connection, &mut group, options)
                 .inspect_err(|error| leave_group(&mut group, error, &session, runtime))
         });
 
-        let reason = match &result {
+        match &result {
             Err(error) if can_rejoin && error.may_pass() => {
                 tracing::info!(%error, "joining again");
                 std::thread::sleep(REJOIN_PAUSE);
                 continue;
             }
-            Err(LearnerError::Stopped(reason)) => reason.clone(),
-            Err(error) => error.to_string(),
-            Ok(()) => "done".to_owned(),
-        };
-        runtime.block_on(session.leave(&reason));
+            Err(error) => runtime.block_on(leave_after(error, &session)),
+            Ok(()) => runtime.block_on(session.leave("done")),
+        }
         return result;
+    }
+}
+
+/// Leaves the run, and has the coordinator show the error unless it has ended the run itself.
+async fn leave_after(error: &LearnerError, session: &Session) {
+    match error {
+        LearnerError::Stopped(reason) => session.leave(reason).await,
+        _ if error.is_run_failed() => session.leave(&error.to_string()).await,
+        _ => {
+            let lacks_run_dir = matches!(error, LearnerError::RunDir { .. });
+            session.leave_after_failure(MemberFailure { message: error.to_string(), lacks_run_dir }).await
+        }
     }
 }
 
@@ -180,6 +191,7 @@ fn make_join_options(options: &Options, world_rank: WorldRank, metrics_address: 
         rank: world_rank.rank,
         world: world_rank.world,
         patience: options.member.join_timeout(),
+        reconnect_timeout: options.member.reconnect_timeout(),
     }
 }
 
@@ -196,7 +208,7 @@ fn leave_group(group: &mut Group, error: &LearnerError, session: &Session, runti
     let will_rejoin = group.can_form_again() && error.may_pass();
     if !will_rejoin {
         // Tell the coordinator first, because aborting an MPI group ends this process.
-        runtime.block_on(session.leave(&error.to_string()));
+        runtime.block_on(leave_after(error, session));
     }
     if !error.ends_all() {
         metrics::group_ended(error);

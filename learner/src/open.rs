@@ -27,7 +27,7 @@ impl<'g> Learner<'g> {
         let session = connection.session.clone();
         let config = session.config.clone();
         let learner_start = session.reply.learner.clone().unwrap_or_default();
-        let model_dir = PathBuf::from(&learner_start.model_dir);
+        let model_dir = connection.model_dir.clone();
         let run_dir = PathBuf::from(&learner_start.run_dir);
 
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
@@ -62,6 +62,7 @@ impl<'g> Learner<'g> {
             backend,
             policy,
             digest: String::new(),
+            published_in: None,
             step: 0,
             run_dir,
             threads,

@@ -3,8 +3,10 @@
 use crate::error::LearnerError;
 use crate::transport::{self, Transport, TransportChoice, WorldRank};
 use clap::Parser;
+use quorum_cluster::foreign::to_id;
 use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores, seconds};
+use quorum_cluster::os::hostname;
 use quorum_core::config::RunConfig;
 use quorum_engine::Devices;
 use std::time::Duration;
@@ -93,12 +95,12 @@ impl Options {
     }
 
     /// The name by which the coordinator knows this rank. Several ranks share one `--id`, so each appends its number.
-    /// The default includes the process id, so that two learners started by hand are not taken for one.
+    /// The default includes the host and the process id, so that two learners started by hand are not taken for one.
     pub fn caller_id(&self, world_rank: WorldRank) -> String {
         match &self.id {
             Some(id) if world_rank.world > 1 => format!("{id}-{}", world_rank.rank),
             Some(id) => id.clone(),
-            None => format!("learner-{}-{}", world_rank.rank, std::process::id()),
+            None => format!("learner-{}-{}-{}", world_rank.rank, to_id(&hostname()), std::process::id()),
         }
     }
 
@@ -171,6 +173,6 @@ mod tests {
             Options::try_parse_from(line.iter().chain(more)).unwrap().caller_id(WorldRank { rank, world })
         };
         assert_eq!([resolve(&["--id", "a"], 0, 1), resolve(&["--id", "a"], 2, 4)], ["a", "a-2"]);
-        assert_eq!(resolve(&[], 1, 2), format!("learner-1-{}", std::process::id()));
+        assert_eq!(resolve(&[], 1, 2), format!("learner-1-{}-{}", to_id(&hostname()), std::process::id()));
     }
 }

@@ -39,13 +39,13 @@ pub async fn publish(
 
 /// Notifies the coordinator of a version whose files are already in the run directory.
 pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, digest: &str) -> Result<(), LearnerError> {
-    let message = v1::PublishChunk {
+    let make_message = || v1::PublishChunk {
         caller: Some(session.caller(format!("version-{version}"))),
         chunk: Some(v1::WeightChunk { version, weights_digest: digest.to_owned(), ..Default::default() }),
         teacher: whose == Whose::Teacher,
         in_files: true,
     };
-    send(session, version, RETRY_TIMEOUT, || std::iter::once(message.clone())).await
+    send(session, version, RETRY_TIMEOUT, || std::iter::once(make_message())).await
 }
 
 /// Streams a version to the coordinator. Each attempt calls `make_chunks` for a fresh stream.
@@ -72,11 +72,14 @@ where
 }
 
 /// Commits a step, retrying after transient failures.
-pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
+#[doc(hidden)]
+pub async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
     let link = &session.link;
     let reply = session
         .retry("Commit", RETRY_TIMEOUT, || async {
-            link.call("Commit", COMMIT_TIMEOUT, link.learner().commit(request.clone())).await
+            let caller = request.caller.clone().map(|caller| v1::Caller { epoch: session.epoch(), ..caller });
+            let request = v1::CommitRequest { caller, ..request.clone() };
+            link.call("Commit", COMMIT_TIMEOUT, link.learner().commit(request)).await
         })
         .await?;
     if reply.accepted {

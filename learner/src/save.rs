@@ -64,7 +64,11 @@ impl Learner<'_> {
     }
 
     /// Writes a checkpoint of the current weights. Returns `None` if it is finished in the background.
-    fn write_checkpoint(&mut self, in_foreground: bool, start: Instant) -> Result<Option<Written>, LearnerError> {
+    pub(crate) fn write_checkpoint(
+        &mut self,
+        in_foreground: bool,
+        start: Instant,
+    ) -> Result<Option<Written>, LearnerError> {
         let path = format!("checkpoints/{}", checkpoint::name_of(self.step));
         let saved = self.retry_if_disk_full(&path, CHECKPOINT_BYTES_PER_WEIGHT, |learner| {
             learner.save(in_foreground).inspect_err(metrics::checkpoint_failed)

@@ -1,7 +1,7 @@
 //! Finds groups that cannot be trained on, before anything is computed, and has them sampled again.
 //! The coordinator also checks what workers send; these are the conditions that the learner depends on.
 
-use crate::connection::Instruction;
+use crate::connection::{Instruction, STOPPING_PAUSE};
 use crate::error::LearnerError;
 use crate::learner::Learner;
 use quorum_core::types::Completion;
@@ -37,14 +37,19 @@ fn find_defect(completion: &v1::CompletionMsg, vocabulary: usize, forbidden: &[u
 }
 
 impl Learner<'_> {
-    /// Waits for the current step's batch, and saves the last step meanwhile if the coordinator asks for that.
+    /// Waits for the current step's batch, and saves or publishes the last step meanwhile if that is needed.
     fn wait_for_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
-        match self.connection.next_instruction(self.step)? {
-            Instruction::Train(head, items) => Ok(Some((head, items))),
-            Instruction::Finish => Ok(None),
-            Instruction::Save => {
-                self.save_last_step()?;
-                self.connection.next_batch(self.step)
+        let mut is_saved = false;
+        loop {
+            match self.connection.next_instruction(self.step, self.published_in)? {
+                Instruction::Train(head, items) => return Ok(Some((head, items))),
+                Instruction::Finish => return Ok(None),
+                Instruction::Publish => self.publish()?,
+                Instruction::Save if is_saved => self.connection.rest(STOPPING_PAUSE)?,
+                Instruction::Save => {
+                    self.save_last_step()?;
+                    is_saved = true;
+                }
             }
         }
     }

@@ -15,3 +15,11 @@ pub const PROTOCOL_VERSION: u32 = 2;
 
 /// Most submissions of one `SubmitBatch`.
 pub const SUBMISSIONS: usize = 256;
+
+/// Maximum blobs in one FetchBlob call.
+#[doc(hidden)]
+pub const BLOBS_PER_CALL: usize = 512;
+
+/// How long a member waits for a coordinator that it has lost, unless `--reconnect-seconds` says otherwise.
+#[doc(hidden)]
+pub const RECONNECT_SECONDS: f64 = 600.0;

@@ -57,7 +57,7 @@ pub struct Options {
     #[arg(long, value_name = "NAME", env = "QUORUM_ID")]
     pub id: Option<String>,
     /// Address for relaying weights to other workers, or "off". Default: a free port if the coordinator is local,
-    /// otherwise off. A non-loopback address needs --tls-cert, --tls-key and --token-file, or --insecure.
+    /// otherwise off. A non-loopback address needs a secret, or --tls-cert, --tls-key and --token-file, or --insecure.
     #[arg(long, value_name = "HOST:PORT", env = "QUORUM_RELAY", help_heading = "Connection")]
     pub relay: Option<String>,
     /// Directory for relaying weights over 64 MB while they download.

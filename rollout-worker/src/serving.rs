@@ -1,5 +1,6 @@
 //! A session's main loop: each engine repeats lease → weights → images → generate → submit.
 
+mod ahead;
 mod round;
 
 use crate::engine_actor::EngineHandle;
@@ -18,6 +19,7 @@ use futures::stream::FuturesUnordered;
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set_ready};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_proto::v1;
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -41,7 +43,9 @@ pub(crate) struct Serving {
     heartbeat: Heartbeat,
     pub vitals: Arc<Vitals>,
     weights: Mutex<WeightStore>,
-    images: Mutex<Images>,
+    images: Images,
+    /// How long the last static batch took, and the fetching of the one after it.
+    pace: std::sync::Mutex<Option<ahead::Pace>>,
     submissions: std::sync::Mutex<JoinSet<()>>,
 }
 
@@ -54,7 +58,9 @@ impl Serving {
     ) -> Result<Self, WorkerError> {
         let vitals = Arc::new(Vitals::default());
         let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_timeout());
+        vitals.starting.store(true, Ordering::Relaxed);
         let Engines { handles, trainable } = engines.engines(&session, options, cache).await?;
+        vitals.starting.store(false, Ordering::Relaxed);
         Ok(Self {
             weights: Mutex::new(WeightStore::new(trainable, cache.clone()).following(&session, options)),
             engines: handles,
@@ -64,7 +70,8 @@ impl Serving {
             reconnect_timeout: options.member.reconnect_timeout(),
             heartbeat,
             vitals,
-            images: Mutex::default(),
+            images: Images::default(),
+            pace: std::sync::Mutex::default(),
             submissions: std::sync::Mutex::default(),
         })
     }
@@ -79,6 +86,7 @@ impl Serving {
                 () = stop.release.cancelled() => Ok(SessionEnd::Drained),
                 pulse = pulse => to_session_end(pulse),
                 end = self.run_rounds(stop) => end,
+                never = self.report_starting_servers() => match never {},
             }
         };
         set_ready(false);
@@ -158,6 +166,18 @@ impl Serving {
 
         self.wait_for_submissions().await;
         end.unwrap_or(Ok(SessionEnd::Drained))
+    }
+
+    /// Has the heartbeats say whether a server is still starting, which can take longer than many leases.
+    async fn report_starting_servers(&self) -> Infallible {
+        if self.servers.is_empty() {
+            return std::future::pending().await;
+        }
+        loop {
+            let is_starting = self.servers.iter().any(|server| server.is_starting());
+            self.vitals.starting.store(is_starting, Ordering::Relaxed);
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     async fn wait_for_submissions(&self) {

@@ -162,8 +162,11 @@ impl WeightStore {
         let digest = &fetched.weights.digest;
         let from = &fetched.delivery.source;
         tracing::debug!(version, %digest, seconds, from, stream = ?fetched.stream, "weights fetched");
-        fetched.report(session, seconds).await;
-        Ok(fetched.weights)
+        let weights = fetched.weights.clone();
+        // Sampling need not wait for this round trip.
+        let session = session.clone();
+        tokio::spawn(async move { fetched.report(&session, seconds).await });
+        Ok(weights)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::metrics;
 use crate::options::Options;
 use crate::relay::{Relay, RelayCache};
 use crate::serving::Serving;
-use quorum_cluster::member::{ClientError, JoinOptions, Session};
+use quorum_cluster::member::{ClientError, JoinOptions, MemberFailure, Session};
 use quorum_proto::v1;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -65,6 +65,12 @@ pub async fn run_on(
     stop: Stop,
 ) -> Result<(), WorkerError> {
     let mut relay = Relay::bind(options.relay()).await?;
+    if options.relay_dir.is_some() && relay.url.is_empty() {
+        tracing::warn!("--relay-dir has no effect without --relay HOST:PORT");
+    }
+    if !options.engine_url.is_empty() && options.device.iter().any(|devices| devices.is_cuda()) {
+        tracing::warn!("--device does not choose the GPUs of the servers of --engine-url, which do the sampling");
+    }
     let mut join = join_options(&options, metrics_address, &relay);
     let mut failed_transfers = 0;
     loop {
@@ -77,8 +83,17 @@ pub async fn run_on(
             Ok(session) => {
                 record_join(&session, &mut join, &options);
                 join.patience = options.member.reconnect_timeout();
-                relay.serve(&session)?;
-                serve_session(session, &options, &relay.shelf, &mut engines, &stop, &mut failed_transfers).await
+                let ended = async {
+                    relay.serve(&session)?;
+                    let cache = &relay.shelf;
+                    serve_session(session.clone(), &options, cache, &mut engines, &stop, &mut failed_transfers).await
+                };
+                let ended = ended.await;
+                if let Some(error) = ended.as_ref().err().filter(|error| !error.is_run_failed()) {
+                    let failure = MemberFailure { message: error.to_string(), lacks_run_dir: false };
+                    session.leave_after_failure(failure).await;
+                }
+                ended
             }
             Err(error) => Err(error.into()),
         };
@@ -124,6 +139,7 @@ fn join_options(options: &Options, metrics_address: String, relay: &Relay) -> Jo
         rank: 0,
         world: 1,
         patience: options.member.join_timeout(),
+        reconnect_timeout: options.member.reconnect_timeout(),
     }
 }
 

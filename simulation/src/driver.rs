@@ -13,6 +13,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(20);
 /// Longest time without progress while nothing is wrong.
 const HANG: Duration = Duration::from_secs(30);
+/// Longest fault before the first step. A run rightly ends if its members do not join within `cluster.join_seconds`.
+const LONGEST_FIRST_FAULT: Duration = Duration::from_secs(30);
 /// Longest run: one that replays for ever makes progress, too.
 const LONGEST: Duration = Duration::from_secs(7200);
 
@@ -120,6 +122,7 @@ impl<'a> Driver<'a> {
             for _ in 0..w.dice.within(1..4) {
                 let start = w.now + w.dice.millis(0..2000);
                 let (fault, lasts) = self.scenario.fault(&mut w.dice);
+                let lasts = if w.history.committed == 0 { lasts.min(LONGEST_FIRST_FAULT) } else { lasts };
                 changes.extend([(start, fault, true), (start + lasts, fault, false)]);
             }
         });

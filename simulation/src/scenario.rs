@@ -49,8 +49,7 @@ impl Scenario {
         let mut dice = Dice::new("scenario", seed);
         let prompts = prompts.unwrap_or(dice.within(2..9) as u32);
         let always = "preset=digits-grpo rollout.group_size=4 rollout.max_new_tokens=6 view.count=2 vote.min_votes=1 \
-                      optim.gradient_batches=1 eval.samples=2 cluster.insecure=true cluster.join_seconds=600 \
-                      cluster.calls_per_second=0";
+                      optim.gradient_batches=1 eval.samples=2 cluster.insecure=true cluster.calls_per_second=0";
         let modes =
             ["", "rollout.max_lag=1", "rollout.refill=2", "rollout.max_lag=3", "teacher.samples=4 teacher.every=3"];
         let mode = modes[seed as usize % modes.len()];
@@ -80,6 +79,12 @@ impl Scenario {
     /// The same run with one worker, and nothing that goes wrong.
     pub fn undisturbed(&self) -> Self {
         Self { workers: 1, engines: 1, cut: Some(Cut(0)), ..self.clone() }
+    }
+
+    /// Whether the learner keeps its weights through an outage. Otherwise it loads a checkpoint, as one of an earlier
+    /// release does. The first seeds stay those in which the planted bugs are found.
+    pub fn learner_carries_on(&self) -> bool {
+        self.seed >= 200 && !self.seed.is_multiple_of(7)
     }
 
     /// Those that keep to the rules.

@@ -49,6 +49,7 @@ impl Scene {
             rank: 0,
             world: 1,
             patience: Duration::from_secs(30),
+            reconnect_timeout: Duration::ZERO,
         };
         let session = Session::join(&join).await.unwrap();
         let heartbeat = Heartbeat::start(&session, Arc::default(), Duration::from_secs(30));

@@ -151,6 +151,7 @@ pub async fn join(link: LinkOptions, id: &str, relay_address: String) -> Result<
         rank: 0,
         world: 1,
         patience: TIMEOUT,
+        reconnect_timeout: Duration::ZERO,
     })
     .await
 }

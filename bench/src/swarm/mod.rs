@@ -274,6 +274,7 @@ pub(crate) fn options(url: &str, role: Role, caller_id: String) -> JoinOptions {
         world: 1,
         relay_address: String::new(),
         patience: Duration::from_secs(60),
+        reconnect_timeout: Duration::ZERO,
     }
 }
 

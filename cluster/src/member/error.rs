@@ -1,5 +1,6 @@
 //! Errors between a process and its coordinator, classified by how the process must react.
 
+use super::handshake::explain_failed_handshake;
 use tonic::{Code, Status};
 
 /// Exit status of a worker or learner whose run has failed.
@@ -45,21 +46,40 @@ pub enum ClientError {
     /// The coordinator sent a reply that this build does not understand.
     #[error("coordinator {url} sent an unusable answer to {call}: {reason}; run processes of one Quorum version")]
     Protocol { url: String, call: &'static str, reason: String },
+    /// The secret is malformed, or does not go with the other flags.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Secret(String),
+    /// This process and the coordinator do not trust each other, or only one of them speaks TLS.
+    #[doc(hidden)]
+    #[error("cannot connect to coordinator {url}: {cause}")]
+    Handshake { url: String, cause: &'static str },
 }
 
 impl ClientError {
     /// Classifies a gRPC status by how the caller must react.
     pub(crate) fn from_status(url: &str, call: &'static str, status: &Status) -> Self {
         let url = url.to_owned();
-        let reason = describe(status);
+        let mut reason = describe(status);
+        let is_first_contact = matches!(call, "Join" | "Status");
+        // Only an error of the transport has a source.
+        if let Some(cause) = explain_failed_handshake(&reason).filter(|_| std::error::Error::source(status).is_some()) {
+            if is_first_contact {
+                return Self::Handshake { url, cause };
+            }
+            // Another server may hold the address for a while.
+            cause.clone_into(&mut reason);
+        }
         match status.code() {
             Code::FailedPrecondition => Self::Fenced { url, reason },
             Code::Aborted => Self::RunFailed { url, reason },
             Code::NotFound => Self::Missing { url, what: call.to_owned(), reason },
             // The token was valid at Join, so it is being rotated.
             // The new file may reach one side a minute after the other.
-            Code::Unauthenticated if !matches!(call, "Join" | "Status") => Self::Transient { url, call, reason },
-            Code::Unauthenticated if reason.contains("--token-file") => Self::Refused { url, call, reason },
+            Code::Unauthenticated if !is_first_contact => Self::Transient { url, call, reason },
+            Code::Unauthenticated if reason.contains("--token-file") || reason.contains("secret") => {
+                Self::Refused { url, call, reason }
+            }
             Code::Unauthenticated => {
                 let reason = format!("{reason}; give --token-file with the coordinator's token");
                 Self::Refused { url, call, reason }

@@ -1,6 +1,7 @@
 //! Flags shared by the executables: the coordinator's address, credentials, timeouts and the metrics endpoint.
 
 use super::{ClientError, LinkOptions, PageOptions};
+use crate::secret::{SECRET_FILE_VARIABLE, SECRET_VARIABLE, Secret};
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,6 +13,13 @@ pub const TRY_OFFLOAD: &str = "QUORUM_TRY_OFFLOAD";
 /// What convinces a coordinator, and by what it is recognised.
 #[derive(Debug, Clone, Args)]
 pub struct Credentials {
+    /// Secret from the join line that `quorum train --host NAME` prints. Prefer the variable or --secret-file, since
+    /// other users of this machine can read a command line.
+    #[arg(long, value_name = "SECRET", env = SECRET_VARIABLE, hide_env_values = true, help_heading = "Security")]
+    pub secret: Option<Secret>,
+    /// File with that secret. Overrides --secret.
+    #[arg(long, value_name = "FILE", env = SECRET_FILE_VARIABLE, help_heading = "Security")]
+    pub secret_file: Option<PathBuf>,
     /// File with the run's shared token.
     #[arg(long, value_name = "FILE", env = "QUORUM_TOKEN_FILE", help_heading = "Security")]
     pub token_file: Option<PathBuf>,
@@ -37,6 +45,8 @@ impl Credentials {
             tls_ca: self.tls_ca.clone(),
             tls_cert: self.tls_cert.clone(),
             tls_key: self.tls_key.clone(),
+            secret: self.secret.clone(),
+            secret_file: self.secret_file.clone(),
         }
     }
 }
@@ -74,8 +84,8 @@ pub struct MemberFlags {
     /// Timeout for the first connection to the coordinator.
     #[arg(long, value_name = "SECONDS", default_value_t = 60.0, help_heading = "Connection")]
     pub join_seconds: f64,
-    /// Timeout for reconnecting.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600.0, help_heading = "Connection")]
+    /// Timeout for reconnecting. The run waits as long for this process.
+    #[arg(long, value_name = "SECONDS", default_value_t = quorum_proto::RECONNECT_SECONDS, help_heading = "Connection")]
     pub reconnect_seconds: f64,
 }
 

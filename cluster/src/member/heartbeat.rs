@@ -1,12 +1,13 @@
 //! Sends heartbeats and handles the replies on a separate task, so that a process busy with a long computation does not
 //! look dead.
 
+use super::metrics_page::pack_metrics;
 use super::token_rate::{TokenCount, TokenRate};
 use super::{ClientError, Session};
 use quorum_proto::v1;
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -15,8 +16,13 @@ use tokio::time::Instant;
 
 /// How many of the newest cancelled leases are remembered. More than a worker holds at a time.
 const CANCELLED: usize = 4096;
+/// Shortest interval between two heartbeats that carry the metrics page.
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
+/// A silence of the coordinator is logged after this long, and then at every reminder.
+const FIRST_WARNING: Duration = Duration::from_secs(5);
+const REMINDER: Duration = Duration::from_secs(30);
 
-/// What a process reports about itself.
+/// What a process reports about itself, and what its heartbeats find out.
 #[derive(Debug, Default)]
 pub struct Vitals {
     /// Policy version served.
@@ -27,6 +33,15 @@ pub struct Vitals {
     pub tokens: AtomicU64,
     /// What cannot be written because a disk is full; empty otherwise.
     pub disk_full: Mutex<String>,
+    /// Whether the process is fetching the model, or its inference server is starting.
+    #[doc(hidden)]
+    pub starting: AtomicBool,
+    /// Whether the last heartbeat went unanswered, or told of a lost rank in this learner's group.
+    #[doc(hidden)]
+    pub has_outage: AtomicBool,
+    /// The shortest time that a heartbeat has taken; `None` before the first reply.
+    #[doc(hidden)]
+    pub round_trip: Mutex<Option<Duration>>,
 }
 
 /// State of the session with the coordinator.
@@ -129,26 +144,50 @@ impl Beater {
         };
         let mut rate = TokenRate::new(count_tokens());
         let mut answered = joined;
+        let mut next_warning = FIRST_WARNING;
+        let mut metrics_due = joined;
         loop {
             let count = count_tokens();
-            match self.beat(count.tokens, rate.update(count), deadline).await {
+            let mut request = self.make_request(count.tokens, rate.update(count));
+            if Instant::now() >= metrics_due {
+                request.metrics = pack_metrics().into();
+                metrics_due = Instant::now() + METRICS_INTERVAL;
+            }
+
+            let result = self.beat(request, deadline).await;
+            let has_outage = result.as_ref().map_or(true, |reply| reply.rank_lost);
+            self.vitals.has_outage.store(has_outage, Ordering::Relaxed);
+            let silence = answered.elapsed();
+            match result {
                 Ok(reply) if reply.stop => return Pulse::Stopped(reply.reason),
                 Ok(reply) => {
+                    if next_warning > FIRST_WARNING {
+                        tracing::info!("the coordinator answers again after {:.0} s", silence.as_secs_f64());
+                    }
                     answered = Instant::now();
+                    next_warning = FIRST_WARNING;
                     self.cancelled.extend(reply.cancelled_leases);
                 }
                 Err(ClientError::Fenced { reason, .. }) => return Pulse::Fenced(reason),
                 Err(error) if !error.is_transient() => return Pulse::Lost(error),
-                Err(error) if answered.elapsed() > self.timeout => return Pulse::Lost(self.given_up(error)),
+                Err(error) if silence > self.timeout => return Pulse::Lost(self.given_up(error)),
+                Err(error) if silence > interval + next_warning => {
+                    next_warning += REMINDER;
+                    let seconds = silence.as_secs_f64();
+                    let limit = self.timeout.as_secs_f64();
+                    tracing::warn!(
+                        "the coordinator is lost; waiting: {seconds:.0} s of at most {limit:.0} s ({error})"
+                    );
+                }
                 Err(error) => tracing::debug!(%error, "heartbeat not answered"),
             }
             tokio::time::sleep(interval).await;
         }
     }
 
-    async fn beat(&self, tokens: u64, rate: f64, deadline: Duration) -> Result<v1::HeartbeatReply, ClientError> {
+    fn make_request(&self, tokens: u64, rate: f64) -> v1::HeartbeatRequest {
         let running_leases = self.vitals.leases.load(Ordering::Relaxed);
-        let request = v1::HeartbeatRequest {
+        v1::HeartbeatRequest {
             caller: Some(self.session.caller("")),
             version: self.vitals.version.load(Ordering::Relaxed),
             running_leases,
@@ -156,9 +195,27 @@ impl Beater {
             tokens_per_second: rate,
             generated_tokens_total: tokens,
             disk_full: self.vitals.disk_full.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-        };
+            starting: self.vitals.starting.load(Ordering::Relaxed),
+            metrics: Default::default(),
+        }
+    }
+
+    async fn beat(&self, request: v1::HeartbeatRequest, deadline: Duration) -> Result<v1::HeartbeatReply, ClientError> {
         let link = &self.session.link;
-        link.call("Heartbeat", deadline, link.cluster().heartbeat(request)).await
+        let sent = Instant::now();
+        match link.call("Heartbeat", deadline, link.cluster().heartbeat(request)).await {
+            Ok(reply) => {
+                let mut shortest = self.vitals.round_trip.lock().unwrap_or_else(PoisonError::into_inner);
+                *shortest = Some(sent.elapsed().min(shortest.unwrap_or(Duration::MAX)));
+                Ok(reply)
+            }
+            Err(error) if error.is_fenced() => {
+                self.session.carry_on(error).await?;
+                // The next heartbeat tells whether the other ranks are back.
+                Ok(v1::HeartbeatReply { rank_lost: true, ..Default::default() })
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn given_up(&self, error: ClientError) -> ClientError {

@@ -1,8 +1,10 @@
 //! A lazily connected channel to the coordinator, with keepalive, TLS, token and deadlines.
 //! It reconnects automatically; callers do the retrying.
 
+use super::pinned::PinnedCa;
 use super::{ClientError, announced};
-use crate::tls::MEMBER_NAME;
+use crate::secret::Secret;
+use crate::tls::{COORDINATOR_NAME, MEMBER_NAME, choose_provider};
 use crate::token::Token;
 use quorum_proto::v1::cluster_client::ClusterClient;
 use quorum_proto::v1::learner_client::LearnerClient;
@@ -22,12 +24,16 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Message size limit until Join returns the run's limit.
 const FIRST_LIMIT: usize = 64 << 20;
+/// Bytes in flight that HTTP/2 allows a stream and a connection. A transfer moves at most one window in a round trip,
+/// so they are larger than TCP's usual buffers.
+pub const STREAM_WINDOW: u32 = 16 << 20;
+pub const CONNECTION_WINDOW: u32 = 32 << 20;
 
 /// Where and how to connect.
 #[derive(Debug, Clone, Default)]
 pub struct LinkOptions {
     /// `http://HOST:PORT` or `https://HOST:PORT`.
-    /// A bare `HOST:PORT` is plaintext, and `file:PATH` reads the address from PATH.
+    /// A bare `HOST:PORT` is plaintext unless there is a secret, and `file:PATH` reads the address from PATH.
     pub url: String,
     /// File whose first line is sent as bearer token.
     pub token_file: Option<PathBuf>,
@@ -36,9 +42,40 @@ pub struct LinkOptions {
     /// PEM file of this process's certificate; requires `tls_key`.
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+    /// Takes the place of the token and the certificates.
+    #[doc(hidden)]
+    pub secret: Option<Secret>,
+    /// File with the secret, which overrides `secret`.
+    #[doc(hidden)]
+    pub secret_file: Option<PathBuf>,
 }
 
 impl LinkOptions {
+    /// Whether a secret is given. An empty variable counts as none.
+    #[doc(hidden)]
+    pub fn has_secret(&self) -> bool {
+        self.secret_file.is_some() || self.secret.as_ref().is_some_and(|secret| !secret.expose().is_empty())
+    }
+
+    /// Returns the secret, if one is given.
+    ///
+    /// # Errors
+    /// It is malformed, its file cannot be read, or a token or certificates are given too.
+    fn read_secret(&self) -> Result<Option<Secret>, ClientError> {
+        let secret = match (&self.secret_file, &self.secret) {
+            (Some(file), _) => Secret::read(file)?,
+            (None, Some(secret)) if self.has_secret() => secret.clone(),
+            (None, _) => return Ok(None),
+        };
+        secret.ca_sha256()?;
+        if self.token_file.is_some() || self.tls_ca.is_some() || self.tls_cert.is_some() {
+            let reason = "a secret takes the place of --token-file and the --tls- flags: give one or the other, and \
+                          check the QUORUM_ variables of this shell";
+            return Err(ClientError::Secret(reason.into()));
+        }
+        Ok(Some(secret))
+    }
+
     /// Whether the coordinator is on this machine. False if its address file does not exist yet.
     pub fn is_loopback(&self) -> bool {
         self.found().is_ok_and(|found| loopback(&found.url))
@@ -81,6 +118,13 @@ impl Interceptor for Auth {
 
 type Service = InterceptedService<Channel, Auth>;
 
+/// Who is at the other end of a link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Server {
+    Coordinator,
+    Relay,
+}
+
 /// A channel to the coordinator; cheap to clone.
 #[derive(Clone)]
 pub struct Link {
@@ -97,12 +141,13 @@ impl Link {
     /// # Errors
     /// The address, token file or CA file is unusable. The error names it.
     pub fn new(options: &LinkOptions) -> Result<Self, ClientError> {
-        Self::open(options, None)
+        Self::open(options, Server::Coordinator)
     }
 
-    /// `name` is the name expected in the server's certificate. It defaults to the address's host.
-    fn open(options: &LinkOptions, name: Option<&str>) -> Result<Self, ClientError> {
-        let url = if options.url.contains("://") { options.url.clone() } else { format!("http://{}", options.url) };
+    fn open(options: &LinkOptions, server: Server) -> Result<Self, ClientError> {
+        let secret = options.read_secret()?;
+        let scheme = if secret.is_some() { "https" } else { "http" };
+        let url = if options.url.contains("://") { options.url.clone() } else { format!("{scheme}://{}", options.url) };
         let address = |reason: String| ClientError::Address { url: options.url.clone(), reason };
         let mut endpoint = Endpoint::from_shared(url.clone())
             .map_err(|e| address(e.to_string()))?
@@ -111,18 +156,37 @@ impl Link {
             .tcp_keepalive(Some(KEEPALIVE))
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE)
-            .keep_alive_while_idle(true);
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW);
         if endpoint.uri().host().is_none() || endpoint.uri().port().is_none() {
             return Err(address("it needs a host and a port".into()));
         }
-        if endpoint.uri().scheme_str() == Some("https") || options.tls_ca.is_some() {
-            let config = tls(options, &address)?;
-            let config = name.into_iter().fold(config, |config, name| config.domain_name(name));
-            endpoint = endpoint.tls_config(config).map_err(|e| address(e.to_string()))?;
-        }
-        let auth = Auth(options.token_file.as_deref().map(|path| Token::read("token file", path)).transpose()?);
-        let options = Arc::new(options.clone());
-        Ok(Self { url, options, channel: crate::network::channel(&endpoint), auth, limit: FIRST_LIMIT })
+
+        let is_https = endpoint.uri().scheme_str() == Some("https");
+        let token = match &secret {
+            Some(_) if !is_https => {
+                let reason = format!("a secret is sent only over TLS: use https:// instead of {url}, or no secret");
+                return Err(ClientError::Secret(reason));
+            }
+            Some(secret) => {
+                endpoint =
+                    trust_pinned_ca(endpoint, secret.ca_sha256()?, server).map_err(|e| address(e.to_string()))?;
+                Some(Token::from_secrets([secret]))
+            }
+            None => {
+                if is_https || options.tls_ca.is_some() {
+                    let config = tls(options, &address)?;
+                    let config = if server == Server::Relay { config.domain_name(MEMBER_NAME) } else { config };
+                    endpoint = endpoint.tls_config(config).map_err(|e| address(e.to_string()))?;
+                }
+                options.token_file.as_deref().map(|path| Token::read("token file", path)).transpose()?
+            }
+        };
+
+        // Links to relays then need not read the file again.
+        let options = Arc::new(LinkOptions { secret, secret_file: None, ..options.clone() });
+        Ok(Self { url, options, channel: crate::network::channel(&endpoint), auth: Auth(token), limit: FIRST_LIMIT })
     }
 
     /// Opens a channel to a relay of this run with the same token and certificates.
@@ -141,8 +205,15 @@ impl Link {
             options.tls_ca = None;
             options.tls_cert = None;
             options.tls_key = None;
+            options.secret = None;
         }
-        Ok(Self { limit: self.limit, auth: self.auth.clone(), ..Self::open(&options, secure.then_some(MEMBER_NAME))? })
+        Ok(Self { limit: self.limit, auth: self.auth.clone(), ..Self::open(&options, Server::Relay)? })
+    }
+
+    /// The token or secret that this link sends.
+    #[doc(hidden)]
+    pub fn token(&self) -> Option<Token> {
+        self.auth.0.clone()
     }
 
     /// The coordinator's address, for messages.
@@ -231,10 +302,27 @@ fn loopback(url: &str) -> bool {
     bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|a| a.is_loopback())
 }
 
+/// Has the endpoint trust only the CA with this digest. No call is sent before the server has passed that check.
+fn trust_pinned_ca(endpoint: Endpoint, ca_sha256: &str, server: Server) -> Result<Endpoint, tonic::transport::Error> {
+    choose_provider();
+    let name = match server {
+        Server::Coordinator => COORDINATOR_NAME,
+        Server::Relay => MEMBER_NAME,
+    };
+    let mut config = ClientTlsConfig::new();
+    // TLS has no name for an IPv6 address in brackets.
+    if endpoint.uri().host().is_some_and(|host| host.starts_with('[')) {
+        config = config.domain_name(name);
+    }
+    endpoint.tls_config_with_verifier(config, Arc::new(PinnedCa::new(ca_sha256, name)))
+}
+
 fn tls(options: &LinkOptions, address: &dyn Fn(String) -> ClientError) -> Result<ClientTlsConfig, ClientError> {
     let Some(path) = &options.tls_ca else {
         return Err(address(
-            "https needs --tls-ca FILE with the authority that signed the coordinator's certificate".into(),
+            "https needs the secret of a join line (QUORUM_SECRET), or --tls-ca FILE with the authority that signed \
+             the coordinator's certificate"
+                .into(),
         ));
     };
     if !options.url.starts_with("https://") {

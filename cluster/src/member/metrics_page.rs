@@ -11,11 +11,17 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use quorum_core::metric;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
 /// Interval between sweeps of the recorder's old samples.
 const UPKEEP: Duration = Duration::from_secs(5);
+/// Limits of the page that heartbeats carry, in bytes. A real one has a tenth of that.
+const LARGEST_PAGE: usize = 256 << 10;
+pub const LARGEST_PACKED_PAGE: usize = 32 << 10;
+
+static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 
 /// Where the page listens, and what protects it.
 #[derive(Debug, Clone, Default)]
@@ -37,6 +43,7 @@ pub struct PageOptions {
 pub async fn start_metrics(options: &PageOptions) -> io::Result<String> {
     let Some(handle) = recorder() else { return Ok(String::new()) };
     metric::describe();
+    RECORDER.get_or_init(|| handle.clone());
     let upkeep = handle.clone();
     tokio::spawn(async move {
         loop {
@@ -45,6 +52,18 @@ pub async fn start_metrics(options: &PageOptions) -> io::Result<String> {
         }
     });
     serve_metrics(options, move || handle.render()).await
+}
+
+/// Compresses the page for a heartbeat. It is empty if this process records no metrics.
+pub(super) fn pack_metrics() -> Vec<u8> {
+    let Some(recorder) = RECORDER.get() else { return Vec::new() };
+    let packed = zstd::bulk::compress(recorder.render().as_bytes(), 1).ok();
+    packed.filter(|packed| packed.len() <= LARGEST_PACKED_PAGE).unwrap_or_default()
+}
+
+/// Reads the page of a heartbeat. Returns `None` if it is damaged or too large.
+pub fn unpack_metrics(packed: &[u8]) -> Option<String> {
+    String::from_utf8(zstd::bulk::decompress(packed, LARGEST_PAGE).ok()?).ok()
 }
 
 fn recorder() -> Option<PrometheusHandle> {

@@ -1,12 +1,13 @@
 //! A process's session with the coordinator: its identity, its run, and retries with backoff.
-//! Each join creates a new session.
+//! Each join creates a new session, except that a learner keeps its own through an outage if the coordinator lets it.
 
 use super::{ClientError, Link, LinkOptions};
 use quorum_core::config::{self, RunConfig};
 use quorum_proto::v1;
 use std::future::Future;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -39,6 +40,26 @@ pub struct JoinOptions {
     pub world: u32,
     /// How long to wait for an unreachable coordinator.
     pub patience: Duration,
+    /// How long the process will wait for the coordinator in an outage, which the run then waits for the process.
+    pub reconnect_timeout: Duration,
+}
+
+/// An error that ends a member, for the coordinator to show.
+pub struct MemberFailure {
+    pub message: String,
+    /// Whether the member is a learner that cannot write to the run directory.
+    pub lacks_run_dir: bool,
+}
+
+/// What a session needs to outlast an outage.
+struct Continuity {
+    /// The epoch of the coordinator that admitted this process last.
+    epoch: AtomicU64,
+    /// The request to join this very run again.
+    request: v1::JoinRequest,
+    /// The weights with which a learner would carry on. Without any, the session ends when it is fenced.
+    held: Mutex<Option<v1::HeldWeights>>,
+    has_left: AtomicBool,
 }
 
 /// The reply to Join and the link to the coordinator. Cheap to clone.
@@ -50,6 +71,7 @@ pub struct Session {
     caller_id: Arc<str>,
     /// The original options, if the address was read from a file.
     source: Option<Arc<LinkOptions>>,
+    continuity: Arc<Continuity>,
 }
 
 impl Session {
@@ -87,8 +109,13 @@ impl Session {
         }
         let link = link.with_limit(reply.max_message_bytes);
         crate::logging::about_run(&reply.run_id, &options.caller_id, options.role == v1::Role::RolloutWorker);
+        let request =
+            v1::JoinRequest { run_id: reply.run_id.clone(), config_digest: reply.config_digest.clone(), ..request };
+        let continuity =
+            Continuity { epoch: reply.epoch.into(), request, held: Mutex::default(), has_left: false.into() };
         Ok(Self {
             link,
+            continuity: Arc::new(continuity),
             reply: Arc::new(reply),
             config: Arc::new(config),
             caller_id: options.caller_id.as_str().into(),
@@ -100,13 +127,42 @@ impl Session {
     pub fn caller(&self, key: impl Into<String>) -> v1::Caller {
         v1::Caller {
             run_id: self.reply.run_id.clone(),
-            epoch: self.reply.epoch,
+            epoch: self.epoch(),
             caller_id: self.caller_id.to_string(),
             idempotency_key: key.into(),
         }
     }
 
+    /// The coordinator's current epoch. It differs from the reply's once this session has outlasted a restart.
+    #[doc(hidden)]
+    pub fn epoch(&self) -> u64 {
+        self.continuity.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Sets the weights with which this learner would carry on after an outage; `None` means that it would not.
+    #[doc(hidden)]
+    pub fn hold(&self, weights: Option<v1::HeldWeights>) {
+        let is_understood = self.reply.learner.as_ref().is_some_and(|start| start.may_carry_on);
+        *self.continuity.held.lock().unwrap_or_else(PoisonError::into_inner) = weights.filter(|_| is_understood);
+    }
+
+    /// Asks the coordinator that has `fenced` this process to take it back as it is. Idempotent.
+    ///
+    /// # Errors
+    /// `Fenced` if the process must join afresh. Otherwise as for any call.
+    pub(super) async fn carry_on(&self, fenced: ClientError) -> Result<(), ClientError> {
+        let held = self.continuity.held.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(held) = held else { return Err(fenced) };
+        let version = held.version;
+        let request = v1::JoinRequest { held: Some(held), ..self.continuity.request.clone() };
+        let reply = self.link.call("Join", SHORT, self.link.cluster().join(request)).await?;
+        self.continuity.epoch.fetch_max(reply.epoch, Ordering::Relaxed);
+        tracing::info!(version, epoch = reply.epoch, "back in the run; carrying on with the same weights");
+        Ok(())
+    }
+
     /// Retries `attempt` on transient errors, with jittered exponential backoff, until `timeout` has passed.
+    /// Each attempt must make its own [`Self::caller`], because the epoch may change between two.
     ///
     /// # Errors
     /// The first non-transient error, `Fenced` if the coordinator has moved to another address, or `Unreachable` with
@@ -119,7 +175,14 @@ impl Session {
         retry(self.link.url(), call, &self.caller_id, timeout, || {
             let tried = attempt();
             async move {
-                let result = tried.await;
+                let result = match tried.await {
+                    Err(error) if error.is_fenced() => {
+                        let reason = error.to_string();
+                        let again = ClientError::Transient { url: self.link.url().into(), call, reason };
+                        self.carry_on(error).await.and(Err(again))
+                    }
+                    other => other,
+                };
                 match self.moved().filter(|_| result.as_ref().is_err_and(ClientError::is_transient)) {
                     Some(fenced) => Err(fenced),
                     None => result,
@@ -144,7 +207,22 @@ impl Session {
 
     /// Leaves the run. Failure is harmless, because the coordinator notices when the heartbeats stop.
     pub async fn leave(&self, reason: &str) {
-        let request = v1::LeaveRequest { caller: Some(self.caller("leave")), reason: reason.to_owned() };
+        self.send_leave(v1::LeaveRequest { reason: reason.to_owned(), ..Default::default() }).await;
+    }
+
+    /// Leaves the run, and has the coordinator show the error.
+    #[doc(hidden)]
+    pub async fn leave_after_failure(&self, failure: MemberFailure) {
+        let MemberFailure { message, lacks_run_dir } = failure;
+        self.send_leave(v1::LeaveRequest { caller: None, reason: message, failed: true, lacks_run_dir }).await;
+    }
+
+    async fn send_leave(&self, mut request: v1::LeaveRequest) {
+        self.hold(None);
+        if self.continuity.has_left.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        request.caller = Some(self.caller("leave"));
         if let Err(error) = self.link.call("Leave", SHORT, self.link.cluster().leave(request)).await {
             tracing::debug!(%error, "leaving without goodbye");
         }
@@ -165,6 +243,9 @@ fn request(options: &JoinOptions) -> v1::JoinRequest {
         world: options.world,
         pid: std::process::id(),
         relay_address: options.relay_address.clone(),
+        host: crate::os::hostname(),
+        reconnect_seconds: options.reconnect_timeout.as_secs_f64(),
+        held: None,
     }
 }
 
@@ -269,6 +350,7 @@ mod tests {
             rank: 0,
             world: 1,
             patience: Duration::from_millis(1500),
+            reconnect_timeout: Duration::ZERO,
         };
         let start = Instant::now();
         let error = Session::join(&options).await.map(|_| ()).unwrap_err();

@@ -1,4 +1,4 @@
-//! Fetches blobs and weights as chunk streams and verifies their digests before use (INV-8).
+//! Fetches weights as chunk streams and verifies their digests before use (INV-8).
 //! Weights may also come from relays.
 
 use super::delta;
@@ -9,14 +9,7 @@ use crate::member::{ClientError, Session};
 use bytes::Bytes;
 use quorum_core::config::Precision;
 use quorum_core::digest::{ShardedSha256, policy_from_le, policy_to_le, weight_size};
-use quorum_proto::v1;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Longest wait for the next chunk.
-const CHUNK: Duration = Duration::from_secs(30);
-/// Maximum size of a side file or image, in bytes.
-const LARGEST_BLOB: u64 = 1 << 30;
 
 /// One published policy version, complete and verified.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,45 +19,6 @@ pub struct PolicyVersion {
     pub slab: Vec<f32>,
     /// SHA-256 hex of their little-endian bytes in the precision they are published in.
     pub digest: String,
-}
-
-/// Fetches a side file or image by its BLAKE3 hash.
-///
-/// # Errors
-/// `Missing` if the coordinator has no such blob, `Damaged` if the bytes do not have that hash.
-pub async fn fetch_blob(session: &Session, hash: &str) -> Result<Arc<[u8]>, ClientError> {
-    let link = &session.link;
-    let damaged =
-        |reason: String| ClientError::Damaged { url: link.url().into(), what: format!("blob {hash}"), reason };
-    let request = v1::FetchBlobRequest { caller: Some(session.caller("")), hash: hash.to_owned() };
-    let mut stream = link.call("FetchBlob", CHUNK, link.cluster().fetch_blob(request)).await?;
-    let mut bytes = Vec::new();
-    let mut total = None;
-    while let Some(chunk) = link.next("FetchBlob", CHUNK, &mut stream).await? {
-        let expected = *total.get_or_insert(chunk.total);
-        if expected > LARGEST_BLOB {
-            return Err(damaged(format!("{expected} bytes are more than the {LARGEST_BLOB} allowed")));
-        }
-        if chunk.total != expected
-            || chunk.offset != bytes.len() as u64
-            || chunk.offset + chunk.data.len() as u64 > expected
-        {
-            return Err(damaged(format!(
-                "a chunk at {} of {} does not follow {}",
-                chunk.offset,
-                chunk.total,
-                bytes.len()
-            )));
-        }
-        bytes.extend_from_slice(&chunk.data);
-    }
-    if total.unwrap_or(0) != bytes.len() as u64 {
-        return Err(damaged(format!("it ended after {} of {} bytes", bytes.len(), total.unwrap_or(0))));
-    }
-    if blake3::hash(&bytes).to_hex().as_str() != hash {
-        return Err(damaged("its content has another hash".into()));
-    }
-    Ok(bytes.into())
 }
 
 /// A fetched version and how it was delivered.

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 /// Longest wait for the coordinator's next chunk.
 const CHUNK: Duration = Duration::from_secs(30);
-/// Relays to try before falling back to the coordinator.
+/// Relays that may break off before the coordinator is asked. After one that sends nothing, it is asked at once: this
+/// process may be unable to reach any relay, and each would cost a timeout.
 const RELAYS: usize = 3;
 
 /// Receives a stream's bytes in order.
@@ -75,6 +76,7 @@ pub(super) async fn transfer(
     let mut relays = 0;
     loop {
         let relay = located.relay.clone().filter(|_| relays < RELAYS);
+        let had = at.have;
         let stopped = pull(session, &located, relay.as_ref(), sink, &mut at).await;
         let source = relay.map(|r| r.caller_id).unwrap_or_default();
         match (stopped, source.is_empty()) {
@@ -102,7 +104,8 @@ pub(super) async fn transfer(
             (Err(Stopped::Source(kind, reason)), false) => {
                 tracing::warn!(relay = source, reason, "the next source is asked");
                 note(&mut at, &source, kind);
-                relays += 1;
+                let is_dead = at.have == had && kind != "checksum";
+                relays = if is_dead { RELAYS } else { relays + 1 };
                 located = elsewhere(session, located, have, sink, &mut at).await?;
             }
         }

@@ -33,6 +33,9 @@ pub struct Model {
     pub processor: Option<Processor>,
     /// Used to validate responses. `None` if no responses are submitted.
     pub vocabulary: Option<Vocabulary>,
+    /// The files of the weights and their index, for a learner that lacks them. Empty if the run has no learner.
+    #[doc(hidden)]
+    pub weight_files: Vec<v1::SideFile>,
 }
 
 /// The frozen weights of a run.
@@ -183,6 +186,12 @@ impl RunInputs {
     /// Names, hashes and sizes of the model's side files.
     pub fn model_files(&self) -> &[v1::SideFile] {
         &self.model_files
+    }
+
+    /// Names, hashes and sizes of the files in the model's directory that hold its weights.
+    #[doc(hidden)]
+    pub fn weight_files(&self) -> &[v1::SideFile] {
+        &self.model.weight_files
     }
 
     /// The frozen weights.

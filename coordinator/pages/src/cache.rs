@@ -4,7 +4,6 @@ use crate::words::Word;
 use image::codecs::jpeg::JpegEncoder;
 use image::codecs::png::{CompressionType, FilterType, PngEncoder};
 use image::{DynamicImage, ImageReader};
-use quorum_core::config::CacheSection;
 use quorum_core::durable;
 use quorum_data::pages::PageFile;
 use serde::{Deserialize, Serialize};
@@ -27,7 +26,7 @@ pub(crate) struct DocumentCache {
 
 impl DocumentCache {
     pub fn locate(hash: &str, max_pixels: u64, is_strict: bool) -> io::Result<Self> {
-        let root = CacheSection::default().root().ok_or_else(|| io::Error::other("there is no home directory"))?;
+        let root = quorum_data::pages::locate_cache().ok_or_else(|| io::Error::other("there is no home directory"))?;
         // The limit and the checks decide which pages are refused.
         let checks = if is_strict { "strict" } else { "lenient" };
         let renderer = format!("{RENDERER_VERSION}-{max_pixels}-{checks}");

@@ -67,7 +67,7 @@ pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
 }
 
 fn explain_io(error: io::Error) -> String {
-    format!("its pages cannot be drawn into the cache ({error}); QUORUM_CACHE_DIR names another folder")
+    format!("its pages cannot be drawn into the cache ({error}); QUORUM_CACHE_DIR or cache.dir names another folder")
 }
 
 fn look_up(job: &Job) -> Result<Lookup, String> {

@@ -1,13 +1,14 @@
-//! The learner's ranks join, form a group and train together. When a rank of a formed group is lost, leaves or
-//! restarts, the others are fenced: they rejoin, load the newest checkpoint and replay. A single-rank learner counts as
-//! formed once it has joined.
+//! The learner's ranks join, form a group and train together. When a rank of a formed group leaves or restarts, the
+//! others are fenced: they rejoin, load the newest checkpoint and replay. While a rank is only lost, the others wait
+//! for it (`carry_on`). A single-rank learner counts as formed once it has joined.
 
 use super::Seconds;
-use super::meeting::{Formation, Meeting};
+use super::meeting::{Formation, Meeting, Rival};
 use super::members::Refusal;
 use super::run::RunState;
 use bytes::Bytes;
 use quorum_proto::v1::Role;
+use std::collections::BTreeSet;
 
 impl RunState {
     /// A counter that increases whenever a learner rank joins, leaves or is lost.
@@ -20,12 +21,17 @@ impl RunState {
         self.members.learners().map(|(id, _)| id.clone()).collect()
     }
 
-    /// Whether all ranks have formed the group.
+    /// Whether all ranks have formed the group, and none is lost.
     pub fn group_formed(&self) -> bool {
         match self.terms.ranks {
             0 | 1 => self.members.holder_of_rank(0).is_some(),
-            _ => self.group.formed,
+            ranks => self.group.formed && self.group.arrived.len() == ranks as usize,
         }
+    }
+
+    /// Whether the group waits for a rank that may still carry on.
+    pub(super) fn is_rank_lost(&self) -> bool {
+        self.group.formed && !self.group_formed()
     }
 
     /// Ranks that have not yet requested to form the group, ascending.
@@ -66,6 +72,7 @@ impl RunState {
         }
         if !self.group.formed {
             self.group.formed = true;
+            self.record_founders();
             self.record_progress(now);
         }
         // In a colocated run, a complete group still waits for the workers to free the GPUs.
@@ -99,40 +106,67 @@ impl RunState {
         None
     }
 
-    /// Checks that `rank` exists and that no caller other than `id` holds it.
-    pub(super) fn admit_rank(&self, id: &str, rank: u32) -> Result<(), Refusal> {
+    /// Checks that `rank` exists and that no caller other than `id` holds it. The holder may have been killed a moment
+    /// ago, so `id` is told to try again until the holder is lost or has sent another heartbeat.
+    pub(super) fn admit_rank(&mut self, now: Seconds, id: &str, rank: u32) -> Result<(), Refusal> {
         let ranks = self.terms.ranks.max(1);
         if rank >= ranks {
             return Err(Refusal::Forbidden(format!(
                 "there is no learner rank {rank}: this run has learner.ranks = {ranks}"
             )));
         }
-        if let Some(other) = self.members.holder_of_rank(rank)
-            && other != id
-        {
-            let reason = match ranks {
-                1 => format!("learner `{other}` has already joined; a run has one"),
-                _ => format!("learner `{other}` has already joined as rank {rank} and is not lost"),
-            };
+        let Some((other, holder)) = self.members.learners().find(|(other, member)| member.rank == rank && *other != id)
+        else {
+            self.group.rivals.remove(&rank);
+            return Ok(());
+        };
+
+        let reason = match ranks {
+            1 => format!("learner `{other}` has already joined; a run has one"),
+            _ => format!("learner `{other}` has already joined as rank {rank} and is not lost"),
+        };
+        let earlier = self.group.rivals.remove(&rank).filter(|rival| rival.id == id);
+        let rival = earlier.unwrap_or_else(|| Rival { id: id.to_owned(), since: now });
+        if holder.last_heartbeat > rival.since + self.terms.heartbeat_seconds {
             return Err(Refusal::Forbidden(reason));
         }
-        Ok(())
+        self.group.rivals.insert(rank, rival);
+        Err(Refusal::Later(format!("{reason}; waiting to see whether it is still alive")))
     }
 
-    /// Called when a learner rank has joined.
+    /// Called before a learner rank joins afresh. It replaces a lost one, and no earlier rank may carry on beside it.
+    pub(super) fn make_way_for_rank(&mut self, rank: u32) {
+        self.lost.retain(|_, lost| lost.member.role != Role::Learner || lost.member.rank != rank);
+        self.dissolve_group();
+    }
+
+    /// Called when a learner rank has joined afresh.
     pub(super) fn record_rank_joined(&mut self) {
         if let Some(turns) = &mut self.turns {
             turns.learner_loaded = false;
         }
         self.group.generation += 1;
+        if self.terms.ranks <= 1 {
+            self.record_founders();
+        }
     }
 
-    /// Called when a rank is gone. Removes the other ranks of a formed group too, unless nothing is left to train.
+    /// Notes the current ranks as those that may carry on after an outage.
+    pub(super) fn record_founders(&mut self) {
+        self.group.founders = Some(self.learners().into_iter().collect());
+    }
+
+    /// Called when a rank is lost, has left or has died.
     pub(super) fn record_rank_gone(&mut self, now: Seconds, rank: u32) {
         self.learner_gone_at = now;
         self.group.generation += 1;
         self.group.arrived.remove(&rank);
+    }
 
+    /// Ends the group for good. Removes its other ranks too, unless nothing is left to train.
+    pub(super) fn dissolve_group(&mut self) {
+        self.group.founders = Some(BTreeSet::new());
+        self.group.is_inherited = false;
         let was_formed = std::mem::take(&mut self.group.formed);
         if was_formed && self.needs_learner() {
             self.group.arrived.clear();
@@ -185,6 +219,9 @@ impl RunState {
             return Ok(());
         }
         let missing = self.missing_ranks();
+        if self.is_rank_lost() {
+            return Err(Refusal::Later(format!("the run waits for the lost learner ranks {missing:?}")));
+        }
         Err(Refusal::Forbidden(format!(
             "`{id}` has not met its group yet (missing: {missing:?}): FormGroup comes first"
         )))

@@ -1,6 +1,7 @@
 //! Deadlines for the run's waits, and messages that name the late process when a deadline passes.
 
 use super::Seconds;
+use super::lost::Absence;
 use super::members::describe_process;
 use super::phase::Phase;
 use super::run::RunState;
@@ -20,8 +21,9 @@ impl RunState {
         }
 
         if self.needs_learner() && !self.group_formed() {
-            let timed_out = now - self.learner_gone_at > self.terms.join_seconds;
-            return timed_out.then(|| self.describe_missing_ranks(launched));
+            let absence = self.describe_absence(Role::Learner, self.learner_gone_at, launched);
+            let timed_out = now - absence.since > absence.limit;
+            return timed_out.then(|| self.describe_missing_ranks(&absence, launched));
         }
         if self.group_formed() && self.is_blocked_on_learner() {
             let timed_out = now - self.progress_at > self.terms.step_seconds;
@@ -33,11 +35,12 @@ impl RunState {
             return None;
         }
         if self.worker_count() == 0 {
-            let timed_out = now - self.without_workers_since() > self.terms.join_seconds;
-            return timed_out.then(|| self.describe_missing_workers(launched));
+            let absence = self.describe_absence(Role::RolloutWorker, self.without_workers_since(), launched);
+            let timed_out = now - absence.since > absence.limit;
+            return timed_out.then(|| self.describe_missing_workers(&absence, launched));
         }
         let limit = MAX_LEASES_WITHOUT_ANSWER * self.terms.lease_seconds;
-        let timed_out = now - self.progress_at > limit;
+        let timed_out = now - self.progress_at.max(self.worker_starting_at) > limit;
         timed_out.then(|| self.describe_stalled_workers(limit))
     }
 
@@ -46,7 +49,7 @@ impl RunState {
         !self.serves_committed_version() || self.is_learners_turn() || matches!(self.phase, Phase::Train { .. })
     }
 
-    fn describe_missing_ranks(&self, launched: &[(String, u32)]) -> String {
+    fn describe_missing_ranks(&self, absence: &Absence, launched: &[(String, u32)]) -> String {
         let ranks = self.terms.ranks;
         let missing = self.missing_ranks();
         let problem = match ranks {
@@ -59,10 +62,10 @@ impl RunState {
             n => format!("start all with `mpirun -n {n} learner --coordinator URL`, or use --workers N --ranks {n}"),
         };
         let advice = describe_late_children(launched, "learner").unwrap_or(how_to_start);
-        self.describe_join_timeout(&problem, &advice)
+        self.describe_join_timeout(absence, &problem, &advice)
     }
 
-    fn describe_missing_workers(&self, launched: &[(String, u32)]) -> String {
+    fn describe_missing_workers(&self, absence: &Absence, launched: &[(String, u32)]) -> String {
         if let Some((_, reason)) = self.members.barred_workers().next() {
             let limit = self.terms.join_seconds;
             return format!(
@@ -72,13 +75,19 @@ impl RunState {
         }
         let how_to_start = "start one with `rollout-worker --coordinator URL`, or use --workers N".to_owned();
         let advice = describe_late_children(launched, "worker").unwrap_or(how_to_start);
-        self.describe_join_timeout("no rollout worker has joined", &advice)
+        self.describe_join_timeout(absence, "no rollout worker has joined", &advice)
     }
 
-    fn describe_join_timeout(&self, problem: &str, advice: &str) -> String {
-        let limit = self.terms.join_seconds;
+    fn describe_join_timeout(&self, absence: &Absence, problem: &str, advice: &str) -> String {
+        let limit = absence.limit;
         let phase = self.phase.describe();
-        format!("{problem} for {limit:.0} s while {phase}; {advice} (cluster.join_seconds sets the limit)")
+        match &absence.lost {
+            None => format!("{problem} for {limit:.0} s while {phase}; {advice} (cluster.join_seconds sets the limit)"),
+            Some(lost) => format!(
+                "{lost} was lost, and {problem} for {limit:.0} s while {phase}; {advice} (the limit is the lost \
+                 process's --reconnect-seconds, or cluster.join_seconds if that is longer)"
+            ),
+        }
     }
 
     /// Blames the learner ranks at the lowest version, which are all ranks if none is behind.

@@ -13,6 +13,7 @@
 
 mod answers;
 mod board;
+mod carry_on;
 pub mod complaints;
 mod deprecated;
 mod grants;
@@ -21,6 +22,7 @@ mod hedging;
 mod late;
 mod learner;
 mod lease;
+mod lost;
 mod meeting;
 mod members;
 mod membership;
@@ -43,6 +45,8 @@ mod fixtures;
 #[cfg(test)]
 mod histories;
 #[cfg(test)]
+mod outages;
+#[cfg(test)]
 mod props;
 #[cfg(test)]
 mod seconds;
@@ -56,6 +60,8 @@ pub use deprecated::*;
 pub use grants::TopUp;
 pub use learner::{CommitOutcome, PublishOutcome};
 pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
+#[doc(hidden)]
+pub use lost::LostMember;
 pub use meeting::{Formation, Meeting};
 pub use members::{Beat, Member, Refusal};
 pub use membership::Expired;

@@ -1,7 +1,8 @@
 //! Requests and state for forming the group of learner ranks.
 
+use super::Seconds;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A rank's request to form the group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,5 +35,19 @@ pub(super) struct Group {
     pub(super) arrived: BTreeMap<u32, String>,
     pub(super) transport: String,
     pub(super) collective_id: Bytes,
+    /// Whether the ranks have met, and none has left or restarted since. Some may be lost.
     pub(super) formed: bool,
+    /// Caller ids of the ranks that may carry on after an outage. `None` while ranks of an earlier epoch still may.
+    pub(super) founders: Option<BTreeSet<String>>,
+    /// Whether the group was formed in an earlier epoch.
+    pub(super) is_inherited: bool,
+    /// By rank, the last process that asked for it while another held it.
+    pub(super) rivals: BTreeMap<u32, Rival>,
+}
+
+/// A process that wants a rank which another holds.
+#[derive(Debug)]
+pub(super) struct Rival {
+    pub(super) id: String,
+    pub(super) since: Seconds,
 }

@@ -2,6 +2,7 @@
 
 use super::Seconds;
 use super::speed::{Cost, Speed};
+use bytes::Bytes;
 use quorum_proto::v1::Role;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -35,6 +36,17 @@ pub struct Member {
     pub cancelled: Vec<u64>,
     /// The reason, if the worker is barred from further prompts.
     pub unfit: Option<String>,
+    /// The name of its machine; empty if not reported.
+    pub host: String,
+    /// How long it waits for the coordinator in an outage; 0 if not reported.
+    pub reconnect_seconds: Seconds,
+    /// Whether it is fetching the model, or its inference server is starting.
+    pub starting: bool,
+    /// Unlike `last_seen`, this is not renewed by a long poll whose caller has gone.
+    pub last_heartbeat: Seconds,
+    /// Its metrics page as its heartbeats carry it.
+    #[doc(hidden)]
+    pub metrics_page: Bytes,
 }
 
 /// `id (process 12)`, for messages.
@@ -61,7 +73,18 @@ impl Member {
             speed: Speed::default(),
             cancelled: Vec::new(),
             unfit: None,
+            host: String::new(),
+            reconnect_seconds: 0.0,
+            starting: false,
+            last_heartbeat: now,
+            metrics_page: Bytes::new(),
         }
+    }
+
+    /// Names this member for messages, with its machine if that is known.
+    #[doc(hidden)]
+    pub fn describe(&self, id: &str) -> String {
+        if self.host.is_empty() { format!("`{id}`") } else { format!("`{id}` on {}", self.host) }
     }
 
     /// Whether this is a rollout worker that is not barred.
@@ -90,6 +113,8 @@ pub struct Beat {
     pub cancelled: Vec<u64>,
     /// Why the caller must stop, if it must.
     pub stop: Option<String>,
+    /// Whether the caller is a learner rank whose group waits for a lost one.
+    pub is_rank_lost: bool,
 }
 
 /// Members by caller id.

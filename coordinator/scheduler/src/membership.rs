@@ -4,6 +4,7 @@ use super::Seconds;
 use super::members::{Beat, Member, Refusal, describe_process};
 use super::phase::{MISSED_HEARTBEATS, Phase};
 use super::run::RunState;
+use bytes::Bytes;
 use quorum_proto::v1::Role;
 
 /// Leases and members that expired in one tick.
@@ -54,12 +55,15 @@ impl RunState {
         }
         let is_learner = member.role == Role::Learner;
         if is_learner {
-            self.admit_rank(id, member.rank)?;
+            self.admit_rank(now, id, member.rank)?;
             self.record_progress(now);
         }
 
         // A process that rejoins under the same id has lost its work in progress.
         self.remove(now, id);
+        if is_learner {
+            self.make_way_for_rank(member.rank);
+        }
         self.members.insert(id, member);
         if is_learner {
             self.record_rank_joined();
@@ -78,17 +82,54 @@ impl RunState {
     /// Records a member's policy version, its tokens per second (`rate`) and its `total` of generated tokens.
     pub fn heartbeat(&mut self, now: Seconds, id: &str, version: u64, rate: f64, total: u64) -> Result<Beat, Refusal> {
         let member = self.members.touch(id, now)?;
+        let is_learner = member.role == Role::Learner;
+        member.last_heartbeat = now;
         member.version = version;
         member.tokens_per_second = if rate.is_finite() { rate.max(0.0) } else { 0.0 };
         member.generated_tokens = total;
 
         let cancelled = std::mem::take(&mut member.cancelled);
         let stop = (self.phase == Phase::Complete).then(|| "the run is complete".to_owned());
-        Ok(Beat { cancelled, stop })
+        Ok(Beat { cancelled, stop, is_rank_lost: is_learner && self.is_rank_lost() })
+    }
+
+    /// Records whether a member is still starting. That has deadlines of its own, so the run's clock stops meanwhile.
+    #[doc(hidden)]
+    pub fn record_starting(&mut self, now: Seconds, id: &str, is_starting: bool) {
+        let Some(member) = self.members.get_mut(id) else { return };
+        member.starting = is_starting;
+        if !is_starting || member.unfit.is_some() {
+            return;
+        }
+        if member.role == Role::Learner {
+            self.learner_gone_at = self.learner_gone_at.max(now);
+            self.record_progress(now);
+        } else {
+            self.worker_starting_at = now;
+        }
+    }
+
+    /// Keeps the metrics page that a member has sent.
+    #[doc(hidden)]
+    pub fn record_metrics_page(&mut self, id: &str, packed: Bytes) {
+        if let Some(member) = self.members.get_mut(id) {
+            member.metrics_page = packed;
+        }
     }
 
     /// Removes a member that left or whose process died. Returns the number of revoked leases.
     pub fn remove(&mut self, now: Seconds, id: &str) -> u64 {
+        let lost_role = self.lost.remove(id).map(|lost| lost.member.role);
+        let role = self.members.get(id).map(|member| member.role).or(lost_role);
+        let revoked = self.take_out(now, id);
+        if role == Some(Role::Learner) {
+            self.dissolve_group();
+        }
+        revoked
+    }
+
+    /// Takes a member off the list, and returns the number of revoked leases.
+    fn take_out(&mut self, now: Seconds, id: &str) -> u64 {
         let Some(member) = self.members.remove(id) else { return 0 };
         if let Some(turns) = &mut self.turns {
             turns.mark_gone(now, id);
@@ -108,7 +149,12 @@ impl RunState {
     pub fn forgive(&mut self, seconds: Seconds) {
         self.members.forgive(seconds);
         self.board.extend(seconds);
-        for since in [&mut self.progress_at, &mut self.learner_gone_at, &mut self.workers_gone_at] {
+        let clocks =
+            [&mut self.progress_at, &mut self.learner_gone_at, &mut self.workers_gone_at, &mut self.worker_starting_at];
+        if self.earlier_members_until > 0.0 {
+            self.earlier_members_until += seconds;
+        }
+        for since in clocks.into_iter().chain(self.lost.values_mut().map(|lost| &mut lost.lost_at)) {
             *since += seconds;
         }
     }
@@ -119,8 +165,12 @@ impl RunState {
         let members = self.members.silent_since(now - max_silence);
         let mut lost = 0;
         for (id, _) in &members {
-            lost += self.remove(now, id);
+            if let Some(member) = self.members.get(id).cloned() {
+                self.remember_lost(now, id, member);
+            }
+            lost += self.take_out(now, id);
         }
+        self.forget_long_lost(now);
 
         let overdue = self.revoke_leases("expired", |_, lease| lease.deadline < now);
         for (lease, holder) in &overdue {

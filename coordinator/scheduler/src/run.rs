@@ -4,6 +4,7 @@
 use super::Seconds;
 use super::board::Board;
 use super::lease::{Lease, Unusable};
+use super::lost::LostMember;
 use super::meeting::Group;
 use super::members::Members;
 use super::phase::{Phase, Recovered, Terms};
@@ -31,6 +32,10 @@ pub struct RunState {
     pub(super) last_published: Option<(u64, String)>,
     pub(super) board: Board,
     pub(super) members: Members,
+    /// Members that went silent, by caller id.
+    pub(super) lost: BTreeMap<String, LostMember>,
+    /// Until when the members of an earlier epoch may still come back; 0 if the run has had none.
+    pub(super) earlier_members_until: Seconds,
     pub(super) group: Group,
     /// Tasks whose answer is durable, until their step is committed.
     pub(super) done: HashSet<Task>,
@@ -42,6 +47,8 @@ pub struct RunState {
     pub(super) learner_gone_at: Seconds,
     /// When the last eligible worker left, was lost or was barred.
     pub(super) workers_gone_at: Seconds,
+    /// When a worker last reported that it is starting.
+    pub(super) worker_starting_at: Seconds,
     /// Cost of the fastest worker that was refused work in this phase; cleared when `overdue` returns true.
     pub(super) fastest_idle: Option<Cost>,
     /// Unusable groups of tasks that are not committed.
@@ -57,6 +64,7 @@ pub struct RunState {
 impl RunState {
     /// The state at a coordinator's start (time 0).
     pub fn new(terms: Terms, recovered: Recovered) -> Self {
+        let has_had_members = !recovered.digests.is_empty() || !recovered.done.is_empty();
         let mut state = Self {
             phase: Phase::Complete,
             committed: recovered.committed,
@@ -67,12 +75,15 @@ impl RunState {
             last_published: None,
             board: Board::new(recovered.epoch),
             members: Members::default(),
+            lost: BTreeMap::new(),
+            earlier_members_until: if has_had_members { quorum_proto::RECONNECT_SECONDS } else { 0.0 },
             group: Group::default(),
             done: recovered.done,
             no_signal: HashSet::new(),
             progress_at: 0.0,
             learner_gone_at: 0.0,
             workers_gone_at: 0.0,
+            worker_starting_at: 0.0,
             fastest_idle: None,
             invalid_groups: HashMap::new(),
             queued: Vec::new(),

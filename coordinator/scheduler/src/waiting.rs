@@ -1,9 +1,11 @@
 //! Messages about a wait: what the run waits for, the time limit, and what the user can do.
 
 use super::Seconds;
+use super::lost::Absence;
 use super::phase::{Phase, model_after};
 use super::run::RunState;
 use quorum_core::text::duration;
+use quorum_proto::v1::Role;
 
 /// Maximum number of barred workers named in a waiting message.
 const MAX_NAMED_WORKERS: usize = 3;
@@ -18,6 +20,8 @@ pub struct Waiting {
     pub limit: Seconds,
     /// The awaited process is a working member or a child of this coordinator, so the user need not start anything.
     pub own: bool,
+    /// The lost member that may still come back, such as "`learner-0` on gpu-7".
+    pub lost: Option<String>,
 }
 
 impl Waiting {
@@ -26,6 +30,10 @@ impl Waiting {
 
     /// Describes the wait in one sentence.
     pub fn text(&self) -> String {
+        if let Some(lost) = &self.lost {
+            let waited = duration(self.seconds);
+            return format!("lost {lost}; waiting for {}: {waited} of at most {}", self.whom, duration(self.limit));
+        }
         // While the run's own processes load a model, the timeout would read like an estimate of how long that takes.
         if self.own && self.whom != Waiting::DISK_SPACE && self.seconds < self.limit / 2.0 {
             return format!("waiting for {}: {}", self.whom, duration(self.seconds));
@@ -40,6 +48,10 @@ impl Waiting {
         }
         if self.own {
             return "it is starting or loading the model".into();
+        }
+
+        if self.lost.is_some() {
+            return "if it is only cut off, it comes back by itself; if it has ended, start it again".into();
         }
 
         let mut commands = Vec::new();
@@ -69,6 +81,7 @@ impl RunState {
                 seconds: (now - self.progress_at).max(0.0),
                 limit: self.terms.step_seconds,
                 own: true,
+                lost: None,
             });
         }
         if self.lacks_workers() {
@@ -97,8 +110,8 @@ impl RunState {
             whom.push_str(" and rollout workers");
             own = own && has_launched(launched, "worker");
         }
-        let seconds = (now - self.learner_gone_at).max(0.0);
-        Waiting { whom, seconds, limit: self.terms.join_seconds, own }
+        let Absence { since, limit, lost } = self.describe_absence(Role::Learner, self.learner_gone_at, launched);
+        Waiting { whom, seconds: (now - since).max(0.0), limit, own, lost }
     }
 
     fn describe_wait_for_workers(&self, now: Seconds, launched: &[(String, u32)]) -> Waiting {
@@ -110,13 +123,14 @@ impl RunState {
             format!("rollout workers other than {}", barred.join(", "))
         };
         let own = barred.is_empty() && has_launched(launched, "worker");
-        let seconds = (now - self.without_workers_since()).max(0.0);
-        Waiting { whom, seconds, limit: self.terms.join_seconds, own }
+        let Absence { since, limit, lost } =
+            self.describe_absence(Role::RolloutWorker, self.without_workers_since(), launched);
+        Waiting { whom, seconds: (now - since).max(0.0), limit, own, lost }
     }
 }
 
 /// Whether the coordinator has started a child of this `kind`.
-fn has_launched(launched: &[(String, u32)], kind: &str) -> bool {
+pub(super) fn has_launched(launched: &[(String, u32)], kind: &str) -> bool {
     launched.iter().any(|(name, _)| name.starts_with(kind))
 }
 
@@ -130,7 +144,8 @@ mod tests {
 
     #[test]
     fn the_limit_is_left_out_only_early_in_a_wait_for_the_runs_own_process() {
-        let describe = |whom: &str, seconds, own| Waiting { whom: whom.into(), seconds, limit: 40.0, own }.text();
+        let describe =
+            |whom: &str, seconds, own| Waiting { whom: whom.into(), seconds, limit: 40.0, own, lost: None }.text();
         assert_eq!(describe("a learner", 19.0, true), "waiting for a learner: 19 s");
         assert_eq!(describe("a learner", 20.0, true), "waiting for a learner: 20 s of at most 40 s");
         assert_eq!(describe("a learner", 1.0, false), "waiting for a learner: 1 s of at most 40 s");

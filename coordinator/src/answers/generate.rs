@@ -1,7 +1,6 @@
 //! Generates a model's answers to a data set in a sample-only run.
 
 use super::rows::{self, Row};
-use crate::runs::scratch::make_eval_config;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use quorum_core::RunConfig;
 use quorum_labels::sample_only::SampleOnly;
@@ -18,7 +17,7 @@ pub(crate) fn generate_answers(
     work: &Path,
 ) -> anyhow::Result<Vec<Row>> {
     let dir = work.join(RUN_SUBDIR);
-    let mut config = make_eval_config(given, &dir);
+    let mut config = subruns.make_eval_config(given, &dir);
     config.eval.questions = 0;
     config.eval.samples = samples.max(1);
     let kind = if samples == 0 { SampleOnly::Greedy } else { SampleOnly::Vote };

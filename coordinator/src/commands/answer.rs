@@ -33,7 +33,7 @@ pub struct AnswerOptions {
     /// Also sample N responses to each question at eval.temperature, and write their majority vote and agreement.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub samples: u32,
-    /// Rollout workers to start on this machine. Default: 1.
+    /// Rollout workers to start on this machine. Default: 1. With 0, it waits for workers that you start yourself.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
 }
@@ -61,7 +61,7 @@ pub(super) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
         None => output.write(rows, rows::answer_columns(rows, with_votes), None),
     };
     let rows = queried.prepare_weights(config, &work).and_then(|(_, config)| {
-        let subruns = Subruns::new(run, options.workers);
+        let subruns = Subruns::with_remote_workers(run);
         let rows = generate_answers(&subruns, &config, options.samples, &work)?;
         write(&rows)?;
         Ok(rows)

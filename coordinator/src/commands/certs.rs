@@ -1,4 +1,4 @@
-//! `quorum certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
+//! `quorum certs`: creates a private CA, a certificate per role and a token, for a run without `--host`.
 //! The CA's key is never saved, so no further certificate can be issued. To renew, create a new directory.
 
 use crate::runs::token::generate_token;
@@ -10,21 +10,12 @@ use quorum_cluster::tls::MEMBER_NAME;
 use quorum_core::shell::word;
 use quorum_output::print::show;
 use quorum_output::{Inputs, Output};
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
-};
+use quorum_server::authority::{LOCAL_NAMES, make_ca_params, make_leaf_params, parse_host};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use std::fs;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio_rustls::rustls::pki_types::ServerName;
 
-/// Certificates are backdated by this much to allow for clock skew.
-const SKEW: Duration = Duration::from_secs(3600);
-const SECONDS_PER_DAY: u64 = 24 * 3600;
-/// Names that always reach a coordinator on its own machine.
-const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const COORDINATOR: &str = "coordinator";
 const REVOKED: &str = "revoked.pem";
 
@@ -139,29 +130,13 @@ fn write_folders(dir: &Path, recipients: &[CertRecipient], ca: &str, pairs: &[Ce
     Ok(())
 }
 
-/// Validates a host name or address as TLS clients do. An IPv6 address may be in brackets.
-fn parse_host(text: &str) -> anyhow::Result<String> {
-    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let host = match in_brackets {
-        Some(address) if address.parse::<Ipv6Addr>().is_ok() => address,
-        _ => text,
-    };
-    let is_valid = ServerName::try_from(host).is_ok() && !host.ends_with('.');
-    ensure!(is_valid, "--host {text:?}: not a host name or address; no port, no URL, no dot at the end");
-    Ok(host.to_owned())
-}
-
 /// Returns the CA certificate and a certificate and key per recipient. `names` are the coordinator's host names.
 fn issue_certificates(
     recipients: &[CertRecipient],
     names: &[String],
     days: u64,
 ) -> anyhow::Result<(String, Vec<CertAndKey>)> {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = make_distinguished_name("Quorum run authority");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, days)?;
+    let params = make_ca_params(days)?;
     let key = KeyPair::generate()?;
     let ca = params.self_signed(&key)?.pem();
     let issuer = Issuer::new(params, key);
@@ -187,26 +162,7 @@ fn make_certificate_params(
         // A member uses it as a client of the coordinator, and as the server of its own HTTP page and relay.
         role => (vec![MEMBER_NAME.into(), role.unwrap_or("localhost").into()], vec![ClientAuth, ServerAuth]),
     };
-    let mut params = CertificateParams::new(names)?;
-    params.distinguished_name = make_distinguished_name(&format!("quorum {}", recipient.folder));
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = usages;
-    set_validity(&mut params, days)?;
-    Ok(params)
-}
-
-fn make_distinguished_name(common: &str) -> DistinguishedName {
-    let mut name = DistinguishedName::new();
-    name.push(DnType::CommonName, common);
-    name
-}
-
-fn set_validity(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
-    let epoch = date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(SKEW);
-    params.not_after = epoch + now + Duration::from_secs(days * SECONDS_PER_DAY);
-    Ok(())
+    make_leaf_params(&recipient.folder, names, usages, days)
 }
 
 /// Writes a new file that never had wider permissions than `mode`.
@@ -251,17 +207,20 @@ fn format_client_flags(folder: &Path) -> String {
 fn format_example_commands(dir: &Path, host: &str, has_roles: bool) -> String {
     let coordinator = dir.join("coordinator");
     let member = dir.join("member");
-    let listening = format_file_settings(&coordinator, &SERVER_SETTINGS);
+    let is_ipv6 = host.parse::<Ipv6Addr>().is_ok();
+    let everywhere = if is_ipv6 { "[::]" } else { "0.0.0.0" };
+    let listen = word(&format!("cluster.listen={everywhere}:7070")).to_string();
+    let http = word(&format!("cluster.http={everywhere}:7071")).to_string();
+    let listening = format!(" --set {listen} --set {http}") + &format_file_settings(&coordinator, &SERVER_SETTINGS);
     let dialling = format_file_settings(&member, &MEMBER_SETTINGS);
 
-    let url = if host.parse::<Ipv6Addr>().is_ok() {
-        format!("https://[{host}]:7070")
-    } else {
-        format!("https://{host}:7070")
-    };
+    let url = if is_ipv6 { format!("https://[{host}]:7070") } else { format!("https://{host}:7070") };
     let format_client = |machines: &str, program: &str, role: &str| {
         let folder = dir.join(if has_roles { role } else { "member" });
-        let flags = format_client_flags(&folder);
+        let mut flags = format_client_flags(&folder);
+        if role != "viewer" {
+            flags += &format!(" --metrics {}", word(&format!("{everywhere}:0")));
+        }
         format!("# {machines} (copy {} there)\n{program} --coordinator {url}{flags}\n", folder.display())
     };
     let others = format_client("the learner's machines", "learner", "learner")
@@ -270,10 +229,10 @@ fn format_example_commands(dir: &Path, host: &str, has_roles: bool) -> String {
     let coordinator = coordinator.display();
     let member = member.display();
     format!(
-        "# the coordinator's machine (keep {coordinator} there)
-quorum --set cluster.listen=0.0.0.0:7070{listening}
+        "# the coordinator's machine (keep {coordinator} there); add the job, and an --out that the learner also mounts
+quorum{listening}
 # the same, with a learner and workers of its own (keep {member} there, too)
-quorum --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
+quorum --workers 1{listening}{dialling}
 {others}"
     )
 }

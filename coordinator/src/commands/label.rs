@@ -11,7 +11,7 @@ use crate::labelling::run_dir::MARKER_FILE;
 use crate::labelling::update::load_revisions;
 use crate::options::RunOptions;
 use crate::runs::runtime::run_interruptibly;
-use crate::runs::{scratch, work_dir};
+use crate::runs::{join_lines, scratch, work_dir};
 use crate::show::{Style, print, stages};
 use crate::voters::setup::VotingSetup;
 use crate::voters::voting::{Voters, list_stages};
@@ -83,6 +83,7 @@ struct LabelReport {
 pub(super) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
     let job = LabelJob::prepare(run, options)?;
     stages::plan(list_stages(&job.inputs.config));
+    join_lines::announce_early(&job.inputs.config, None)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let own_options = options.clone();
@@ -145,6 +146,11 @@ impl LabelJob {
 
         let mut config = run.fetch_inputs(config, false)?;
         let voters = Voters::open(&config, &run)?;
+        if !run.engine_url.is_empty() && config.model.path.is_empty() {
+            notify(
+                "warning: --engine-url has no effect without --model; name a server that votes as --voter URL#MODEL",
+            );
+        }
         let data = read_data(&mut config, &voters)?;
         if let Some(output) = new_output {
             output.check(&data)?;
@@ -302,7 +308,7 @@ fn build_config(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow
     let cluster = &config.cluster;
     let defaults = ClusterSection::default();
     let has_default_addresses = cluster.listen == defaults.listen && cluster.http == defaults.http;
-    if options.workers > 0 && has_default_addresses {
+    if options.workers > 0 && has_default_addresses && !cluster.uses_secrets() {
         // Use free ports, so that the command can run alongside a training run.
         config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::make_loopback_cluster(cluster) };
     }

@@ -18,6 +18,7 @@ mod import;
 mod label;
 mod ledger;
 mod peers;
+mod placement;
 mod plan;
 mod probe;
 mod report;
@@ -175,7 +176,7 @@ pub enum Command {
     Status(StatusOptions),
     /// Check that killing processes leaves the weights identical.
     Chaos(ChaosOptions),
-    /// Create TLS certificates and a token for a cluster.
+    /// Create TLS certificates and a token, for a cluster that does not use --host.
     Certs(CertsOptions),
     /// Serve the dashboard of one or more stopped or finished runs.
     View {
@@ -285,6 +286,8 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     for warning in cli.ignored.warnings() {
         quorum_cluster::logging::notify(&format!("warning: {warning}"));
     }
+
+    placement::place_processes(&mut cli)?;
 
     execute(cli).or_else(|error| {
         // A child run that failed has printed its own error, so only its exit status is passed on.

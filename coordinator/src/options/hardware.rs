@@ -60,6 +60,11 @@ impl RunOptions {
         Ok(())
     }
 
+    /// Whether a command that only samples listens for workers that are started elsewhere.
+    pub(crate) fn takes_remote_workers(&self) -> bool {
+        self.workers == 0 || !self.hosts.is_empty()
+    }
+
     /// Whether a server may round f32 weights to 16 bits, as vLLM and SGLang do by default.
     pub(crate) fn may_round_weights(&self) -> bool {
         !self.engine_launch.as_ref().is_some_and(|command| command.contains("float32"))
@@ -135,6 +140,15 @@ impl RunOptions {
         }
         words.extend(self.engine_flags());
         words
+    }
+
+    /// The worker, device and server flags, quoted for a shell.
+    pub(crate) fn format_layout(&self) -> String {
+        let mut words = vec!["--workers".to_owned(), self.workers.to_string()];
+        for word in self.device_flags() {
+            words.push(if word.starts_with("--") { word } else { quorum_core::shell::word(&word).to_string() });
+        }
+        words.join(" ")
     }
 
     /// The inference server flags that are passed unchanged to every worker.

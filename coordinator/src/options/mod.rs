@@ -92,6 +92,10 @@ pub struct RunOptions {
     /// With 0, training waits for a learner and workers that you start yourself.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub workers: u32,
+    /// Let other machines join. NAME is the name or address by which they reach this one. Quorum makes certificates and
+    /// prints a join line for each role, and --workers defaults to 0. Repeatable (cluster.hosts).
+    #[arg(long = "host", value_name = "NAME")]
+    pub hosts: Vec<String>,
     /// Learner processes (learner.ranks). More than one needs learner.backend=torch, or a build with the mpi or nccl
     /// feature.
     #[arg(long, value_name = "R")]

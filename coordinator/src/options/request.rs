@@ -70,6 +70,9 @@ impl RunOptions {
         set.extend(read_environment_settings());
         self.add_model_and_data_settings(&mut set, scoring_key);
         self.add_voter_settings(&mut set);
+        if !self.hosts.is_empty() {
+            set.push(format!("cluster.hosts={}", toml::Value::from(self.hosts.clone())));
+        }
         set.extend(self.set.iter().cloned());
 
         if let Some(ranks) = self.ranks {

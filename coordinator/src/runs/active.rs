@@ -1,5 +1,6 @@
 //! A run under way: its servers, children and observers, from their start to their end.
 
+use super::join_lines::JoinLines;
 use crate::options::RunOptions;
 use crate::show::{Progress, Start};
 use anyhow::Context;
@@ -12,9 +13,10 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::reader::Reader;
 use quorum_labels::reward_program::RewardProgram;
 use quorum_preflight::prepare::Prepared;
+use quorum_server::authority::locate_folder;
 use quorum_server::launcher::{self, ChildEvent, Hung, Launch, LaunchSpec, Launcher, Roster};
 use quorum_server::run::{Handle, Parts, RunEnd, start};
-use quorum_server::service::{Server, Shared, Sockets, serve};
+use quorum_server::service::{PublicAddress, Server, Shared, Sockets, serve};
 use quorum_server::trace::{self, Trace};
 use quorum_server::weights::WeightStore;
 use quorum_store::ledger::Ledger;
@@ -54,7 +56,10 @@ pub(crate) fn start_run(
     let metrics_page = install_metrics()?;
     let grpc = sockets.grpc.local_addr()?;
     let http = sockets.http.local_addr()?;
-    show_start(&progress, &prepared, grpc, http);
+    let takes_learner = options.workers == 0 && prepared.material.sample_only.is_none();
+    let run_dir = Some(prepared.dir.path()).filter(|_| takes_learner);
+    let join_lines = JoinLines::write(&prepared.material.config, grpc, http, run_dir)?;
+    show_start(&progress, &prepared, grpc, http, join_lines.as_ref());
     spawn_progress_ticker(&progress);
 
     let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
@@ -100,6 +105,9 @@ pub(crate) fn start_run(
         Some(Launcher::start(launches, dir.logs(), children, inbox, on_event)?)
     };
     write_endpoints(&dir, &inputs, grpc, http)?;
+    if let Some(join_lines) = join_lines {
+        join_lines.announce();
+    }
     Ok((ledger, ActiveRun { handle, server, launcher, trace, hook, has_next_run: inputs.within.is_some() }))
 }
 
@@ -123,10 +131,10 @@ fn plan_launches(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr) -> 
         return Ok(Vec::new());
     }
     if inputs.sample_only.is_some() {
-        return Ok(launcher::plan_workers(&make_launch_spec(options, inputs, grpc, options.workers))?);
+        return Ok(launcher::plan_workers(&make_launch_spec(options, inputs, grpc, options.workers)?)?);
     }
     let workers = if has_leases(inputs) { options.workers } else { 0 };
-    Ok(launcher::plan(&make_launch_spec(options, inputs, grpc, workers))?)
+    Ok(launcher::plan(&make_launch_spec(options, inputs, grpc, workers)?)?)
 }
 
 fn start_hook(options: &RunOptions, dir: &RunDir, run_id: &str) -> anyhow::Result<Option<Arc<Hook>>> {
@@ -143,14 +151,24 @@ fn stop_when_fenced(run: Handle, mirror: Mirror) {
     });
 }
 
-fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
+fn show_start(
+    progress: &Progress,
+    prepared: &Prepared,
+    grpc: SocketAddr,
+    http: SocketAddr,
+    join_lines: Option<&JoinLines>,
+) {
     let Prepared { material: inputs, dir, recovery, notes, .. } = prepared;
     let (train_skipped, questions_skipped) = inputs.skipped_counts();
+    let dashboard = PublicAddress::for_dashboard(&inputs.config.cluster, http);
     let opening = Start {
         run_dir: &dir.path().display().to_string(),
         grpc: &grpc.to_string(),
         http: &http.to_string(),
-        tls: !inputs.config.cluster.tls_cert.is_empty(),
+        tls: dashboard.uses_tls,
+        url: &PublicAddress::for_members(&inputs.config.cluster, grpc).url(),
+        dashboard: &dashboard.authority,
+        join_file: join_lines.map(|lines| lines.file.as_path()),
         steps: (recovery.recovered.committed, inputs.config.run.steps),
         train: inputs.train_len() as u64,
         train_aside: train_skipped,
@@ -171,7 +189,8 @@ fn write_endpoints(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: Soc
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
-        "url": format_url(cluster, grpc, &quorum_cluster::os::hostname()),
+        "url": PublicAddress::for_members(cluster, grpc).url(),
+        "uses_secrets": cluster.uses_secrets(),
         "pid": std::process::id(),
     });
 
@@ -235,20 +254,18 @@ fn has_leases(inputs: &RunInputs) -> bool {
     !inputs.supervised() || config.teacher.votes() || (config.eval.enabled && inputs.questions() > 0)
 }
 
-fn make_launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, workers: u32) -> LaunchSpec {
+fn make_launch_spec(
+    options: &RunOptions,
+    inputs: &RunInputs,
+    grpc: SocketAddr,
+    workers: u32,
+) -> anyhow::Result<LaunchSpec> {
     let cluster = &inputs.config.cluster;
-    let local_host = if !cluster.tls_cert.is_empty() {
-        "localhost"
-    } else if grpc.is_ipv4() {
-        "127.0.0.1"
-    } else {
-        "[::1]"
-    };
     // The other ranks wait while rank 0 writes f32 weights and two moments.
     let checkpoint_bytes =
         12 * inputs.weights_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
 
-    LaunchSpec {
+    Ok(LaunchSpec {
         workers,
         ranks: inputs.config.learner.ranks,
         torch: inputs.config.learner.uses_torch(),
@@ -257,15 +274,16 @@ fn make_launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, 
         engines: options.engine_url.clone(),
         engine_launch: options.engine_launch.clone(),
         engine_flags: options.engine_flags(),
-        url: format_url(cluster, grpc, local_host),
+        url: format_local_url(cluster, grpc),
         cores: cores(),
         learner_threads: inputs.config.learner.threads,
         token_file: cluster.token_file.clone(),
         tls_ca: cluster.tls_ca.clone(),
         tls_cert: cluster.tls_member_cert.clone(),
         tls_key: cluster.tls_member_key.clone(),
+        secrets: cluster.uses_secrets().then(locate_folder).transpose()?,
         log: make_child_log_spec(&options.log).to_string(),
-    }
+    })
 }
 
 /// Children log to files rather than the terminal, so they default to `info` instead of `warn`.
@@ -274,17 +292,18 @@ fn make_child_log_spec(own: &LogSpec) -> LogSpec {
     LogSpec { filter: Some(filter.to_owned()), ..own.clone() }
 }
 
-/// How to dial the coordinator; `default_host` is the host if it listens on every address.
-fn format_url(cluster: &ClusterSection, grpc: SocketAddr, default_host: &str) -> String {
-    let scheme = if cluster.tls_cert.is_empty() { "http" } else { "https" };
-    let host = match grpc.ip() {
-        ip if ip.is_unspecified() => default_host.to_owned(),
+/// How processes on this machine dial the coordinator.
+fn format_local_url(cluster: &ClusterSection, grpc: SocketAddr) -> String {
+    let ip = grpc.ip();
+    let port = grpc.port();
+    match (cluster.uses_tls(), ip.is_unspecified()) {
         // Certificates carry names.
-        ip if ip.is_loopback() && scheme == "https" => "localhost".to_owned(),
-        ip if ip.is_ipv6() => format!("[{ip}]"),
-        ip => ip.to_string(),
-    };
-    format!("{scheme}://{host}:{}", grpc.port())
+        (true, is_everywhere) if is_everywhere || ip.is_loopback() => format!("https://localhost:{port}"),
+        (true, _) => format!("https://{grpc}"),
+        (false, true) if ip.is_ipv4() => format!("http://127.0.0.1:{port}"),
+        (false, true) => format!("http://[::1]:{port}"),
+        (false, false) => format!("http://{grpc}"),
+    }
 }
 
 /// Forwards events to the progress display, mirror, trace and hook, and has unresponsive children killed.

@@ -2,7 +2,9 @@
 
 pub(crate) mod active;
 pub(crate) mod contents;
+pub(crate) mod join_lines;
 pub(crate) mod json;
+pub(crate) mod layout;
 pub(crate) mod lifecycle;
 pub(crate) mod runtime;
 pub(crate) mod scratch;

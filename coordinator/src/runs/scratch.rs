@@ -50,6 +50,12 @@ pub(crate) fn make_loopback_cluster(given: &ClusterSection) -> ClusterSection {
     }
 }
 
+/// Whether [`make_loopback_cluster`] keeps the `cluster` key with this name.
+pub(crate) fn is_kept_on_loopback(name: &str) -> bool {
+    let deadlines = ["lease_seconds", "heartbeat_seconds", "join_seconds", "step_seconds"];
+    deadlines.contains(&name) || ["check_memory", "prompts_per_lease", "max_message_bytes"].contains(&name)
+}
+
 /// The `run` section for a run in `dir`, with the seed of `given`.
 pub(crate) fn make_run_section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
     RunSection { seed: given.run.seed, steps, epochs: 0.0, dir: dir.display().to_string(), ..RunSection::default() }

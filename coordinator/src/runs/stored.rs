@@ -20,6 +20,10 @@ pub(crate) fn read_run(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;
     let config = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?;
+    // The run may come from another machine.
+    if config.cache.root().is_some_and(|dir| dir.is_dir()) {
+        quorum_data::pages::use_cache(&config.cache);
+    }
     Ok((history, quorum_hub::bundled::located(config)))
 }
 

@@ -2,7 +2,7 @@
 //! the run or resumes it, and refuses if its settings, model or data have changed.
 
 use super::runtime::start_single_threaded_runtime;
-use super::scratch::to_validated_toml;
+use super::scratch::{make_eval_config, to_validated_toml};
 use crate::options::RunOptions;
 use crate::show::Style;
 use anyhow::{Context, bail};
@@ -34,6 +34,8 @@ pub(crate) struct ReportedFailure(pub u8);
 pub(crate) struct Subruns {
     flags: Vec<String>,
     progress: Style,
+    /// Whether an evaluation listens at the user's addresses, and not on free loopback ports.
+    takes_remote_workers: bool,
 }
 
 impl Subruns {
@@ -46,7 +48,22 @@ impl Subruns {
     pub fn with_workers(options: &RunOptions, workers: u32) -> Self {
         let mut flags = vec![format!("--workers={workers}"), format!("--log={}", options.log)];
         flags.extend(options.device_flags());
-        Self { flags, progress: options.progress }
+        Self { flags, progress: options.progress, takes_remote_workers: false }
+    }
+
+    /// Each child starts the workers of `options`, and takes remote ones if they say so.
+    pub fn with_remote_workers(options: &RunOptions) -> Self {
+        Self { takes_remote_workers: options.takes_remote_workers(), ..Self::with_workers(options, options.workers) }
+    }
+
+    /// The configuration of a child that evaluates in `dir`.
+    pub fn make_eval_config(&self, given: &RunConfig, dir: &Path) -> RunConfig {
+        let mut config = make_eval_config(given, dir);
+        if self.takes_remote_workers {
+            config.cluster = given.cluster.clone();
+            config.cluster.colocate = false;
+        }
+        config
     }
 
     /// A command that runs this program as a child, which ends with its parent.
@@ -55,6 +72,7 @@ impl Subruns {
         let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
         command.arg("--inherited").args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
         crate::options::typed_words::pass_to_child(&mut command);
+        super::join_lines::pass_to_child(&mut command);
         dies_with_us(&mut command, libc::SIGTERM);
         Ok(command)
     }

@@ -16,6 +16,7 @@ use quorum_store::record::{Event, Observer, Repeat};
 use serde_json::{Value, json};
 use state::ProgressState;
 use std::io::IsTerminal;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -37,6 +38,12 @@ pub struct Start<'a> {
     pub http: &'a str,
     /// Whether the dashboard uses HTTPS.
     pub tls: bool,
+    /// The URL that members dial. `grpc` and `http` are the addresses that the sockets are bound to.
+    pub url: &'a str,
+    /// The dashboard's `HOST:PORT` for a browser.
+    pub dashboard: &'a str,
+    /// The file with the join lines, if the run has any.
+    pub join_file: Option<&'a Path>,
     /// Committed and total steps.
     pub steps: (u64, u64),
     pub train: u64,
@@ -48,9 +55,9 @@ pub struct Start<'a> {
 }
 
 impl Start<'_> {
-    fn format_url(&self, address: &str) -> String {
+    fn format_dashboard_url(&self) -> String {
         let scheme = if self.tls { "https" } else { "http" };
-        format!("{scheme}://{address}")
+        format!("{scheme}://{}/", self.dashboard)
     }
 
     fn describe_data(&self) -> String {
@@ -77,6 +84,9 @@ impl Start<'_> {
             "held_out_questions": self.questions,
             "held_out_set_aside": self.questions_aside,
             "notes": self.notes,
+            "url": self.url,
+            "dashboard_url": self.format_dashboard_url(),
+            "join_file": self.join_file.map(Path::to_string_lossy),
         })
     }
 }
@@ -146,17 +156,16 @@ impl Progress {
     pub fn start(&self, start: &Start<'_>) {
         let mut state = self.lock_state();
         (state.steps_done, state.steps_total) = start.steps;
-        state.url = start.format_url(start.grpc);
+        start.url.clone_into(&mut state.url);
+        state.join_file = start.join_file.map(Path::to_owned);
         if self.style == Style::Json {
             print(&start.to_json().to_string());
             return;
         }
 
-        let dashboard = start.format_url(start.http);
-        self.print(&format!(
-            "run directory {} · workers join at {} · dashboard {dashboard}/",
-            start.run_dir, start.grpc
-        ));
+        let address = start.url.trim_start_matches("http://");
+        let dashboard = start.format_dashboard_url();
+        self.print(&format!("run directory {} · workers join at {address} · dashboard {dashboard}", start.run_dir));
         self.print(&start.describe_data());
         for note in start.notes {
             self.print(note);
@@ -167,7 +176,8 @@ impl Progress {
     pub(crate) fn start_sampling(&self, start: &Start<'_>, kind: SampleOnly, noun: &'static str) {
         let mut state = self.lock_state();
         state.tasks_per_question = kind.task_kinds().len().max(1);
-        state.url = start.format_url(start.grpc);
+        start.url.clone_into(&mut state.url);
+        state.join_file = start.join_file.map(Path::to_owned);
         state.is_voter = kind.votes();
         state.noun = noun;
 
@@ -262,7 +272,7 @@ impl Progress {
             && self.is_wait_line_due(state, waiting)
         {
             state.printed_at = Instant::now();
-            line(&format!("{}; {}", waiting.text(), waiting.cure(&state.url)));
+            line(&format!("{}; {}", waiting.text(), state.advise_on(waiting)));
         }
         state.waiting = waiting.cloned();
         self.draw(state);
@@ -348,8 +358,13 @@ mod tests {
         let mut state = progress.state.lock().unwrap();
         state.phase = Some(Phase::Evaluate { version: 0 });
         state.url = "http://127.0.0.1:7070".into();
-        state.waiting =
-            Some(Waiting { whom: "a learner and rollout workers".into(), seconds: 12.4, limit: 600.0, own: false });
+        state.waiting = Some(Waiting {
+            whom: "a learner and rollout workers".into(),
+            seconds: 12.4,
+            limit: 600.0,
+            lost: None,
+            own: false,
+        });
         let text = state.render(240);
         assert!(text.starts_with("waiting for a learner and rollout workers: 12 s of at most 10 min 0 s"), "{text}");
         assert!(text.contains("learner --coordinator http://127.0.0.1:7070") && !text.contains('━'), "{text}");

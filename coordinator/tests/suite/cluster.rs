@@ -278,7 +278,7 @@ fn after_a_crash_only_the_open_slots_are_leased() {
         assert_eq!(leased.iter().map(|s| s.0).collect::<Vec<_>>(), [0, 2, 3]);
         let first = leases[0].prompt.as_ref().unwrap().row;
         assert_eq!(leased[0].1, first, "the same prompts stand in the same slots");
-        let goodbye = v1::LeaveRequest { caller: Some(w.caller()), reason: String::new() };
+        let goodbye = v1::LeaveRequest { caller: Some(w.caller()), ..Default::default() };
         w.cluster.leave(goodbye).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));
         assert!(learner.work(None).await.unwrap().accepted);

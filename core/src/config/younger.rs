@@ -112,6 +112,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.locale", "''")],
     &[("data.pages", "''"), ("data.split_pages", "false"), ("data.max_pages", "100")],
     &[("view.crop", "true"), ("view.fixed", "false")],
+    &[("cluster.hosts", "[]")],
 ];
 
 /// Parses a legacy value.

@@ -11,7 +11,7 @@ pub struct Caller {
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinRequest {
     #[prost(enumeration = "Role", tag = "1")]
     pub role: i32,
@@ -44,6 +44,27 @@ pub struct JoinRequest {
     /// URL of the caller's Relay service; empty = it hands nothing on.
     #[prost(string, tag = "12")]
     pub relay_address: ::prost::alloc::string::String,
+    /// Name of the caller's machine.
+    #[prost(string, tag = "13")]
+    pub host: ::prost::alloc::string::String,
+    /// How long the caller waits for a coordinator that it has lost. The run waits as long for the caller.
+    #[prost(double, tag = "14")]
+    pub reconnect_seconds: f64,
+    /// Set by a learner rank that was lost, or whose coordinator has restarted, and that wants to carry on where it is.
+    /// If it cannot, the answer is FAILED_PRECONDITION, and it joins afresh.
+    #[prost(message, optional, tag = "15")]
+    pub held: ::core::option::Option<HeldWeights>,
+}
+/// The newest weights that a learner has finished. The digests are empty until it has loaded any.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldWeights {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+    /// Digest of the version that they were trained from.
+    #[prost(string, tag = "3")]
+    pub previous_digest: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SideFile {
@@ -97,6 +118,11 @@ pub struct JoinReply {
     /// The tokens whose embeddings a pruned model keeps, ascending; empty = all.
     #[prost(uint32, repeated, tag = "15")]
     pub frozen_tokens: ::prost::alloc::vec::Vec<u32>,
+    /// For a worker that joined with a secret and announced an https relay: the relay's certificate chain and key, PEM.
+    #[prost(string, tag = "16")]
+    pub relay_certificate: ::prost::alloc::string::String,
+    #[prost(string, tag = "17")]
+    pub relay_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LearnerStart {
@@ -120,6 +146,16 @@ pub struct LearnerStart {
     /// SHA-256 of that checkpoint's MANIFEST.json, as the ledger has it: another one is not to be trusted.
     #[prost(string, tag = "7")]
     pub checkpoint_manifest: ::prost::alloc::string::String,
+    /// The files of the model's weights. A learner that lacks them fetches them, and JoinReply.model_files too.
+    #[prost(message, repeated, tag = "8")]
+    pub weight_files: ::prost::alloc::vec::Vec<SideFile>,
+    /// A file that the coordinator has just made in run_dir. The learner removes it, which shows that both have the same
+    /// directory. Empty = there is none.
+    #[prost(string, tag = "9")]
+    pub probe_file: ::prost::alloc::string::String,
+    /// The coordinator understands JoinRequest.held.
+    #[prost(bool, tag = "10")]
+    pub may_carry_on: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointRef {
@@ -151,6 +187,12 @@ pub struct HeartbeatRequest {
     /// Those that it was granted some heartbeats ago never reached it, and are taken back.
     #[prost(bool, tag = "7")]
     pub idle: bool,
+    /// The caller is fetching the model or waiting for its inference server to start, under deadlines of its own.
+    #[prost(bool, tag = "8")]
+    pub starting: bool,
+    /// The caller's /metrics page, compressed with Zstandard. Empty = the previous one still holds.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub metrics: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {
@@ -162,6 +204,9 @@ pub struct HeartbeatReply {
     /// Leases of the caller that are no longer its own: cancel them.
     #[prost(uint64, repeated, tag = "3")]
     pub cancelled_leases: ::prost::alloc::vec::Vec<u64>,
+    /// Another rank of the caller's group is lost, and may still come back.
+    #[prost(bool, tag = "4")]
+    pub rank_lost: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {
@@ -169,6 +214,12 @@ pub struct LeaveRequest {
     pub caller: ::core::option::Option<Caller>,
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// The reason is an error that ends the caller.
+    #[prost(bool, tag = "3")]
+    pub failed: bool,
+    /// The error is that the caller, a learner, cannot write to the run directory.
+    #[prost(bool, tag = "4")]
+    pub lacks_run_dir: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveReply {}
@@ -178,6 +229,12 @@ pub struct FetchBlobRequest {
     pub caller: ::core::option::Option<Caller>,
     #[prost(string, tag = "2")]
     pub hash: ::prost::alloc::string::String,
+    /// Further blobs, which follow the first in the same stream. It may end after any of them.
+    #[prost(string, repeated, tag = "3")]
+    pub more: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Bytes that the caller has already of a file in LearnerStart.weight_files.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlobChunk {
@@ -1112,7 +1169,7 @@ pub mod cluster_client {
             req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Cluster", "Leave"));
             self.inner.unary(req, path, codec).await
         }
-        /// A prompt image or model side file by BLAKE3 content hash.
+        /// Prompt images or files of the model by BLAKE3 content hash.
         pub async fn fetch_blob(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchBlobRequest>,
@@ -1313,7 +1370,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// A prompt image or model side file by BLAKE3 content hash.
+        /// Prompt images or files of the model by BLAKE3 content hash.
         async fn fetch_blob(
             &self,
             request: tonic::Request<super::FetchBlobRequest>,

@@ -94,9 +94,11 @@ impl Relay {
         };
 
         let address = resolve(listen, &relay_error)?;
-        let tls = options.link.tls_cert.is_some() && !address.ip().is_loopback();
-        if !may_listen(address, tls, options.link.token_file.is_some(), options.insecure) {
-            let what = "it is not a loopback address: give --tls-cert, --tls-key and --token-file, or --insecure";
+        let has_secret = options.link.has_secret();
+        let tls = (has_secret || options.link.tls_cert.is_some()) && !address.ip().is_loopback();
+        if !may_listen(address, tls, has_secret || options.link.token_file.is_some(), options.insecure) {
+            let what = "it is not a loopback address: join with a secret, or give --tls-cert, --tls-key and \
+                        --token-file, or --insecure";
             return Err(relay_error(what.into()));
         }
         if address.ip().is_unspecified() {
@@ -122,15 +124,21 @@ impl Relay {
         let relay_error = |reason: String| WorkerError::Relay { listen: self.url.clone(), reason };
         let link = &self.options.link;
         let token = link.token_file.as_deref().map(|path| Token::read("--token-file", path)).transpose();
-        let authenticator = Authenticator { token: token.map_err(|e| relay_error(e.to_string()))? };
+        let token = token.map_err(|e| relay_error(e.to_string()))?;
+        // All workers have the same secret.
+        let authenticator = Authenticator { token: if link.has_secret() { session.link.token() } else { token } };
 
         let mut builder =
             Server::builder().http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE));
         if self.url.starts_with("https://") {
             let client_auth = !session.config.cluster.tls_client_ca.is_empty();
-            builder = builder
-                .tls_config(load_tls_config(link, client_auth, &relay_error)?)
-                .map_err(|e| relay_error(e.to_string()))?;
+            let config = if link.has_secret() {
+                let identity = Identity::from_pem(&session.reply.relay_certificate, &session.reply.relay_key);
+                ServerTlsConfig::new().identity(identity)
+            } else {
+                load_tls_config(link, client_auth, &relay_error)?
+            };
+            builder = builder.tls_config(config).map_err(|e| relay_error(e.to_string()))?;
         }
 
         let service = RelayService { cache: self.shelf.clone(), readers: Arc::default() };

@@ -19,7 +19,7 @@ use quorum_model::{Checkpoint, Partition};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
@@ -58,6 +58,8 @@ pub struct Served {
     sent_versions: SentVersions,
     /// Set by any error since the last weight update: the server may have restarted with other weights.
     may_have_restarted: AtomicBool,
+    /// When a batch last found the launched server still starting; `None` once it has answered.
+    seen_starting: Mutex<Option<Instant>>,
     pub(crate) blocked: Arc<BlockedTokens>,
     /// Whether the server may be asleep.
     asleep: AtomicBool,
@@ -131,6 +133,7 @@ impl Served {
             sent_versions: SentVersions::default(),
             blocked: Arc::default(),
             may_have_restarted: AtomicBool::new(false),
+            seen_starting: Mutex::default(),
             asleep: AtomicBool::new(false),
             claim_queue: tokio::sync::Mutex::default(),
         }
@@ -149,6 +152,12 @@ impl Served {
     /// Whether running responses can continue with new weights.
     pub(crate) fn supports_partial_rollouts(&self) -> bool {
         self.server.supports_partial_rollouts()
+    }
+
+    /// Whether a batch is waiting for the launched server to start.
+    pub(crate) fn is_starting(&self) -> bool {
+        let seen_starting = *self.seen_starting.lock().unwrap_or_else(PoisonError::into_inner);
+        seen_starting.is_some_and(|at| at.elapsed() < 3 * PAUSE)
     }
 
     /// Unloads the run's last adapter, whose files are about to be removed.
@@ -230,7 +239,10 @@ impl Served {
         if self.server.is_healthy().await {
             program.answered();
         }
-        program.tend().map_err(|reason| self.fatal_error(reason))
+        let time_left = program.tend().map_err(|reason| self.fatal_error(reason))?;
+        let is_starting = time_left.is_some_and(|left| !left.is_zero());
+        *self.seen_starting.lock().unwrap_or_else(PoisonError::into_inner) = is_starting.then(Instant::now);
+        Ok(time_left)
     }
 
     fn fatal_error(&self, reason: String) -> SampleError {

@@ -7,15 +7,16 @@ use crate::error::WorkerError;
 use crate::generator::{Generated, LeasedPrompt};
 use crate::metrics;
 use crate::submit::submit;
-use futures::future::OptionFuture;
+use futures::future::{OptionFuture, try_join};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
 use quorum_cluster::logging::about_step;
 use quorum_cluster::member::ClientError;
+use quorum_cluster::weights::PolicyVersion;
 use quorum_core::{TaskKind, metric};
 use quorum_proto::{SUBMISSIONS, v1, wire};
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,13 @@ const POLLS_PER_HEARTBEAT: f64 = 4.0;
 struct TopUp {
     leases: Vec<v1::LeaseGrant>,
     next_pause: Option<Duration>,
+}
+
+/// Leases of one version, with the weights and images that an engine needs for them.
+pub(super) struct ReadyBatch {
+    weights: Arc<PolicyVersion>,
+    prompts: Vec<(LeasedPrompt, Share)>,
+    received: Instant,
 }
 
 impl Serving {
@@ -58,6 +66,9 @@ impl Serving {
         let mut parts = leases.chunk_by(|a, b| a.version == b.version || (is_partial(a) && is_partial(b))).peekable();
         while let Some(part) = parts.next() {
             let is_last = parts.peek().is_none();
+            if is_full && is_last && engine.batching == Batching::Whole && self.is_coordinator_distant() {
+                return self.run_with_next_batch_ready(engine, part, received, closing).await;
+            }
             let topped_up = is_full && is_last && engine.batching != Batching::Whole;
             self.run_batches(engine, part, received, topped_up.then_some(closing)).await?;
         }
@@ -155,25 +166,48 @@ impl Serving {
         leases: Vec<(v1::LeaseGrant, Share)>,
         received: Instant,
     ) -> Result<(), WorkerError> {
-        let Some((first, _)) = leases.first() else { return Ok(()) };
-        let Some(weights) = self.fetch_weights(first).await? else {
+        match self.fetch_batch(leases, received).await? {
+            Some(batch) => self.sample_batch(engine, batch).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Fetches the weights and the images for leases of one version, both at once. A prompt whose image cannot be had is
+    /// reported as failed. Returns `None` if the coordinator no longer has that version.
+    pub(super) async fn fetch_batch(
+        &self,
+        leases: Vec<(v1::LeaseGrant, Share)>,
+        received: Instant,
+    ) -> Result<Option<ReadyBatch>, WorkerError> {
+        let Some((first, _)) = leases.first() else { return Ok(None) };
+        let hashes: Vec<&[String]> =
+            leases.iter().map(|(grant, _)| grant.prompt.as_ref().map_or(&[][..], |prompt| &prompt.images)).collect();
+        let fetch_images = self.images.fetch_together(&self.session, &hashes).err_into();
+        let (weights, images) = try_join(self.fetch_weights(first), fetch_images).await?;
+        let Some(weights) = weights else {
             self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
-            return Ok(());
+            return Ok(None);
         };
 
-        let mut tasks = Vec::with_capacity(leases.len());
-        let answers = FuturesUnordered::new();
-        for (grant, share) in leases {
-            let hashes = grant.prompt.as_ref().map_or(&[][..], |p| &p.images);
-            match self.images.lock().await.fetch(&self.session, hashes).await? {
-                Ok(images) => {
-                    let leased = LeasedPrompt { grant: grant.clone(), images };
-                    let (task, answer) = Task::new(leased, share, self.heartbeat.cancellations());
-                    tasks.push(task);
-                    answers.push(answer.map_ok(|answer| (grant, answer)));
-                }
+        let mut prompts = Vec::with_capacity(leases.len());
+        for ((grant, share), images) in leases.into_iter().zip(images) {
+            match images {
+                Ok(images) => prompts.push((LeasedPrompt { grant, images }, share)),
                 Err(error) => self.submit(vec![(grant, Generated::Failure(error.to_string()))], received, 0.0),
             }
+        }
+        Ok(Some(ReadyBatch { weights, prompts, received }))
+    }
+
+    pub(super) async fn sample_batch(&self, engine: &EngineHandle, batch: ReadyBatch) -> Result<(), WorkerError> {
+        let ReadyBatch { weights, prompts, received } = batch;
+        let mut tasks = Vec::with_capacity(prompts.len());
+        let answers = FuturesUnordered::new();
+        for (leased, share) in prompts {
+            let grant = leased.grant.clone();
+            let (task, answer) = Task::new(leased, share, self.heartbeat.cancellations());
+            tasks.push(task);
+            answers.push(answer.map_ok(|answer| (grant, answer)));
         }
 
         let start = Instant::now();

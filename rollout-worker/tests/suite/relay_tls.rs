@@ -102,6 +102,7 @@ async fn a_relay_wants_the_certificate_and_the_token() {
         tls_ca: Some(write("ca.pem", &(right.ca.clone() + &viewer.ca))),
         tls_cert: Some(write("cert.pem", &right.cert)),
         tls_key: Some(write("key.pem", &right.key)),
+        ..LinkOptions::default()
     };
     let options = RelayOptions { listen: Some(format!("{own}:0")), dir: None, link, insecure: false };
     let mut relay = Relay::bind(options).await.unwrap();

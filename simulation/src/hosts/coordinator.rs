@@ -48,8 +48,7 @@ fn run_inputs(scenario: &Scenario, dir: &Path) -> anyhow::Result<RunInputs> {
     let mut config = config::load(None, &scenario.settings)?;
     config.run.dir = dir.join("run").display().to_string();
     let vocabulary = Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() });
-    let model =
-        Model { side_files: [].into(), slab_bytes: 4 * WEIGHTS as u64, frozen: None, processor: None, vocabulary };
+    let model = Model { slab_bytes: 4 * WEIGHTS as u64, vocabulary, ..Model::default() };
     let data = |name: &str| Dataset::open(&dir.join(name), &OpenOptions::default());
     let toml = config::to_toml(&config)?;
     Ok(RunInputs::new(config, toml, data("train.parquet")?, Some(data("test.parquet")?), model))

@@ -25,7 +25,7 @@ pub async fn live(host: Host, scenario: Scenario, dir: PathBuf) -> turmoil::Resu
     tokio::spawn(clock(host));
     let ended = match host {
         Host::Coordinator => coordinator::run(&scenario, &dir).await,
-        Host::Learner => learner::run().await,
+        Host::Learner => learner::run(scenario.learner_carries_on()).await,
         Host::Rogue => rogue::run().await,
         Host::Worker(number) => worker::run(number, scenario.engines).await,
     };
@@ -62,5 +62,6 @@ fn joining(role: Role, name: &str) -> JoinOptions {
         rank: 0,
         world: 1,
         patience: TIMEOUT,
+        reconnect_timeout: TIMEOUT,
     }
 }

@@ -16,6 +16,7 @@ mod extend;
 mod fanout;
 mod feedback;
 mod full_disk;
+mod hosts;
 mod hung;
 mod judge;
 mod label_files;

@@ -53,7 +53,7 @@ pub(super) fn open_inputs(
         checkpoint = checkpoint.pruned_to(tokens)?;
     }
 
-    let CheckedWeights { trainable_bytes, frozen, mut hashes } = match early_weights {
+    let CheckedWeights { trainable_bytes, frozen, mut hashes, files } = match early_weights {
         Some(weights) => weights,
         None => check_weights(&config, &checkpoint, trains)?,
     };
@@ -85,7 +85,7 @@ pub(super) fn open_inputs(
         unusual_settings = unusual(&config, &known);
     }
 
-    let model = build_model(checkpoint, trainable_bytes, frozen);
+    let model = Model { weight_files: files, ..build_model(checkpoint, trainable_bytes, frozen) };
     let toml = config::to_toml(&config)?;
     let mut inputs = RunInputs::new(config, toml, train, test, model);
     inputs.sample_only = sample_only;
@@ -156,5 +156,6 @@ fn build_model(checkpoint: Checkpoint, trainable_bytes: u64, frozen: Option<Froz
         frozen,
         processor: Some(checkpoint.processor),
         vocabulary: Some(vocabulary),
+        weight_files: Vec::new(),
     }
 }

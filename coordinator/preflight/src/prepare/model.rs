@@ -3,10 +3,11 @@
 use super::PrepareError;
 use quorum_core::config::RunConfig;
 use quorum_core::digest::weight_size;
-use quorum_corrections::model_hash::{hash_model, hash_side_files};
+use quorum_corrections::model_hash::{Read, hash_model, hash_side_files};
 use quorum_labels::inputs::Frozen;
 use quorum_model::memo::Memo;
 use quorum_model::{Checkpoint, FrozenSource, Partition};
+use quorum_proto::v1::SideFile;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ pub(super) struct CheckedWeights {
     pub trainable_bytes: u64,
     pub frozen: Option<Frozen>,
     pub hashes: Hashes,
+    /// Empty unless the run trains.
+    pub files: Vec<SideFile>,
 }
 
 /// Reads every value once to report damage early. Unless the run `trains`, all weights are frozen and their digest
@@ -41,8 +44,12 @@ pub(super) fn check_weights(
     }
     let source = Arc::new(FrozenSource::new(stored, &parts));
     let mut hashes = Hashes::new();
+    let mut files = Vec::new();
     let frozen = if trains {
-        hashes.push(("model_files", check_and_hash_files(config, checkpoint, &source)?));
+        let dir = Path::new(&config.model.path);
+        let read = check_and_hash_files(checkpoint, &source)?;
+        hashes.push(("model_files", hash_model(dir, checkpoint, &read)?));
+        files = list_weight_files(dir, read)?;
         (source.total() > 0).then(|| Frozen { digest: source.digest(), source, stamp: None })
     } else {
         hashes.push(("side_files", hash_side_files(checkpoint).finalize().to_hex().to_string()));
@@ -53,18 +60,30 @@ pub(super) fn check_weights(
     };
     hashes.extend(frozen.iter().map(|f| ("frozen_sha256", f.digest.clone())));
     let trainable_bytes = (parts.trainable.total() * weight_size(precision)) as u64;
-    Ok(CheckedWeights { trainable_bytes, frozen, hashes })
+    Ok(CheckedWeights { trainable_bytes, frozen, hashes, files })
 }
 
-fn check_and_hash_files(
-    config: &RunConfig,
-    checkpoint: &Checkpoint,
-    source: &FrozenSource,
-) -> Result<String, PrepareError> {
+fn check_and_hash_files(checkpoint: &Checkpoint, source: &FrozenSource) -> Result<Read, PrepareError> {
     let mut hashers: BTreeMap<PathBuf, blake3::Hasher> = BTreeMap::new();
     source.stored().check(&checkpoint.layout, |path, part| {
         hashers.entry(path.to_path_buf()).or_default().update(part);
     })?;
-    let read = hashers.into_iter().map(|(path, one)| (path, one.finalize())).collect();
-    hash_model(Path::new(&config.model.path), checkpoint, &read)
+    Ok(hashers.into_iter().map(|(path, one)| (path, one.finalize())).collect())
+}
+
+/// Describes the files that were `read`, and the index that names them if there is one.
+fn list_weight_files(dir: &Path, mut read: Read) -> Result<Vec<SideFile>, PrepareError> {
+    let index = dir.join("model.safetensors.index.json");
+    if let Ok(bytes) = std::fs::read(&index) {
+        read.insert(index, blake3::hash(&bytes));
+    }
+
+    let mut files = Vec::new();
+    for (path, hash) in read {
+        let metadata = path.metadata();
+        let metadata = metadata.map_err(|e| PrepareError::Unfit(format!("model.path: {}: {e}", path.display())))?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        files.push(SideFile { name, hash: hash.to_hex().to_string(), bytes: metadata.len() });
+    }
+    Ok(files)
 }

@@ -4,12 +4,15 @@ use super::PrepareError;
 use super::file_of;
 use super::known::find_reviewed_run;
 use super::resume;
-use quorum_core::config::{self, ReplaySection, RunConfig};
+use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig};
 use quorum_core::fusion::voter::endpoint;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Time for a person to log in to the other machines and paste the join lines.
+const SECONDS_TO_JOIN_BY_HAND: f64 = 1800.0;
 
 /// What the user asked for.
 #[derive(Debug, Clone, Default)]
@@ -58,8 +61,30 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
         config.run.dir = find_unused_dir(Path::new("runs"), SystemTime::now(), config.run.seed).display().to_string();
     }
     config.cluster.insecure |= request.insecure;
+    open_to_other_hosts(&mut config.cluster, request);
+    quorum_data::pages::use_cache(&config.cache);
     make_paths_absolute(&mut config);
     config
+}
+
+/// Applies what `--host` implies, to the settings that the user has left alone.
+fn open_to_other_hosts(cluster: &mut ClusterSection, request: &RunRequest) {
+    let is_given = |key: &str| request.set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some(key));
+    if !cluster.uses_secrets() || !is_given("cluster.hosts") {
+        return;
+    }
+    let defaults = ClusterSection::default();
+    let has_ipv6 = cluster.hosts.iter().any(|host| host.contains(':'));
+    let widen = |address: &str| address.replace("127.0.0.1", if has_ipv6 { "[::]" } else { "0.0.0.0" });
+    if cluster.listen == defaults.listen && !is_given("cluster.listen") {
+        cluster.listen = widen(&cluster.listen);
+    }
+    if cluster.http == defaults.http && !is_given("cluster.http") {
+        cluster.http = widen(&cluster.http);
+    }
+    if cluster.join_seconds == defaults.join_seconds && !is_given("cluster.join_seconds") {
+        cluster.join_seconds = SECONDS_TO_JOIN_BY_HAND;
+    }
 }
 
 /// Names a new run `<time>-<seed>`. If that name is taken, the next free second keeps the runs sorted by their start.

@@ -5,6 +5,7 @@ use super::{ChildEvent, Roster, killed};
 use quorum_cluster::member::RUN_FAILED;
 use quorum_cluster::os::{self, OomKills, dies_with_us};
 use quorum_cluster::process::{self, poll_for};
+use quorum_cluster::secret::{SECRET_FILE_VARIABLE, SECRET_VARIABLE};
 use std::collections::VecDeque;
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -135,6 +136,8 @@ impl Child {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let mut command = Command::new(&self.launch.program);
         command.args(&self.launch.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(Stdio::piped());
+        // A secret in this shell is for some other coordinator.
+        command.env_remove(SECRET_VARIABLE).env_remove(SECRET_FILE_VARIABLE);
         if self.launch.group && is_root() {
             // mpirun needs two confirmations from root; running the coordinator as root implies them.
             command.envs([("OMPI_ALLOW_RUN_AS_ROOT", "1"), ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1")]);

@@ -3,6 +3,8 @@
 use super::group::Transport;
 use super::launch::{Launch, LaunchError};
 use super::probe::computes_on;
+use crate::authority::locate_secret;
+use quorum_cluster::secret::SecretRole;
 use quorum_core::RunConfig;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -32,6 +34,8 @@ pub struct LaunchSpec {
     pub tls_ca: String,
     pub tls_cert: String,
     pub tls_key: String,
+    /// The folder with each role's secret, if the run uses secrets.
+    pub secrets: Option<PathBuf>,
     pub log: String,
 }
 
@@ -74,14 +78,14 @@ pub fn plan(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
         n => n as usize,
     };
     let transport = if spec.torch { Transport::Torch } else { Transport::choose(ranks, devices) };
-    let mut flags = common_flags(spec);
+    let mut flags = common_flags(spec, SecretRole::Learner);
     flags.extend(["--group-seconds".to_owned(), spec.group_seconds.to_string()]);
     let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
     launches.extend(plan_workers(spec)?);
     Ok(launches)
 }
 
-fn common_flags(spec: &LaunchSpec) -> Vec<String> {
+fn common_flags(spec: &LaunchSpec, role: SecretRole) -> Vec<String> {
     let mut common = vec!["--coordinator".to_owned(), spec.url.clone(), "--log".into(), spec.log.clone()];
     let files = [
         ("--token-file", &spec.token_file),
@@ -94,13 +98,16 @@ fn common_flags(spec: &LaunchSpec) -> Vec<String> {
             common.extend([flag.to_owned(), value.clone()]);
         }
     }
+    if let Some(dir) = &spec.secrets {
+        common.extend(["--secret-file".to_owned(), locate_secret(dir, role).display().to_string()]);
+    }
     common
 }
 
 /// As [`plan`], for the rollout workers alone.
 pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
     let all = spec.cores.max(1);
-    let common = common_flags(spec);
+    let common = common_flags(spec, SecretRole::Worker);
     let mut launches = Vec::new();
     if spec.workers > 0 {
         let worker = executable("rollout-worker")?;

@@ -70,6 +70,8 @@ pub(super) struct Actor {
     pub(super) preempt: Preempt,
     /// When the user pressed Ctrl-C.
     pub(super) interrupted_at: Option<Seconds>,
+    /// The fatal error of the member that left last, until another joins.
+    pub(super) last_failure: Option<String>,
     pub(super) guard: Guard,
     pub(super) pause: Pause,
     pub(super) children: Roster,
@@ -149,6 +151,7 @@ pub fn start(parts: Parts) -> Handle {
         sound: None,
         preempt: Preempt::default(),
         interrupted_at: None,
+        last_failure: None,
         guard,
         pause: Pause::default(),
         children: parts.children,
@@ -224,7 +227,12 @@ impl Actor {
         match command {
             Command::Join { id, member, reply } => drop(reply.send(self.join(&id, member))),
             Command::Heartbeat { request, reply } => drop(reply.send(self.heartbeat(request))),
-            Command::Leave { caller, reply } => drop(reply.send(self.leave(&caller))),
+            Command::CarryOn { id, member, held, reply } => drop(reply.send(self.carry_on(&id, member, &held))),
+            Command::Leave { caller, failure, reply } => {
+                let left = self.leave(&caller, failure).await;
+                drop(reply.send(left));
+            }
+            Command::MemberPages { reply } => drop(reply.send(Ok(self.list_member_pages()))),
             Command::Lease { caller, capacity, top_up, reply } => {
                 let granted = self.lease(&caller, capacity, top_up).await;
                 if let Err(Ok((grants, _))) = reply.send(granted) {

@@ -2,6 +2,8 @@
 
 use super::leased::Leased;
 use crate::weights::Published;
+use bytes::Bytes;
+use quorum_cluster::member::MemberFailure;
 use quorum_labels::check::Checked;
 use quorum_proto::v1;
 use quorum_scheduler::{Beat, CommitOutcome, Formation, Grant, Meeting, Member, PublishOutcome, Refusal, Task, TopUp};
@@ -45,6 +47,14 @@ impl RunEnd {
 pub struct Joined {
     pub start_weights_digest: String,
     pub learner: Option<v1::LearnerStart>,
+}
+
+/// A member's newest metrics page, still compressed.
+pub(crate) struct MemberPage {
+    pub id: String,
+    pub role: &'static str,
+    pub host: String,
+    pub packed: Bytes,
 }
 
 /// A worker's result for a lease.
@@ -93,7 +103,9 @@ pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 pub(super) enum Command {
     Join { id: String, member: Member, reply: Reply<Joined> },
     Heartbeat { request: v1::HeartbeatRequest, reply: Reply<Beat> },
-    Leave { caller: v1::Caller, reply: Reply<()> },
+    CarryOn { id: String, member: Member, held: v1::HeldWeights, reply: Reply<Joined> },
+    Leave { caller: v1::Caller, failure: Option<MemberFailure>, reply: Reply<()> },
+    MemberPages { reply: Reply<Vec<MemberPage>> },
     Lease { caller: v1::Caller, capacity: u32, top_up: Option<TopUp>, reply: Reply<(Vec<Grant>, bool)> },
     MustSleep { caller: v1::Caller, asleep: bool, reply: Reply<bool> },
     WorkOf { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
@@ -167,7 +179,21 @@ impl Handle {
     }
 
     pub async fn leave(&self, caller: v1::Caller) -> Result<(), Status> {
-        self.ask(|reply| Command::Leave { caller, reply }).await
+        self.ask(|reply| Command::Leave { caller, failure: None, reply }).await
+    }
+
+    /// As [`Self::leave`], and shows the error that ends the member.
+    pub(crate) async fn leave_after_failure(&self, caller: v1::Caller, failure: MemberFailure) -> Result<(), Status> {
+        self.ask(|reply| Command::Leave { caller, failure: Some(failure), reply }).await
+    }
+
+    /// Takes a learner rank back after an outage, with the weights that it holds.
+    pub(crate) async fn carry_on(&self, id: String, member: Member, held: v1::HeldWeights) -> Result<Joined, Status> {
+        self.ask(|reply| Command::CarryOn { id, member, held, reply }).await
+    }
+
+    pub(crate) async fn member_pages(&self) -> Vec<MemberPage> {
+        self.ask(|reply| Command::MemberPages { reply }).await.unwrap_or_default()
     }
 
     /// Returns new leases, and whether the run is complete.

@@ -34,6 +34,7 @@ mod unusable;
 
 pub use actor::state_of;
 pub use actor::{Parts, start, terms_of};
+pub(crate) use command::MemberPage;
 pub use command::{Batch, Committing, Delivery, Handle, Head, Joined, RunEnd, status_of};
 pub(crate) use leases::{group_row, reply_of};
 pub use members::SERVED;

@@ -93,8 +93,7 @@ impl Observed {
     }
 
     /// Records that a member holding `leases` leases is gone.
-    pub(super) fn gone(&mut self, id: &str, reason: &'static str, leases: u64) {
-        self.gauges.forget(id);
+    pub(super) fn gone(&self, reason: &'static str, leases: u64) {
         counts::expired(reason, leases);
     }
 
@@ -180,14 +179,15 @@ impl Observed {
 
     /// Reports a checkpoint that the ledger now lists.
     pub(super) fn checkpoint(&self, row: CheckpointRow) {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64());
-        metric::CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS.with([]).set(unix);
+        metric::CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS.with([]).set(read_unix_time());
         self.observer.event(&Event::Checkpoint(row));
     }
 
     /// Reports a step once it is committed and all follow-up work is done.
     pub(super) fn step(&mut self, request: &Committing, record: &StepRecord, terms: &Terms) {
         let steps = terms.steps;
+        // The learner's own series ends when it is lost.
+        metric::LEARNER_LAST_STEP_TIMESTAMP_SECONDS.with([]).set(read_unix_time());
         if let Some(flat) = record.flat {
             metric::REWARD_ZERO_VARIANCE_GROUPS_RATIO.with([]).set(flat);
         }
@@ -231,6 +231,10 @@ impl Observed {
         }
         self.observer.event(&Event::Evaluated { version, figures: metrics });
     }
+}
+
+fn read_unix_time() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64())
 }
 
 fn export_accuracy(metrics: &EvalMetrics) {

@@ -79,6 +79,7 @@ impl Pause {
             seconds: now - since,
             limit: DISK_FULL_TIMEOUT,
             own: true,
+            lost: None,
         })
     }
 }

@@ -5,7 +5,7 @@ use super::command::RunEnd;
 use super::gauges::role_name;
 use quorum_core::TaskKind;
 use quorum_labels::evaluate::metrics_by_version;
-use quorum_scheduler::Phase;
+use quorum_scheduler::{Member, Phase};
 use quorum_store::record::text::phase_fields;
 use serde_json::{Value, json};
 
@@ -22,38 +22,51 @@ impl Actor {
     }
 
     fn members(&self) -> Vec<Value> {
-        let now = self.epoch.now();
         let held = self.state.held();
-        self.state
-            .members()
-            .map(|(id, m)| {
-                let (whence, relay) = self.weights.fanout.whence(id);
-                json!({
-                    "id": id,
-                    "role": role_name(m.role),
-                    "rank": m.rank,
-                    "pid": m.pid,
-                    "version": m.version,
-                    "instruction_set": m.instruction_set,
-                    "leases": held.get(id.as_str()).copied().unwrap_or(0),
-                    "delivered": m.delivered,
-                    "tokens_per_second": m.tokens_per_second,
-                    "generated_tokens": m.generated_tokens,
-                    "metrics_address": m.metrics_address,
-                    "relay": relay,
-                    "weights": whence.map(|w| json!({
-                        "version": w.version,
-                        "from": if w.source.is_empty() { "coordinator" } else { w.source.as_str() },
-                        "transport": w.transport,
-                        "bytes": w.bytes,
-                        "seconds": w.seconds,
-                        "hops": w.hops,
-                    })),
-                    "joined_seconds_ago": now - m.joined,
-                    "last_seen_seconds_ago": now - m.last_seen,
-                })
-            })
-            .collect()
+        let leases = |id: &str| held.get(id).copied().unwrap_or(0);
+        self.state.members().map(|(id, member)| self.describe_member(id, member, leases(id))).collect()
+    }
+
+    fn lost_members(&self) -> Vec<Value> {
+        let mut described = Vec::new();
+        for (id, lost) in self.state.lost_members() {
+            let mut fields = self.describe_member(id, &lost.member, 0);
+            fields["tokens_per_second"] = 0.0.into();
+            fields["lost_seconds_ago"] = (self.epoch.now() - lost.lost_at).into();
+            described.push(fields);
+        }
+        described
+    }
+
+    fn describe_member(&self, id: &str, m: &Member, leases: usize) -> Value {
+        let now = self.epoch.now();
+        let (whence, relay) = self.weights.fanout.whence(id);
+        json!({
+            "id": id,
+            "role": role_name(m.role),
+            "rank": m.rank,
+            "pid": m.pid,
+            "version": m.version,
+            "instruction_set": m.instruction_set,
+            "leases": leases,
+            "delivered": m.delivered,
+            "tokens_per_second": m.tokens_per_second,
+            "generated_tokens": m.generated_tokens,
+            "metrics_address": m.metrics_address,
+            "relay": relay,
+            "weights": whence.map(|w| json!({
+                "version": w.version,
+                "from": if w.source.is_empty() { "coordinator" } else { w.source.as_str() },
+                "transport": w.transport,
+                "bytes": w.bytes,
+                "seconds": w.seconds,
+                "hops": w.hops,
+            })),
+            "joined_seconds_ago": now - m.joined,
+            "last_seen_seconds_ago": now - m.last_seen,
+            "host": m.host,
+            "starting": m.starting,
+        })
     }
 
     pub(super) fn status(&self) -> Value {
@@ -95,7 +108,7 @@ impl Actor {
             "committed": committed,
             "pace": pace,
             "waiting": self.waiting_for().map(|w| json!({
-                "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text(),
+                "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text(), "lost": w.lost,
             })),
             "serving_version": self.state.served(),
             "versions_held": self.weights.held(),
@@ -114,6 +127,7 @@ impl Actor {
             "quarantined": tally.quarantined,
             "seconds": self.epoch.run_seconds(),
             "members": self.members(),
+            "lost_members": self.lost_members(),
             "evaluations": evaluations,
             "last_step": tally.last_step,
         })

@@ -39,6 +39,9 @@ impl Actor {
             checkpoint_manifest: newest.map(|c| c.manifest.clone()).unwrap_or_default(),
             older: there.map(reference).collect(),
             committed_steps: self.state.committed(),
+            weight_files: self.inputs.weight_files().to_vec(),
+            probe_file: String::new(),
+            may_carry_on: true,
         }
     }
 
@@ -188,6 +191,11 @@ impl Actor {
         let caller = request.caller.clone().unwrap_or_default();
         self.first_speaks(&caller)?;
         let mut outcome = self.state.judge_commit(request.step, request.version, &request.weights_digest);
+        if matches!(outcome, CommitOutcome::Fresh | CommitOutcome::Replayed) && self.names_removed_checkpoint(&request)
+        {
+            let name = &request.checkpoint;
+            outcome = CommitOutcome::Refused(format!("checkpoints/{name} was removed when the run was resumed"));
+        }
         if outcome == CommitOutcome::Fresh {
             outcome = self.book_rollback(&mut request);
         }
@@ -222,6 +230,13 @@ impl Actor {
         }
         self.stop_if_interrupted().await;
         Ok(outcome)
+    }
+
+    /// Whether a learner that has outlasted a coordinator wrote this checkpoint before the next one cleaned up.
+    fn names_removed_checkpoint(&self, request: &Committing) -> bool {
+        self.state.has_inherited_learner()
+            && !request.checkpoint.is_empty()
+            && !self.dir.checkpoint(&request.checkpoint).is_dir()
     }
 
     async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {

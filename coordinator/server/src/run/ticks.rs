@@ -47,7 +47,8 @@ impl Actor {
         if !self.ended()
             && let Some(reason) = self.state.late(now, &self.children.list())
         {
-            self.fail(reason).await;
+            let cause = self.last_failure.as_ref().map(|failure| format!("; before that, {failure}"));
+            self.fail(reason + &cause.unwrap_or_default()).await;
         }
     }
 

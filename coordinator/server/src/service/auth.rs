@@ -2,18 +2,22 @@
 
 use super::error::ServeError;
 use super::methods::{Method, may_call};
+use crate::authority::Authority;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
-use quorum_cluster::certificate::{Holder, Revoked, Roles};
+use quorum_cluster::certificate::{Holder, Revoked};
 use quorum_cluster::listen::{Guest, welcome};
+use quorum_cluster::secret::SecretRole;
 use quorum_cluster::token::Token;
 use quorum_core::config::ClusterSection;
 use quorum_core::metric;
+use quorum_scheduler::complaints::Complaints;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 use tonic::service::Interceptor;
-use tonic::{Request, Status};
+use tonic::{Extensions, Request, Status};
 
 /// Number of rate-limit buckets above which idle ones are dropped.
 const ALLOWANCES: usize = 1 << 16;
@@ -27,23 +31,63 @@ struct Allowance {
     heartbeats: bool,
 }
 
-/// Rejects calls that lack the token, have a revoked certificate or one of the wrong role, or exceed the rate limit.
+/// Rejects calls that lack the token or a secret, have a revoked certificate or the wrong role, or exceed the rate
+/// limit.
 #[derive(Clone)]
 pub(super) struct Authenticator {
+    /// The shared token, or the secrets of all roles.
     pub token: Option<Token>,
+    /// Empty unless the run uses secrets.
+    secrets: Vec<(SecretRole, Token)>,
     revoked: Option<Revoked>,
     rate: Option<Arc<DefaultKeyedRateLimiter<Allowance>>>,
+    /// Limits the warnings about refused joins.
+    complaints: Arc<Mutex<Complaints>>,
+    began: Instant,
 }
 
 impl Authenticator {
-    pub fn new(cluster: &ClusterSection) -> Result<Self, ServeError> {
+    pub fn new(cluster: &ClusterSection, authority: Option<&Authority>) -> Result<Self, ServeError> {
         let [token, revoked] =
             [&cluster.token_file, &cluster.tls_revoked].map(|f| (!f.is_empty()).then(|| Path::new(f)));
+        let mut token = token.map(|path| Token::read("cluster.token_file", path)).transpose()?;
+        let mut secrets = Vec::new();
+        if let Some(authority) = authority {
+            token = Some(Token::from_secrets(SecretRole::ALL.map(|role| authority.secret(role))));
+            secrets.extend(SecretRole::ALL.map(|role| (role, Token::from_secrets([authority.secret(role)]))));
+        }
         Ok(Self {
-            token: token.map(|path| Token::read("cluster.token_file", path)).transpose()?,
+            token,
+            secrets,
             revoked: revoked.map(Revoked::read).transpose()?,
             rate: NonZeroU32::new(cluster.calls_per_second).map(|n| Arc::new(RateLimiter::keyed(Quota::per_second(n)))),
+            complaints: Arc::default(),
+            began: Instant::now(),
         })
+    }
+
+    /// Checks the call's token or secret, and returns the role of a secret.
+    fn authenticate(&self, request: &Request<()>) -> Result<Option<SecretRole>, &'static str> {
+        let given = request.metadata().get("authorization").map(|v| v.as_bytes());
+        if !self.secrets.is_empty() {
+            let matching = self.secrets.iter().find(|(_, secret)| secret.matches(given));
+            let (role, _) = matching.ok_or("the secret is wrong; copy the join line again from the coordinator")?;
+            return Ok(Some(*role));
+        }
+        match (&self.token, given) {
+            (Some(_), None) => Err("the call carries no valid token: give the process --token-file"),
+            (Some(token), given) if !token.matches(given) => {
+                Err("the call carries no valid token: the one in --token-file is not the coordinator's")
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn warn_of_refused_join(&self, address: IpAddr, reason: &str) {
+        let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
+        if complaints.about(self.began.elapsed().as_secs_f64(), &address.to_string()).is_some() {
+            tracing::warn!("a process at {address} was refused: {reason}");
+        }
     }
 
     fn is_used_up(&self, allowance: &Allowance) -> bool {
@@ -61,21 +105,26 @@ impl Authenticator {
 
 impl Interceptor for Authenticator {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let given = request.metadata().get("authorization").map(|v| v.as_bytes());
-        if self.token.as_ref().is_some_and(|token| !token.matches(given)) {
-            let reason = "the call carries no valid token: give the process --token-file";
-            return Err(counted("unauthenticated", Status::unauthenticated(reason)));
+        let method = request.extensions().get::<Method>().map_or("", |method| method.0);
+        let address = request.extensions().get::<Guest>().map(|guest| guest.peer.ip().to_canonical());
+        match self.authenticate(&request) {
+            Ok(Some(role)) => drop(request.extensions_mut().insert(role)),
+            Ok(None) => {}
+            Err(reason) => {
+                if let Some(address) = address.filter(|_| method == "Join") {
+                    self.warn_of_refused_join(address, reason);
+                }
+                return Err(counted("unauthenticated", Status::unauthenticated(reason)));
+            }
         }
         let holder = Holder::identify(request.extensions());
         if self.revoked.as_ref().is_some_and(|revoked| revoked.contains(&holder)) {
             let reason = "the certificate is revoked (cluster.tls_revoked): give the process another --tls-cert";
             return Err(counted("revoked", Status::permission_denied(reason)));
         }
-        let method = request.extensions().get::<Method>().map_or("", |method| method.0);
         if !may_call(holder.roles, method) {
-            return Err(not_its_role(holder.roles, &format!("call {method}")));
+            return Err(not_its_role(request.extensions(), &format!("call {method}")));
         }
-        let address = request.extensions().get::<Guest>().map(|guest| guest.peer.ip().to_canonical());
         let allowance =
             address.map(|address| Allowance { address, key: holder.key, heartbeats: method == "Heartbeat" });
         if allowance.is_some_and(|allowance| self.is_used_up(&allowance)) {
@@ -87,10 +136,13 @@ impl Interceptor for Authenticator {
     }
 }
 
-/// The error for an action that the certificate's role does not allow.
-pub(super) fn not_its_role(roles: Roles, what: &str) -> Status {
-    let reason =
-        format!("a {}'s certificate may not {what}: give the process the --tls-cert of its role", roles.name());
+/// The error for an action that the role of the caller's secret or certificate does not allow.
+pub(super) fn not_its_role(call: &Extensions, what: &str) -> Status {
+    let role = Holder::identify(call).roles.name();
+    let reason = match call.get::<SecretRole>() {
+        Some(_) => format!("a {role}'s secret may not {what}: use the join line that is for this program"),
+        None => format!("a {role}'s certificate may not {what}: give the process the --tls-cert of its role"),
+    };
     counted("forbidden", Status::permission_denied(reason))
 }
 

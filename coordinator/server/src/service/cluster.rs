@@ -4,51 +4,25 @@ use super::auth::{counted, not_its_role};
 use super::look::Look;
 use super::names::Names;
 use super::{ChunkStream, Shared, entry};
-use crate::run::{RunEnd, status_of};
-use bytes::Bytes;
+use crate::authority::ServerIdentity;
 use quorum_cluster::certificate::Holder;
+use quorum_cluster::member::MemberFailure;
 use quorum_proto::PROTOCOL_VERSION;
 use quorum_proto::v1::cluster_server::Cluster;
 use quorum_proto::v1::{self, Role};
-use quorum_scheduler::{Member, Refusal};
-use std::sync::Arc;
-use tokio::sync::Semaphore;
+use quorum_scheduler::Member;
 use tonic::{Request, Response, Status};
-
-/// Chunk size of a blob, in bytes.
-const BLOB_PART: usize = 256 << 10;
-/// Limits concurrent image reads from disk.
-static READS: Semaphore = Semaphore::const_new(8);
 
 #[derive(Clone)]
 pub(super) struct ClusterService {
     pub shared: Shared,
     pub look: Look,
     pub names: Names,
+    /// For the relays of workers that have only a secret.
+    pub relay_identity: Option<ServerIdentity>,
 }
 
 impl ClusterService {
-    /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what
-    /// is learned.
-    async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
-        let inputs = self.shared.material.clone();
-        let requested = hash.to_owned();
-        let read = if inputs.is_on_disk(hash) {
-            let permit = READS.acquire().await;
-            let task = tokio::task::spawn_blocking(move || (inputs.read_blob(&requested), permit).0);
-            task.await.map_err(|e| Status::unavailable(e.to_string()))?
-        } else {
-            inputs.read_blob(hash)
-        };
-        match read {
-            Ok(blob) => blob.ok_or_else(|| Status::not_found(format!("there is no blob {}", entry::name(hash)))),
-            Err(error) => {
-                self.shared.run.stop(RunEnd::Failed(error.to_string())).await;
-                Err(status_of(Refusal::Failed(error.to_string())))
-            }
-        }
-    }
-
     fn admit(&self, request: v1::JoinRequest) -> Result<(Role, v1::JoinRequest), Status> {
         let refuse = |reason: String| Err(counted("forbidden", Status::permission_denied(reason)));
         let request = match entry::join(request) {
@@ -93,10 +67,13 @@ impl Cluster for ClusterService {
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
         let address = request.remote_addr().map(|a| a.ip().to_canonical());
         let holder @ Holder { roles, .. } = Holder::identify(request.extensions());
-        let (role, request) = self.admit(request.into_inner())?;
+        let (_, call, request) = request.into_parts();
+        if request.role() == Role::Learner && !roles.learner {
+            return Err(not_its_role(&call, "join as a learner"));
+        }
+        let (role, request) = self.admit(request)?;
         match role {
-            Role::Learner if !roles.learner => return Err(not_its_role(roles, "join as a learner")),
-            Role::RolloutWorker if !roles.worker => return Err(not_its_role(roles, "join as a worker")),
+            Role::RolloutWorker if !roles.worker => return Err(not_its_role(&call, "join as a worker")),
             _ => self.names.claim(&holder, &request.caller_id, |id| self.shared.weights.fanout.knows(id))?,
         }
         let member = Member {
@@ -104,9 +81,17 @@ impl Cluster for ClusterService {
             pid: request.pid,
             metrics_address: request.metrics_address,
             instruction_set: request.instruction_set,
+            host: request.host,
+            reconnect_seconds: request.reconnect_seconds,
             ..Member::new(role, 0.0)
         };
-        let joined = self.shared.run.join(request.caller_id.clone(), member).await?;
+        let id = request.caller_id.clone();
+        let joined = match request.held {
+            Some(held) => self.shared.run.carry_on(id, member, held).await?,
+            None => self.shared.run.join(id, member).await?,
+        };
+        let relay_identity = self.relay_identity.clone().filter(|_| request.relay_address.starts_with("https://"));
+        let ServerIdentity { chain: relay_certificate, key: relay_key } = relay_identity.unwrap_or_default();
         self.shared.weights.fanout.join(&request.caller_id, request.relay_address, address);
         let inputs = &self.shared.material;
         Ok(Response::new(v1::JoinReply {
@@ -125,6 +110,8 @@ impl Cluster for ClusterService {
             frozen_tokens: inputs.processor().map(|model| model.retained_tokens().to_vec()).unwrap_or_default(),
             sample_only: inputs.sample_only.is_some(),
             followed: inputs.within.is_some(),
+            relay_certificate,
+            relay_key,
         }))
     }
 
@@ -139,12 +126,20 @@ impl Cluster for ClusterService {
             .await?;
         let stop = beat.stop.is_some();
         let reason = beat.stop.unwrap_or_default();
-        Ok(Response::new(v1::HeartbeatReply { stop, reason, cancelled_leases: beat.cancelled }))
+        let reply = v1::HeartbeatReply { stop, reason, cancelled_leases: beat.cancelled, rank_lost: beat.is_rank_lost };
+        Ok(Response::new(reply))
     }
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Result<Response<v1::LeaveReply>, Status> {
         self.names.check(&request, &request.get_ref().caller)?;
-        self.shared.run.leave(entry::caller(request.into_inner().caller)).await?;
+        let v1::LeaveRequest { caller, reason, failed, lacks_run_dir } = request.into_inner();
+        let caller = entry::caller(caller);
+        if failed {
+            let failure = MemberFailure { message: entry::error_message(&reason), lacks_run_dir };
+            self.shared.run.leave_after_failure(caller, failure).await?;
+        } else {
+            self.shared.run.leave(caller).await?;
+        }
         Ok(Response::new(v1::LeaveReply {}))
     }
 
@@ -154,16 +149,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::FetchBlobRequest>,
     ) -> Result<Response<Self::FetchBlobStream>, Status> {
-        let hash = request.into_inner().hash;
-        let blob = self.blob(&hash).await?;
-        let total = blob.len();
-        // An empty blob is sent as one empty chunk.
-        let offsets = (0..total.max(1)).step_by(BLOB_PART);
-        let parts = offsets.map(move |offset| {
-            let data = Bytes::copy_from_slice(blob.get(offset..total.min(offset + BLOB_PART)).unwrap_or_default());
-            Ok(v1::BlobChunk { offset: offset as u64, total: total as u64, data })
-        });
-        Ok(Response::new(Box::pin(tokio_stream::iter(parts))))
+        super::blobs::fetch(&self.shared, request).await.map(Response::new)
     }
 
     type FetchWeightsStream = ChunkStream<v1::WeightChunk>;
@@ -207,7 +193,7 @@ impl Cluster for ClusterService {
         self.names.check(&request, &request.get_ref().caller)?;
         let roles = Holder::identify(request.extensions()).roles;
         if !roles.learner && !request.get_ref().collective_id.is_empty() {
-            return Err(not_its_role(roles, "begin a broadcast"));
+            return Err(not_its_role(request.extensions(), "begin a broadcast"));
         }
         super::weights::broadcast(&self.shared, request.into_inner()).await.map(Response::new)
     }

@@ -1,7 +1,7 @@
 //! Sanitises requests before anything else sees them: names are validated, texts are made printable and truncated, and
 //! checkpoint names must match their step. Every service reads its requests through here.
 
-use quorum_cluster::foreign::{LONGEST_ID, REASON, is_id, printable};
+use quorum_cluster::foreign::{LONGEST_ID, REASON, is_id, printable, to_id};
 use quorum_core::digest::is_sha256;
 use quorum_proto::v1;
 
@@ -9,6 +9,10 @@ use quorum_proto::v1;
 const FAILURES: usize = 32;
 /// Maximum metrics that a learner can report for one step.
 const MAX_METRICS: usize = 256;
+/// Maximum characters of a member's fatal error, whose remedy usually comes last.
+const LONGEST_ERROR: usize = 2000;
+/// The run waits for a lost member for at most a week, whatever that member says.
+const LONGEST_OUTAGE_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
 
 /// Sanitises the caller's identity.
 pub(super) fn caller(caller: Option<v1::Caller>) -> v1::Caller {
@@ -31,6 +35,11 @@ pub(super) fn reason(text: &str) -> String {
     printable(text, REASON)
 }
 
+/// Sanitises a member's fatal error.
+pub(super) fn error_message(text: &str) -> String {
+    printable(&text.lines().map(str::trim).collect::<Vec<_>>().join(" "), LONGEST_ERROR)
+}
+
 /// Validates and sanitises a join request.
 ///
 /// # Errors
@@ -49,6 +58,9 @@ pub(super) fn join(request: v1::JoinRequest) -> Result<v1::JoinRequest, String> 
         quorum_version: name(&request.quorum_version),
         metrics_address: reason(&request.metrics_address),
         relay_address: reason(&request.relay_address),
+        host: to_id(&request.host),
+        // Unlike `clamp`, this also replaces NaN.
+        reconnect_seconds: f64::min(request.reconnect_seconds.max(0.0), LONGEST_OUTAGE_SECONDS),
         ..request
     })
 }

@@ -1,6 +1,7 @@
 //! The HTTP endpoints: Prometheus metrics and service discovery, health and status. Read-only.
 
 use super::Shared;
+use super::all_metrics::merge_pages;
 use super::look::Look;
 use axum::Json;
 use axum::Router;
@@ -10,6 +11,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
 #[derive(Clone)]
 struct HttpState {
@@ -22,8 +26,11 @@ struct HttpState {
 pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> Router {
     let source = look.source.clone();
     tokio::spawn(source.clone().warm());
-    let shared_routes =
-        Router::new().route("/metrics", get(metrics_page)).route("/status", get(status)).route("/sd", get(discovery));
+    let shared_routes = Router::new()
+        .route("/metrics", get(metrics_page))
+        .route("/metrics/all", get(all_metrics_page))
+        .route("/status", get(status))
+        .route("/sd", get(discovery));
     source
         .snapshots
         .share(shared_routes)
@@ -35,7 +42,17 @@ pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> R
 
 async fn metrics_page(State(page): State<HttpState>) -> Response {
     page.metrics.run_upkeep();
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page.metrics.render()).into_response()
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], page.metrics.render()).into_response()
+}
+
+async fn all_metrics_page(State(page): State<HttpState>) -> Response {
+    page.metrics.run_upkeep();
+    let members = page.shared.run.member_pages().await;
+    let merge = move || merge_pages(&page.metrics.render(), &members, &page.shared.run_id);
+    match quorum_cluster::network::blocking(merge).await {
+        Ok(text) => ([(header::CONTENT_TYPE, METRICS_TYPE)], text).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
 }
 
 async fn health(State(page): State<HttpState>) -> Response {
@@ -65,7 +82,16 @@ async fn discovery(State(page): State<HttpState>) -> Json<Value> {
     let status = page.shared.run.status().await.unwrap_or_default();
     let members = status.get("members").and_then(Value::as_array).cloned().unwrap_or_default();
     let text = |m: &Value, key: &str| m.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let targets = members.iter().filter(|m| !text(m, "metrics_address").is_empty()).map(|m| {
+    let own_host = quorum_cluster::foreign::to_id(&quorum_cluster::os::hostname());
+    // The loopback address of another machine would lead Prometheus to a port of its own.
+    let can_be_scraped = |m: &&Value| {
+        let address = text(m, "metrics_address");
+        let host = text(m, "host");
+        let is_loopback = address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
+        let is_elsewhere = !host.is_empty() && host != own_host;
+        !(address.is_empty() || is_loopback && is_elsewhere)
+    };
+    let targets = members.iter().filter(can_be_scraped).map(|m| {
         json!({
             "targets": [text(m, "metrics_address")],
             "labels": { "instance_id": text(m, "id"), "role": text(m, "role"), "run_id": page.shared.run_id },

@@ -1,10 +1,11 @@
 //! Binds the sockets: loopback only unless the run is secured, with a clear error when a port is in use.
 
+use crate::authority::{LOCAL_NAMES, parse_host};
 use quorum_cluster::network::Socket;
 use quorum_cluster::tls::may_listen;
 use quorum_core::config::ClusterSection;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use tokio::net::{TcpListener, TcpSocket};
 
 /// A thousand workers may connect at once.
@@ -16,8 +17,8 @@ pub enum ListenError {
     #[error("{key} = \"{address}\" is no address: {reason}; give HOST:PORT, e.g. 127.0.0.1:7070")]
     Address { key: &'static str, address: String, reason: String },
     #[error(
-        "{key} = \"{address}\" is not a loopback address: set cluster.tls_cert, cluster.tls_key and \
-         cluster.token_file (`quorum certs DIR` makes them), or allow it with --insecure"
+        "{key} = \"{address}\" is not a loopback address: give --host NAME to secure it, set cluster.tls_cert, \
+         cluster.tls_key and cluster.token_file of your own, or allow it with --insecure"
     )]
     Open { key: &'static str, address: String },
     #[error(
@@ -29,6 +30,10 @@ pub enum ListenError {
     Bind { key: &'static str, address: SocketAddr, source: io::Error },
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Several(Vec<ListenError>),
+    /// One of `cluster.hosts` cannot be used.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Host(String),
 }
 
 impl ListenError {
@@ -63,8 +68,8 @@ pub fn bind(cluster: &ClusterSection) -> Result<Sockets, ListenError> {
 pub fn addresses(cluster: &ClusterSection) -> Result<(SocketAddr, SocketAddr), Vec<ListenError>> {
     let mut wrong = Vec::new();
     let mut keep = |found: Result<SocketAddr, ListenError>| found.map_err(|e| wrong.push(e)).ok();
-    let tls = !cluster.tls_cert.is_empty();
-    let token = !cluster.token_file.is_empty();
+    let tls = cluster.uses_tls();
+    let token = cluster.uses_secrets() || !cluster.token_file.is_empty();
     let mut safe = |key: &'static str, text: &str| {
         keep(address(key, text).and_then(|a| match may_listen(a, tls, token, cluster.insecure) {
             true => Ok(a),
@@ -73,9 +78,27 @@ pub fn addresses(cluster: &ClusterSection) -> Result<(SocketAddr, SocketAddr), V
     };
     let grpc = safe("cluster.listen", &cluster.listen);
     let http = safe("cluster.http", &cluster.http);
+    for host in &cluster.hosts {
+        wrong.extend(check_host(host, grpc).err().map(ListenError::Host));
+    }
     match (grpc, http) {
-        (Some(grpc), Some(http)) => Ok((grpc, http)),
+        (Some(grpc), Some(http)) if wrong.is_empty() => Ok((grpc, http)),
         _ => Err(wrong),
+    }
+}
+
+/// Checks that members could reach the gRPC socket by this name.
+fn check_host(host: &str, grpc: Option<SocketAddr>) -> Result<(), String> {
+    let host = parse_host(host).map_err(|error| error.to_string())?;
+    if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+        return Err(format!("--host {host}: give the name or address by which other machines reach this one"));
+    }
+    match grpc {
+        Some(grpc) if grpc.ip().is_loopback() && !LOCAL_NAMES.contains(&host.as_str()) => Err(format!(
+            "no other machine can reach {host} while cluster.listen is {grpc}; set it to 0.0.0.0:{}",
+            grpc.port()
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -1,6 +1,9 @@
 //! A run's network interface: gRPC services on top of the run actor, and the HTTP server. No decisions are made here.
 
+mod address;
+mod all_metrics;
 mod auth;
+mod blobs;
 mod cluster;
 mod entry;
 mod error;
@@ -13,10 +16,13 @@ mod names;
 mod observe;
 mod page;
 mod poll;
+mod prometheus;
 mod rollout;
 mod server;
 mod weights;
 
+#[doc(hidden)]
+pub use address::PublicAddress;
 pub use error::ServeError;
 pub use listen::{ListenError, Sockets, addresses, bind};
 pub use server::{Server, serve};

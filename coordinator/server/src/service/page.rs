@@ -2,6 +2,7 @@
 //! for health probes.
 
 use super::error::ServeError;
+use crate::authority::ServerIdentity;
 use crate::web::{Caller, Plain, Secure, local_names, welcoming};
 use axum::Router;
 use axum::extract::Request;
@@ -9,13 +10,14 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
 use quorum_cluster::listen::Listener;
-use quorum_cluster::tls::{TlsListener, server_config};
+use quorum_cluster::tls::{TlsListener, server_config, server_config_from_pem};
 use quorum_cluster::token::Token;
 use quorum_core::config::ClusterSection;
 use std::future::Future;
 use std::path::Path;
 
-/// Serves `app` on `listener` until `stop`; the future is to be spawned.
+/// Serves `app` on `listener` until `stop`; the future is to be spawned. Without an `identity`, the certificate comes
+/// from the files that `cluster` names.
 ///
 /// # Errors
 /// The certificate or its key cannot be used.
@@ -23,16 +25,18 @@ pub(super) fn serve(
     listener: Listener,
     app: Router,
     cluster: &ClusterSection,
+    identity: Option<&ServerIdentity>,
     token: Option<&Token>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<impl Future<Output = std::io::Result<()>> + Send + 'static, ServeError> {
     let beyond = listener.local_addr().is_ok_and(|a| !a.ip().is_loopback());
-    let config = match cluster.tls_cert.as_str() {
-        cert if beyond && !cert.is_empty() => {
-            let config = server_config(Path::new(cert), Path::new(&cluster.tls_key));
+    let config = match identity {
+        _ if !beyond || !cluster.uses_tls() => None,
+        Some(identity) => Some(server_config_from_pem(&identity.chain, &identity.key).map_err(ServeError::Tls)?),
+        None => {
+            let config = server_config(Path::new(&cluster.tls_cert), Path::new(&cluster.tls_key));
             Some(config.map_err(|e| ServeError::Tls(e.to_string()))?)
         }
-        _ => None,
     };
     let app = welcoming(app);
     // Beyond loopback, `listen` requires both TLS and a token unless --insecure is given.

@@ -1,6 +1,7 @@
 //! Runs the gRPC and HTTP servers until they are stopped.
 
 use super::Shared;
+use super::address::PublicAddress;
 use super::auth::Authenticator;
 use super::cluster::ClusterService;
 use super::error::ServeError;
@@ -11,9 +12,12 @@ use super::look::Look;
 use super::names::Names;
 use super::observe::MeteredService;
 use super::page;
+use super::prometheus;
 use super::rollout::RolloutService;
+use crate::authority::{Authority, ServerIdentity};
 use metrics_exporter_prometheus::PrometheusHandle;
 use quorum_cluster::listen::{Incoming, Listener, ListenerKind};
+use quorum_cluster::member::{CONNECTION_WINDOW, STREAM_WINDOW};
 use quorum_cluster::tls::choose_provider;
 use quorum_core::config::ClusterSection;
 use quorum_proto::v1::cluster_server::ClusterServer;
@@ -68,14 +72,21 @@ pub fn serve(
 ) -> Result<Server, ServeError> {
     let (stop, stopped) = watch::channel(false);
     let look = Look::new(shared);
-    let guard = Authenticator::new(cluster)?;
+    let authority = cluster.uses_secrets().then(Authority::open).transpose().map_err(ServeError::Authority)?;
+    let identity = authority.as_ref().map(|authority| authority.issue_for_coordinator(&cluster.hosts));
+    let identity = identity.transpose().map_err(ServeError::Authority)?;
+    let relay_identity = authority.as_ref().map(Authority::issue_for_relays);
+    let relay_identity = relay_identity.transpose().map_err(ServeError::Authority)?;
+    let guard = Authenticator::new(cluster, authority.as_ref())?;
     let limit = cluster.max_message_bytes;
     let mut builder = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(Some(1024));
-    if !cluster.tls_cert.is_empty() {
-        builder = builder.tls_config(tls(cluster)?).map_err(|e| ServeError::Tls(describe(&e)))?;
+    if cluster.uses_tls() {
+        builder = builder.tls_config(tls(cluster, identity.as_ref())?).map_err(|e| ServeError::Tls(describe(&e)))?;
     }
     macro_rules! guarded {
         ($server:ident, $service:expr, $largest:expr) => {
@@ -86,7 +97,7 @@ pub fn serve(
         };
     }
     let names = Names::default();
-    let members = ClusterService { shared: shared.clone(), look: look.clone(), names: names.clone() };
+    let members = ClusterService { shared: shared.clone(), look: look.clone(), names: names.clone(), relay_identity };
     let router = builder
         .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
         .add_service(guarded!(
@@ -106,11 +117,18 @@ pub fn serve(
             tracing::error!("gRPC server: {}", describe(&e));
         }
     });
-    let app = http::router(shared.clone(), look.clone(), page);
+    let mut app = http::router(shared.clone(), look.clone(), page);
+    // On loopback, the pages require no secret.
+    if let Some(authority) = &authority
+        && let Some(bound) = sockets.http.local_addr().ok().filter(|bound| !bound.ip().is_loopback())
+    {
+        app = app.merge(prometheus::router(authority, &PublicAddress::for_dashboard(cluster, bound)));
+    }
     let pages = page::serve(
         Listener::new(sockets.http, ListenerKind::Pages),
         app,
         cluster,
+        identity.as_ref(),
         guard.token.as_ref(),
         signal(stopped),
     )?;
@@ -122,8 +140,11 @@ pub fn serve(
     Ok(Server { stop, tasks: vec![grpc, http], look })
 }
 
-fn tls(cluster: &ClusterSection) -> Result<ServerTlsConfig, ServeError> {
+fn tls(cluster: &ClusterSection, identity: Option<&ServerIdentity>) -> Result<ServerTlsConfig, ServeError> {
     choose_provider();
+    if let Some(identity) = identity {
+        return Ok(ServerTlsConfig::new().identity(Identity::from_pem(&identity.chain, &identity.key)));
+    }
     let read = |key: &'static str, path: &str| {
         std::fs::read(path).map_err(|e| ServeError::File { key, path: path.to_owned(), reason: e.to_string() })
     };

@@ -10,7 +10,7 @@ use crate::answers::metric::Metric;
 use crate::answers::results::{self, Answered, EvalSummary, to_json_lines};
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
-use crate::runs::scratch::{ScratchDir, make_eval_config};
+use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
 use anyhow::{Context, ensure};
@@ -35,7 +35,7 @@ pub struct EvalOptions {
     /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N", requires = "run_dir")]
     pub step: Option<u64>,
-    /// Rollout workers to start on this machine. Default: 1.
+    /// Rollout workers to start on this machine. Default: 1. With 0, it waits for workers that you start yourself.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
     /// Also report accuracy for each value of this column.
@@ -80,8 +80,8 @@ pub(super) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
 
     let (name, config) = queried.prepare_weights(config, &scratch.0)?;
     let dir = scratch.0.join("run");
-    let subruns = Subruns::new(run, options.workers);
-    let mut command = subruns.sample(&make_eval_config(&config, &dir), SampleOnly::Evaluation)?;
+    let subruns = Subruns::with_remote_workers(run);
+    let mut command = subruns.sample(&subruns.make_eval_config(&config, &dir), SampleOnly::Evaluation)?;
     run_forwarding_signals(&mut command)?;
     let mut answers = read_answers(&dir, &digests, categories.as_ref())?;
     scorer.score(&mut answers);
@@ -210,7 +210,7 @@ mod tests {
         let set =
             ["preset=digits-grpo", "eval.samples=3", "data.suffix=Why?", "rollout.group_size=64", "vote.min_votes=16"];
         let config = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
-        let eval_config = make_eval_config(&config, Path::new("d"));
+        let eval_config = crate::runs::scratch::make_eval_config(&config, Path::new("d"));
         crate::runs::scratch::to_validated_toml(&eval_config).unwrap();
         assert_eq!((eval_config.run.steps, eval_config.eval.samples, eval_config.data.suffix.as_str()), (0, 3, "Why?"));
         assert_eq!(

@@ -21,6 +21,8 @@ all commands.";
 const OVERVIEW: &str = "\
 Run `quorum COMMAND --help` for a command's options. With options but no
 command, Quorum trains, and starts local processes only if --workers is given.";
+const RESUMED_WORKERS: &str = "Rollout workers to start on this machine. Without this option, a device or a server, \
+                               the run starts the same processes as last time";
 /// Examples are wrapped to this width, which leaves room for a backslash on a terminal of 80 columns.
 const EXAMPLE_WIDTH: usize = 77;
 
@@ -119,7 +121,8 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
         }
         let arg = match (name, path.as_str()) {
             // One worker uses all cores and devices, and each further one would hold another copy of the model.
-            ("workers", "train" | "resume") => arg.default_value("1"),
+            ("workers", "train") => arg.default_value("1"),
+            ("workers", "resume") => arg.default_value("1").hide_default_value(true).help(RESUMED_WORKERS),
             ("workers", _) => arg.hide_default_value(true).help("Rollout workers to start on this machine"),
             (_, "label") if let Some(help) = table::find_label_help(name) => arg.help(help),
             _ => arg,
@@ -142,6 +145,8 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
 pub struct Ignored {
     options: Vec<&'static str>,
     warnings: Vec<String>,
+    /// All shared options on the command line, used or not.
+    typed: Vec<&'static str>,
 }
 
 impl Ignored {
@@ -153,6 +158,11 @@ impl Ignored {
     /// Whether this long option is among them.
     pub fn has(&self, option: &str) -> bool {
         self.options.contains(&option)
+    }
+
+    /// Whether this shared option is on the command line, as opposed to having its default.
+    pub(crate) fn was_typed(&self, option: &str) -> bool {
+        self.typed.contains(&option)
     }
 }
 
@@ -168,7 +178,11 @@ impl FromArgMatches for Ignored {
         let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
         let mut ignored = Self::default();
         for (name, arg) in build_shared_options() {
-            if usage.ignores(name) && is_given(&arg) {
+            if !is_given(&arg) {
+                continue;
+            }
+            ignored.typed.push(name);
+            if usage.ignores(name) {
                 ignored.options.push(name);
                 ignored.warnings.push(format!("--{name} has no effect on `quorum {path}`"));
             }

@@ -6,7 +6,8 @@ const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device int8";
 const LEARNER: &str = "learner-device ranks group-seconds colocate";
 const SERVERS: &str = "engine-url engine engine-launch engine-dir engine-nccl";
-const LIFETIME: &str = "stay answers-only insecure";
+const REMOTE: &str = "host insecure";
+const LIFETIME: &str = "stay answers-only";
 const MONITORING: &str = "progress trace otlp exec-on-step";
 /// Used by every sub-command.
 const ALWAYS: &str = "log";
@@ -33,7 +34,8 @@ const LABEL_EXAMPLE: &str =
 const COMMON: &[(&str, &str)] = &[
     (
         "train",
-        "model test question short-answers choices schema voter known-labels recipe preset set workers device int8 out",
+        "model test question short-answers choices schema voter known-labels recipe preset set workers device int8 out \
+         host",
     ),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
@@ -75,11 +77,12 @@ pub fn find_label_help(option: &str) -> Option<&'static str> {
 }
 
 /// The headings of a command's help, in order, with their options.
-pub const GROUPS: [(&str, &[&str]); 6] = [
+pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Model and data", &[INPUTS, "schema locale", VOTERS]),
     ("Configuration", &[SETTINGS]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
+    ("Other machines", &[REMOTE]),
     ("Run control", &["out resume run-dir continue", LIFETIME]),
     ("Logging", &[MONITORING, ALWAYS]),
 ];
@@ -126,6 +129,7 @@ const COMMANDS: &[Usage] = &[
             SAMPLING,
             LEARNER,
             SERVERS,
+            REMOTE,
             LIFETIME,
             MONITORING,
             "out continue",
@@ -136,7 +140,7 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "resume",
-        shown: &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        shown: &["set run-dir workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
         unlisted: &[INPUTS, VOTERS, SETTINGS, "resume int8 schema locale"],
         example: "resume runs/mine",
     },
@@ -155,7 +159,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "plan",
         shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        unlisted: &["out resume answers-only insecure engine-launch"],
+        unlisted: &["out resume answers-only engine-launch", REMOTE],
         example: "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     },
     Usage {
@@ -177,6 +181,7 @@ const COMMANDS: &[Usage] = &[
             SETTINGS,
             SAMPLING,
             SERVERS,
+            REMOTE,
         ],
         unlisted: &["test"],
         example: "answer runs/mine --data questions.jsonl --to answers.csv",
@@ -184,11 +189,12 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "label",
         shown: &[
-            "model data question short-answers choices schema locale pages split-pages continue insecure progress",
+            "model data question short-answers choices schema locale pages split-pages continue progress",
             VOTERS,
             SETTINGS,
             SAMPLING,
             SERVERS,
+            REMOTE,
         ],
         unlisted: &["test"],
         example: LABEL_EXAMPLE,
@@ -201,6 +207,7 @@ const COMMANDS: &[Usage] = &[
             SETTINGS,
             SAMPLING,
             SERVERS,
+            REMOTE,
         ],
         unlisted: &[],
         example: "eval runs/mine --test test.jsonl",
@@ -264,7 +271,7 @@ const COMMANDS: &[Usage] = &[
     Usage { path: "export", shown: &["data"], unlisted: &[], example: "export runs/mine --to trained --format gguf" },
     Usage {
         path: "extend",
-        shown: &["set workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        shown: &["set workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
         unlisted: &[INPUTS, SETTINGS, "run-dir continue int8"],
         example: "extend runs/mine --steps 400 --workers 1",
     },
@@ -278,13 +285,13 @@ const COMMANDS: &[Usage] = &[
         unlisted: &[VOTERS, "schema locale out resume answers-only engine-url"],
         example: "chaos --workers 2 --set run.steps=20 --kills 10",
     },
-    Usage { path: "certs", shown: &[], unlisted: &[], example: "certs certs --host coordinator.example" },
+    Usage { path: "certs", shown: &["host"], unlisted: &[], example: "certs certs --host coordinator.example" },
     Usage { path: "view", shown: &["data"], unlisted: &[], example: "view runs/mine runs/other" },
     Usage { path: "report", shown: &["data"], unlisted: &[], example: "report runs/mine --to report.html" },
     Usage {
         path: "config",
         shown: &[INPUTS, "schema locale", VOTERS, SETTINGS],
-        unlisted: &["out ranks resume answers-only insecure int8"],
+        unlisted: &["out ranks resume answers-only int8", REMOTE],
         example: "config --explain rollout.group_size",
     },
     Usage {

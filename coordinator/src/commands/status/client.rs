@@ -4,9 +4,11 @@ use crate::labelling::run_dir::refuse_labelling;
 use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
-use quorum_cluster::member::{Credentials, Link};
+use quorum_cluster::member::{Credentials, Link, LinkOptions};
+use quorum_cluster::secret::SecretRole;
 use quorum_labels::outcome::Outcome;
 use quorum_proto::v1::StatusRequest;
+use quorum_server::authority::{locate_folder, locate_secret};
 use quorum_store::rundir::{ENDPOINTS, LEDGER, REPORT, RunDir};
 use reqwest::StatusCode;
 use reqwest::blocking::ClientBuilder;
@@ -50,16 +52,16 @@ pub struct StatusOptions {
 /// Fetches the current status from the coordinator that the options name.
 pub(super) fn fetch_status(options: &StatusOptions) -> anyhow::Result<Value> {
     match (&options.coordinator, &options.run_dir) {
-        (Some(url), _) if options.http.is_none() => fetch_over_grpc(url, options),
+        (Some(url), _) if options.http.is_none() => fetch_over_grpc(&options.credentials.link(url.clone())),
         (_, Some(dir)) => fetch_by_run_dir(dir, options),
         _ => fetch_over_http(options.http.as_deref().unwrap_or(DEFAULT_ADDRESS)),
     }
 }
 
-fn fetch_over_grpc(url: &str, options: &StatusOptions) -> anyhow::Result<Value> {
+fn fetch_over_grpc(options: &LinkOptions) -> anyhow::Result<Value> {
     let runtime = start_single_threaded_runtime()?;
     let reply = runtime.block_on(async {
-        let link = Link::new(&options.credentials.link(url.to_owned()))?;
+        let link = Link::new(options)?;
         link.call("Status", TIMEOUT, link.cluster().status(StatusRequest {})).await
     });
     // A DNS lookup can hang for longer than the call's timeout, so do not wait for it.
@@ -67,15 +69,22 @@ fn fetch_over_grpc(url: &str, options: &StatusOptions) -> anyhow::Result<Value> 
     Ok(serde_json::from_str(&reply?.json)?)
 }
 
-/// Queries the coordinator of a run directory: over gRPC if it uses TLS and `--tls-ca` is given, otherwise over HTTP.
+/// Queries the coordinator of a run directory: over gRPC if it uses TLS and there is a secret or `--tls-ca`, otherwise
+/// over HTTP.
 fn fetch_by_run_dir(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     let endpoints = read_endpoints(dir)?;
     let text = |key: &str| endpoints.get(key).and_then(Value::as_str);
     let tls_url = text("url").filter(|url| url.starts_with("https://"));
-    if let Some(url) = tls_url
-        && options.credentials.tls_ca.is_some()
-    {
-        return fetch_over_grpc(url, options);
+    if let Some(url) = tls_url {
+        let mut link = options.credentials.link(url.to_owned());
+        if endpoints["uses_secrets"] == true && !link.has_secret() {
+            let own_secret = locate_secret(&locate_folder()?, SecretRole::Viewer);
+            ensure!(own_secret.is_file(), "the run needs a secret: set QUORUM_SECRET to one from its join lines");
+            link.secret_file = Some(own_secret);
+        }
+        if link.has_secret() || link.tls_ca.is_some() {
+            return fetch_over_grpc(&link);
+        }
     }
 
     let http = text("http").ok_or_else(|| anyhow!("{} names no HTTP address", dir.join(ENDPOINTS).display()))?;
@@ -193,7 +202,7 @@ fn explain_failure(error: reqwest::Error) -> anyhow::Error {
         return anyhow!("{}", anyhow!(error).root_cause());
     }
     anyhow!(
-        "the reply is not HTTP; if the coordinator uses HTTPS, pass --coordinator https://HOST:PORT and the flags of a \
-         worker"
+        "the reply is not HTTP; if the coordinator uses HTTPS, give its run directory, or --coordinator \
+         https://HOST:PORT and the secret or flags of a worker"
     )
 }

@@ -141,15 +141,7 @@ pub(super) fn announce_end(
 
 /// The command to resume the run, with the same worker and device flags.
 pub(super) fn format_resume_command(dir: &RunDir, options: &RunOptions) -> String {
-    let mut command = format!("quorum resume {} --workers {}", shell::path(dir.path()), options.workers);
-    for word in options.device_flags() {
-        command.push(' ');
-        if word.starts_with("--") {
-            command.push_str(&word);
-        } else {
-            command.push_str(&shell::word(&word));
-        }
-    }
+    let mut command = format!("quorum resume {} {}", shell::path(dir.path()), options.format_layout());
     if options.answers_only {
         command.push_str(" --answers-only");
     }

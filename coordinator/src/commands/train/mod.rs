@@ -11,6 +11,7 @@ use crate::options::RunOptions;
 use crate::runs::active::{GRACE_PERIOD, start_run};
 use crate::runs::lifecycle::{is_complete, start_watchdog};
 use crate::runs::runtime::block_on;
+use crate::runs::{join_lines, layout};
 use crate::show::Progress;
 use crate::voters;
 use crate::voters::voting::Voters;
@@ -75,12 +76,15 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         advice::suggest_better_recipe(options, &request, &prepared.material);
     }
 
+    layout::save(&prepared.dir, options)?;
     plan_stages(options, &prepared.material);
     let missing = MissingAnswers::find(options, &prepared);
     if missing.replay || missing.ballots {
         // The runs in which these models answer listen at the same addresses.
         drop(sockets);
         announce_dashboard(&prepared.material.config);
+        let run_dir = Some(prepared.dir.path()).filter(|_| options.workers == 0);
+        join_lines::announce_early(&prepared.material.config, run_dir)?;
         prepared = match missing.collect(options, prepared, &replay_sources, voters, &mut preemption).await? {
             ControlFlow::Continue(prepared) => prepared,
             ControlFlow::Break(exit_code) => return Ok(exit_code),

@@ -16,6 +16,7 @@ use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::general::checks_at_end;
 use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_server::launcher;
+use quorum_server::service::{PublicAddress, addresses};
 use quorum_store::mirror::{self, Bucket};
 use quorum_store::rundir::{CONFIG, LEDGER};
 use std::path::Path;
@@ -103,6 +104,8 @@ pub(super) fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::R
             "--device and --learner-device are for the processes that --workers N starts; give --device to \
              rollout-worker and learner themselves"
         );
+    } else if options.group_seconds.is_some() {
+        logging::notify("warning: --group-seconds has no effect with --workers 0; give it to learner itself");
     }
     Ok(())
 }
@@ -155,9 +158,10 @@ pub(super) fn plan_stages(options: &RunOptions, inputs: &RunInputs) {
 
 /// Names the dashboard before the models' long first answers, unless each of their runs takes another port.
 pub(super) fn announce_dashboard(config: &RunConfig) {
-    let scheme = if config.cluster.tls_cert.is_empty() { "http" } else { "https" };
-    if !config.cluster.http.ends_with(":0") {
-        logging::notify(&format!("follow the run at {scheme}://{}/", config.cluster.http));
+    if let Ok((_, http)) = addresses(&config.cluster)
+        && http.port() != 0
+    {
+        logging::notify(&format!("follow the run at {}/", PublicAddress::for_dashboard(&config.cluster, http).url()));
     }
 }
 

@@ -1,6 +1,8 @@
 //! The table of workers and learners in `quorum status`.
 
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
+use quorum_cluster::foreign::to_id;
+use quorum_cluster::os::hostname;
 use quorum_core::text::duration;
 use quorum_store::record::text::thousands;
 use serde_json::Value;
@@ -19,12 +21,13 @@ pub(super) fn list_worker_ids(status: &Value) -> Vec<&str> {
 
 /// The lines of the table, header first; none if the run has no members.
 pub(super) fn render_member_table(status: &Value, width: usize) -> Vec<String> {
-    let members = members(status);
+    let lost = status["lost_members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let members: Vec<&Value> = members(status).iter().chain(lost).collect();
     if members.is_empty() {
         return Vec::new();
     }
     let mut rows = vec![HEADER.map(str::to_owned)];
-    rows.extend(members.iter().map(format_cells));
+    rows.extend(members.into_iter().map(format_cells));
 
     let measure_column = |column: usize| rows.iter().map(|row| measure_text_width(&row[column])).max().unwrap_or(0);
     let mut widths: [usize; COLUMNS] = std::array::from_fn(measure_column);
@@ -48,9 +51,20 @@ fn format_cells(member: &Value) -> [String; COLUMNS] {
     let text = |key: &str| member[key].as_str().unwrap_or_default().to_owned();
     let number = |key: &str| member[key].as_f64().unwrap_or(0.0);
     let if_worker = |cell: String| if is_worker(member) { cell } else { "–".into() };
+    let mut process = text("id");
+    // The default id has the host in it.
+    if !process.contains(&text("host")) && text("host") != to_id(&hostname()) {
+        process += &format!(" on {}", text("host"));
+    }
+    let mut role = text("role").replace('_', " ");
+    if member.get("lost_seconds_ago").is_some() {
+        role += " (lost)";
+    } else if member["starting"] == true {
+        role += " (starting)";
+    }
     [
-        text("id"),
-        text("role").replace('_', " "),
+        process,
+        role,
         text("instruction_set"),
         format!("{:.0}", number("version")),
         if_worker(format!("{:.0}", number("leases"))),

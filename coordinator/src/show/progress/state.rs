@@ -6,6 +6,7 @@ use quorum_core::TaskKind;
 use quorum_core::text::{duration, row_rate};
 use quorum_scheduler::{Phase, Waiting};
 use quorum_store::record::Repeat;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Answers come in bursts, which end with a pause of this length. Only then do they give a fair rate.
@@ -50,6 +51,8 @@ pub(super) struct ProgressState {
     pub repeating: Option<Repeat>,
     /// The URL that members connect to.
     pub url: String,
+    /// The file with the lines that start them, if the run has any.
+    pub join_file: Option<PathBuf>,
 }
 
 impl ProgressState {
@@ -76,6 +79,7 @@ impl ProgressState {
             waiting: None,
             repeating: None,
             url: String::new(),
+            join_file: None,
         }
     }
 
@@ -115,10 +119,18 @@ impl ProgressState {
         line(&format!("{phase}: {}", self.format_pace().join(", ")));
     }
 
+    /// What the user can do to end a wait.
+    pub fn advise_on(&self, waiting: &Waiting) -> String {
+        match &self.join_file {
+            Some(file) if !waiting.own && waiting.lost.is_none() => format!("run the join lines in {}", file.display()),
+            _ => waiting.cure(&self.url),
+        }
+    }
+
     /// Renders the line at the foot of the terminal.
     pub fn render(&self, width: usize) -> String {
         if let Some(waiting) = &self.waiting {
-            return render_bar(&waiting.text(), 0, 0, &[waiting.cure(&self.url)], width);
+            return render_bar(&waiting.text(), 0, 0, &[self.advise_on(waiting)], width);
         }
         if let Some(repeat) = self.repeating {
             return render_bar(&repeat.to_string(), repeat.step - 1, repeat.last, &[], width);

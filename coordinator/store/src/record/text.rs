@@ -26,7 +26,10 @@ pub fn json_line(event: &Event) -> Option<Value> {
             json!({"event": "evaluated", "version": version, "figures": eval_metrics})
         }
         Event::Waiting(Some(w)) => {
-            json!({"event": "waiting", "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text()})
+            json!({
+                "event": "waiting", "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text(),
+                "lost": w.lost,
+            })
         }
         Event::Waiting(None) => json!({"event": "waiting", "for": null}),
         Event::Repeating(repeat) => json!({"event": "note", "text": repeat.as_ref()?.to_string()}),

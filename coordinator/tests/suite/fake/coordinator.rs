@@ -81,6 +81,7 @@ pub fn inputs_of(dir: &Path, set: &[&str], param_bytes: u64) -> RunInputs {
         frozen: None,
         processor: None,
         vocabulary: Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() }),
+        weight_files: Vec::new(),
     };
     RunInputs::new(
         config,

@@ -80,7 +80,8 @@ impl Worker {
         let weights = self.weights(lease.version).await?;
         let prompt = lease.prompt.clone().unwrap();
         for hash in &prompt.images {
-            let request = v1::FetchBlobRequest { caller: Some(self.caller()), hash: hash.clone() };
+            let request =
+                v1::FetchBlobRequest { caller: Some(self.caller()), hash: hash.clone(), ..Default::default() };
             let mut stream = self.cluster.fetch_blob(request).await?.into_inner();
             let mut bytes = Vec::new();
             while let Some(part) = stream.message().await? {

@@ -19,6 +19,7 @@ fn link(fixture: &TlsFixture, side: &str) -> Link {
         tls_ca: file("ca.pem"),
         tls_cert: file("cert.pem"),
         tls_key: file("key.pem"),
+        ..LinkOptions::default()
     };
     Link::new(&options).unwrap()
 }
@@ -59,7 +60,7 @@ async fn nobody_passes_for_another() {
         other.rollout().submit_batch(v1::SubmitBatchRequest { submissions }).await.unwrap_err(),
         worker.join(fake::join(Role::Learner, "other")).await.unwrap_err(),
         worker.join(fake::join(Role::RolloutWorker, "l")).await.unwrap_err(),
-        worker.leave(v1::LeaveRequest { caller: named("l"), reason: String::new() }).await.unwrap_err(),
+        worker.leave(v1::LeaveRequest { caller: named("l"), ..Default::default() }).await.unwrap_err(),
         worker.heartbeat(heartbeat.clone()).await.unwrap_err(),
         worker.broadcast_weights(broadcast).await.unwrap_err(),
         learner.join(fake::join(Role::RolloutWorker, "other")).await.unwrap_err(),
@@ -68,7 +69,7 @@ async fn nobody_passes_for_another() {
     }
     learner.heartbeat(heartbeat).await.unwrap();
     // A machine rejoins with a new certificate.
-    worker.leave(v1::LeaveRequest { caller: named("w"), reason: String::new() }).await.unwrap();
+    worker.leave(v1::LeaveRequest { caller: named("w"), ..Default::default() }).await.unwrap();
     other.cluster().join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
 }
 
@@ -130,7 +131,7 @@ async fn a_flood_of_calls_costs_neither_others_nor_heartbeats() {
 async fn messages_are_no_larger_than_their_call_needs() {
     let fixture = TlsFixture::with(&["cluster.max_message_bytes=4000000"]);
     let worker = link(&fixture, "worker");
-    let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000) };
+    let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000), ..Default::default() };
     assert_eq!(worker.cluster().leave(leave).await.unwrap_err().code(), Code::OutOfRange);
     // The first message is small enough to be read, and is then rejected because it names no run.
     for (many, bytes, code) in

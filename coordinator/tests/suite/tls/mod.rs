@@ -207,6 +207,7 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
         tls_cert: member("cert.pem"),
         tls_key: member("key.pem"),
         tls_ca: member("ca.pem"),
+        ..LinkOptions::default()
     };
     let options = PageOptions { listen: "0.0.0.0:0".into(), link, insecure: false };
     let announced = start_metrics(&options).await.unwrap();

@@ -1,4 +1,4 @@
-//! `[cache]`: the disk cache of a frozen vision tower's outputs.
+//! `[cache]`: where a machine keeps a frozen vision tower's outputs, drawn pages and fetched models.
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -8,7 +8,8 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CacheSection {
-    /// Cache directory on each machine. Empty = `$QUORUM_CACHE_DIR`, `$XDG_CACHE_HOME/quorum` or `~/.cache/quorum`.
+    /// Cache directory on each machine, which also holds drawn pages and the models that learners fetch.
+    /// Empty = `$QUORUM_CACHE_DIR`, `$XDG_CACHE_HOME/quorum` or `~/.cache/quorum`.
     pub dir: String,
     /// Size limit of the cache in megabytes; 0 turns it off.
     pub max_mb: u64,

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// gRPC address that workers and the learner connect to. A non-loopback address needs TLS and a token
-    /// (`quorum certs`), or `cluster.insecure`.
+    /// gRPC address that workers and the learner connect to. A non-loopback address needs `cluster.hosts`, TLS and a
+    /// token of your own (`quorum certs`), or `cluster.insecure`.
     pub listen: String,
     /// HTTP address of the dashboard, its API, `/metrics` and `/healthz`.
     pub http: String,
@@ -15,7 +15,8 @@ pub struct ClusterSection {
     pub lease_seconds: f64,
     /// Heartbeat interval. A worker that misses 5 is considered lost.
     pub heartbeat_seconds: f64,
-    /// Timeout for a worker or the learner to join.
+    /// Timeout for a worker or the learner to join. For one that is lost, the run waits at least as long as that
+    /// process waits for the run (its `--reconnect-seconds`).
     pub join_seconds: f64,
     /// Timeout for one learner step; 0 = the step at 250 tokens per second, at least 1800.
     pub step_seconds: f64,
@@ -59,6 +60,23 @@ pub struct ClusterSection {
     pub broadcast_seconds: f64,
     /// vLLM and the learner take turns on the same GPUs, and each frees its memory for the other (`--colocate`).
     pub colocate: bool,
+    /// Names or addresses by which other machines reach this one (`--host`). With any, the coordinator makes its own
+    /// certificates and secrets, and prints the lines that join those machines.
+    pub hosts: Vec<String>,
+}
+
+impl ClusterSection {
+    /// Whether the coordinator makes its own certificates, and admits callers by their secrets.
+    #[doc(hidden)]
+    pub fn uses_secrets(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    /// Whether the gRPC address speaks TLS.
+    #[doc(hidden)]
+    pub fn uses_tls(&self) -> bool {
+        self.uses_secrets() || !self.tls_cert.is_empty()
+    }
 }
 
 impl Default for ClusterSection {
@@ -90,6 +108,7 @@ impl Default for ClusterSection {
             weight_delta: false,
             broadcast_seconds: 20.0,
             colocate: false,
+            hosts: Vec::new(),
         }
     }
 }

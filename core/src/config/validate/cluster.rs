@@ -43,6 +43,13 @@ pub(super) fn check_cluster(config: &RunConfig, need: &mut Need) {
         );
     }
     need(config.cluster.prompts_per_lease > 0, "cluster.prompts_per_lease must be at least 1");
+    let cluster = &config.cluster;
+    let own_files = [&cluster.tls_cert, &cluster.tls_ca, &cluster.tls_member_cert, &cluster.token_file];
+    need(
+        !cluster.uses_secrets() || own_files.iter().all(|file| file.is_empty()),
+        "--host (cluster.hosts) makes its own certificates and secrets: remove it, or cluster.token_file and the \
+         cluster.tls_ keys",
+    );
     need(
         config.cluster.tls_cert.is_empty() == config.cluster.tls_key.is_empty(),
         "cluster.tls_cert and cluster.tls_key belong together: set both or neither",

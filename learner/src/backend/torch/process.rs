@@ -1,7 +1,7 @@
 //! The Python process of a rank. It holds no port and ends with the learner.
 
 use super::channel::{Channel, Failure};
-use crate::collective::{CollectiveError, Timeout};
+use crate::collective::{CollectiveError, Interrupt, Timeout};
 use crate::error::LearnerError;
 use quorum_cluster::process::{Child, ask, dies_with_us, poll_for};
 use quorum_engine::{Device, Devices};
@@ -72,7 +72,8 @@ pub(crate) struct Python {
     requests: Channel,
     /// Gets one message for each checkpoint, when its files are durable.
     pub(super) checkpoints: Arc<Channel>,
-    timeout: Timeout,
+    /// Says whether this rank is fenced, or the coordinator or another rank is lost.
+    outage: Interrupt,
     /// How long the coordinator may take to notice that another rank is lost.
     fencing_delay: Duration,
     /// Set by a failed call, after which the process is out of step with the other ranks and takes no more calls.
@@ -84,17 +85,18 @@ impl Python {
         devices: &Devices,
         threads: usize,
         timeout: Timeout,
+        outage: Interrupt,
         fencing_delay: Duration,
     ) -> Result<Self, LearnerError> {
         check(&Device::Cpu.into())?;
         let start_error = |source| LearnerError::Start { what: "python3", source };
         let (requests, stdin) = Channel::pair(timeout.clone()).map_err(start_error)?;
-        let (checkpoints, stdout) = Channel::pair(timeout.clone()).map_err(start_error)?;
+        let (checkpoints, stdout) = Channel::pair(timeout).map_err(start_error)?;
         let mut command = build_command("serve", devices)?;
         command.stdin(stdin).stdout(stdout).env("OMP_NUM_THREADS", threads.to_string());
         dies_with_us(&mut command, libc::SIGKILL);
         let child = Child::spawn(&mut command).map_err(start_error)?.into();
-        Ok(Self { child, requests, checkpoints: checkpoints.into(), timeout, fencing_delay, broken: false.into() })
+        Ok(Self { child, requests, checkpoints: checkpoints.into(), outage, fencing_delay, broken: false.into() })
     }
 
     /// Calls a method of the package's `Rank`.
@@ -135,9 +137,9 @@ impl Python {
     }
 
     /// Decides whether a failure is this rank's own. PyTorch reports the loss of another rank like any other error, but
-    /// in that case the coordinator fences this rank soon afterwards.
+    /// in that case the coordinator says so soon afterwards.
     fn diagnose(&self, what: &'static str, message: String) -> LearnerError {
-        match poll_for(self.fencing_delay, || (self.timeout.interrupt)()) {
+        match poll_for(self.fencing_delay, || (self.outage)()) {
             Some(reason) => {
                 LearnerError::Group { what, source: CollectiveError::Interrupted { operation: message, reason } }
             }

@@ -330,6 +330,31 @@ async fn the_worker_starts_its_server_again_and_ends_it() {
     assert!(error.contains("ended with exit status: 3 before it answered"), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn the_worker_reports_that_its_server_is_starting_until_it_answers() {
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let scratch = tempfile::tempdir().unwrap();
+    // The server starts once this file exists, which also keeps it from dying.
+    let gate = scratch.path().join("gate");
+    let launch = format!(
+        "sh -c 'until [ -e {gate} ]; do sleep 0.1; done; \
+         STUB_PORT={{port}} STUB_DIED={gate} exec {own} --exact served::a_server_alone --ignored'",
+        gate = gate.display(),
+        own = std::env::current_exe().unwrap().display(),
+    );
+    let url = format!("http://127.0.0.1:{port}");
+    let (fake, running) = coordinator(1, [0]).await;
+    let stop = Stop::default();
+    let flags = ["--engine", "sglang", "--engine-url", &url, "--engine-launch", &launch];
+    let worker = tokio::spawn(run(options(&running, &flags), stop.clone()));
+
+    fake.until(60, "a heartbeat that says so", |inside| inside.last_beat.starting).await;
+    std::fs::write(&gate, "").unwrap();
+    fake.until(120, "the answer", |inside| inside.submissions.len() == 1 && !inside.last_beat.starting).await;
+    stop.drain.cancel();
+    worker.await.unwrap().unwrap();
+}
+
 #[test]
 fn an_address_is_one() {
     let given = |url: &str| {

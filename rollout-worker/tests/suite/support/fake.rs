@@ -91,6 +91,7 @@ impl Running {
             rank: 0,
             world: 1,
             patience: Duration::from_secs(60),
+            reconnect_timeout: Duration::ZERO,
         }
     }
 
@@ -225,6 +226,7 @@ impl Cluster for Fake {
         Ok(Response::new(v1::HeartbeatReply {
             cancelled_leases: inside.cancelled.clone(),
             stop: inside.stopped,
+            rank_lost: false,
             reason: "enough".into(),
         }))
     }

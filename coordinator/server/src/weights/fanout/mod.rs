@@ -10,7 +10,7 @@ use quorum_proto::v1;
 use quorum_scheduler::Seconds;
 use quorum_scheduler::complaints::Complaints;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
@@ -88,11 +88,17 @@ impl Default for Fanout {
 struct PeerView<'a> {
     peers: &'a BTreeMap<String, Peer>,
     now: Seconds,
+    /// The address of the worker that asks for a source.
+    asker: Option<IpAddr>,
 }
 
 impl Neighbours for PeerView<'_> {
     fn relays(&self, id: &str) -> bool {
-        self.peers.get(id).is_some_and(|p| !p.relay.is_empty() && p.rests_until <= self.now)
+        let Some(peer) = self.peers.get(id) else { return false };
+        // A relay on loopback serves only its own machine.
+        let listens = peer.relay.split_once("://").and_then(|(_, address)| address.parse::<SocketAddr>().ok());
+        let is_out_of_reach = listens.is_some_and(|address| address.ip().is_loopback()) && peer.address != self.asker;
+        !peer.relay.is_empty() && peer.rests_until <= self.now && !is_out_of_reach
     }
 
     fn distance(&self, a: &str, b: Option<&str>) -> Distance {
@@ -190,7 +196,8 @@ impl Fanout {
         let now = self.now();
         let FanoutState { peers, items, .. } = &mut *self.lock_state();
         let tree = &mut items.entry(item).or_default().tree;
-        let source = tree.attach(id, form, fanout, passive, &PeerView { peers, now })?;
+        let asker = peers.get(id).and_then(|peer| peer.address);
+        let source = tree.attach(id, form, fanout, passive, &PeerView { peers, now, asker })?;
         let relay = peers.get(&source).map(|p| p.relay.clone())?;
         Some((source, relay))
     }
@@ -265,6 +272,16 @@ mod tests {
         assert_eq!(source(&f, "c"), Some("b".into()));
         f.lose("b");
         assert_eq!(source(&f, "c"), None);
+    }
+
+    #[test]
+    fn a_relay_on_loopback_is_offered_only_on_its_own_machine() {
+        for (asker, expected) in [("10.0.0.1", Some("a".to_owned())), ("10.0.0.2", None)] {
+            let f = fanout(&[("b", asker)]);
+            f.join("a", "http://127.0.0.1:7072".into(), "10.0.0.1".parse().ok());
+            source(&f, "a");
+            assert_eq!(source(&f, "b"), expected);
+        }
     }
 
     #[test]

@@ -1,0 +1,67 @@
+//! Remembers which processes a run started on the coordinator's machine, so that `resume` starts the same.
+//! It is a file beside the ledger and is not mirrored, because it describes one machine.
+
+use crate::options::RunOptions;
+use anyhow::Context;
+use quorum_cluster::logging::notify;
+use quorum_store::rundir::RunDir;
+use serde::{Deserialize, Serialize};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "layout.json";
+
+/// The options of the same names.
+#[derive(Serialize, Deserialize)]
+struct Layout {
+    workers: u32,
+    device: Vec<String>,
+    learner_device: Vec<String>,
+    group_seconds: Option<u64>,
+    engine_url: Vec<String>,
+    engine: Option<String>,
+    engine_nccl: Option<String>,
+    engine_launch: Option<String>,
+    engine_dir: Option<PathBuf>,
+}
+
+pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
+    let options = options.clone();
+    let layout = Layout {
+        workers: options.workers,
+        device: options.device,
+        learner_device: options.learner_device,
+        group_seconds: options.group_seconds,
+        engine_url: options.engine_url,
+        engine: options.engine,
+        engine_nccl: options.engine_nccl,
+        engine_launch: options.engine_launch,
+        engine_dir: options.engine_dir.map(std::path::absolute).transpose()?,
+    };
+    Ok(dir.write(FILE, &(serde_json::to_string(&layout)? + "\n"))?)
+}
+
+/// Gives `options` the layout of the run in `dir`, if it has one. An option that is set already keeps its value.
+pub(crate) fn restore(dir: &Path, options: &mut RunOptions) -> anyhow::Result<()> {
+    let file = dir.join(FILE);
+    let advice = || format!("cannot read {}; say what to start with --workers N", file.display());
+    let text = match std::fs::read_to_string(&file) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(()),
+        text => text.with_context(advice)?,
+    };
+    let layout: Layout = serde_json::from_str(&text).with_context(advice)?;
+
+    let default_workers = std::mem::replace(&mut options.workers, layout.workers);
+    options.device = layout.device;
+    options.learner_device = layout.learner_device;
+    options.engine_url = layout.engine_url;
+    options.group_seconds = options.group_seconds.or(layout.group_seconds);
+    options.engine = options.engine.take().or(layout.engine);
+    options.engine_nccl = options.engine_nccl.take().or(layout.engine_nccl);
+    options.engine_launch = options.engine_launch.take().or(layout.engine_launch);
+    options.engine_dir = options.engine_dir.take().or(layout.engine_dir);
+    if options.workers != default_workers || !options.device_flags().is_empty() {
+        notify(&format!("resuming with {}, as before", options.format_layout()));
+    }
+    Ok(())
+}
