@@ -47,4 +47,7 @@ def test_the_join_file_is_private_and_serves_the_next_run(cluster):
     first_lines = cluster.lines
     cluster.coordinator.kill()
     cluster.start(f"quorum train {jobs.NATIVE} --host {NAME} --out {RUN}-2")
-    assert cluster.lines == first_lines
+    assert cluster.lines.learner == first_lines.learner
+    assert cluster.lines.worker == first_lines.worker
+    assert cluster.lines.dashboard == first_lines.dashboard
+    assert cluster.lines.prometheus == first_lines.prometheus
