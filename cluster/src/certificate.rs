@@ -52,7 +52,7 @@ pub struct Holder {
     /// All roles if client certificates are not required, or if this certificate names no role.
     pub roles: Roles,
     /// Hash of the public key, not of the certificate, whose holder could turn its ECDSA signature into another valid
-    /// one.
+    /// one. For a secret, it stands for the role.
     pub key: Option<blake3::Hash>,
 }
 
@@ -60,7 +60,7 @@ impl Holder {
     /// Identifies the caller from a request's extensions, where the role of a verified secret counts first.
     pub fn identify(call: &Extensions) -> Self {
         if let Some(role) = call.get::<SecretRole>() {
-            return Self { roles: role.roles(), key: None };
+            return Self { roles: role.roles(), key: Some(blake3::hash(role.name().as_bytes())) };
         }
         let chain = call.get::<TlsConnectInfo<Guest>>().and_then(TlsConnectInfo::peer_certs);
         match chain.as_deref().and_then(|chain| chain.first()) {

@@ -97,6 +97,6 @@ mod tests {
             assert!(!is_id(id), "{id:?}");
         }
         assert_eq!(to_id(" my host/ü\n"), "my-host--");
-        assert!(is_id(&format!("worker-{}-{}", to_id(&longer), u32::MAX)));
+        assert!(is_id(&format!("worker-{}-{}-ffff", to_id(&longer), u32::MAX)));
     }
 }

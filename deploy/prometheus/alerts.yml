@@ -23,7 +23,7 @@ groups:
           severity: critical
         annotations:
           summary: "The coordinator has lost {{ $value }} of the learner's ranks"
-          description: "The run is paused until the learner returns or is replaced. It fails after the learner's --reconnect-seconds."
+          description: "The run is paused until the learner returns or is replaced. It waits at least for the learner's --reconnect-seconds."
           runbook: deploy/runbook.md#learnerlost
       - alert: CoordinatorDown
         expr: >-
@@ -55,7 +55,7 @@ groups:
           severity: critical
         annotations:
           summary: "Prompts wait and no rollout worker is ready"
-          description: "The run is paused until a worker joins. It fails after a lost worker's --reconnect-seconds, or after cluster.join_seconds if none was lost."
+          description: "The run is paused until a worker joins. It fails after cluster.join_seconds, or a lost worker's --reconnect-seconds if that is longer."
           runbook: deploy/runbook.md#noreadyworkers
       - alert: CheckpointTooOld
         expr: >-

@@ -82,8 +82,8 @@ pub enum LearnerError {
     #[doc(hidden)]
     #[error(
         "the learner writes its checkpoints into the run directory {dir}, but its machine {problem}. Put the run \
-         (--out) on a file system that both machines mount at the same path, or train on the coordinator's machine \
-         with --workers N"
+         (--out) on a file system that both machines mount at the same path, where the learner's user may write, or \
+         train on the coordinator's machine with --workers N"
     )]
     RunDir { dir: String, problem: String },
     #[doc(hidden)]

@@ -20,24 +20,31 @@ pub(crate) fn provide_model(connection: &Connection, is_coordinator_local: bool)
     let reply = &connection.session.reply;
     let start = reply.learner.clone().unwrap_or_default();
     let given = PathBuf::from(&start.model_dir);
+    let files: Vec<&SideFile> = reply.model_files.iter().chain(&start.weight_files).collect();
+    let root = connection.session.config.cache.root();
+    let cached = root.map(|root| root.join("fetched-models").join(name_after_content(&files)));
+    // An earlier join may have fetched the model because another one is at the coordinator's path.
+    let is_whole = |dir: &PathBuf| files.iter().all(|file| dir.join(&file.name).is_file());
+    if let Some(dir) = cached.clone().filter(|dir| !start.weight_files.is_empty() && is_whole(dir)) {
+        return Ok(dir);
+    }
+
     // Once the run has a digest of its start weights, the backend checks against that.
     let must_hash = reply.start_weights_digest.is_empty() && !is_coordinator_local;
     let is_here = |file: &SideFile| {
         let path = given.join(&file.name);
-        path.is_file() && (!must_hash || hash_file(&path).is_ok_and(|hash| hash == file.hash))
+        let has_size = path.metadata().is_ok_and(|metadata| metadata.len() == file.bytes);
+        has_size && (!must_hash || hash_file(&path).is_ok_and(|hash| hash == file.hash))
     };
     if start.weight_files.iter().all(is_here) {
         return Ok(given);
     }
 
-    let files: Vec<&SideFile> = reply.model_files.iter().chain(&start.weight_files).collect();
     let cannot_store = |dir: &Path, source: io::Error| LearnerError::ModelCache {
         model: start.model_dir.clone(),
         reason: format!("{}: {source}", dir.display()),
     };
-    let root = connection.session.config.cache.root();
-    let root = root.ok_or_else(|| cannot_store(Path::new("~"), io::Error::other("there is no home directory")))?;
-    let dir = root.join("fetched-models").join(name_after_content(&files));
+    let dir = cached.ok_or_else(|| cannot_store(Path::new("~"), io::Error::other("there is no home directory")))?;
     fetch_missing_files(connection, &files, &dir).map_err(|failure| match failure {
         FetchFailure::Disk(source) => cannot_store(&dir, source),
         FetchFailure::Other(error) => error,

@@ -7,7 +7,9 @@ use quorum_cluster::foreign::to_id;
 use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores};
 use quorum_engine::{Device, Devices, EngineError};
+use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 /// Samples responses and votes for a Quorum run. Workers can join and leave at any time.
 #[derive(Debug, Clone, Parser)]
@@ -110,7 +112,9 @@ impl Options {
 
     /// Returns `--id`, or an id made of the host name and pid.
     pub fn caller_id(&self) -> String {
-        self.id.clone().unwrap_or_else(|| format!("worker-{}-{}", host(), std::process::id()))
+        // Cloned machines and containers can have both the name and the process id in common.
+        static SUFFIX: LazyLock<u16> = LazyLock::new(|| RandomState::new().hash_one(0) as u16);
+        self.id.clone().unwrap_or_else(|| format!("worker-{}-{}-{:04x}", host(), std::process::id(), *SUFFIX))
     }
 
     /// Threads of one engine: a share of `--threads`, or of the cores.

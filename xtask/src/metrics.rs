@@ -177,8 +177,9 @@ fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
     let mut text = String::from(
         "# Metrics\n\n<!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics \
          --write`. -->\n\nEvery process serves Prometheus metrics: the coordinator at `http://127.0.0.1:7071/metrics`, \
-         and workers and the learner at their `--metrics` address. The coordinator lists them for HTTP service \
-         discovery at `/sd`. Dashboards are in `deploy/grafana`, and alerts in `deploy/prometheus`, with a \
+         and workers and the learner at their `--metrics` address. The coordinator's `/metrics/all` has \
+         the metrics of all of them, and its `/sd` lists them for HTTP service discovery; use one of the two. \
+         Dashboards are in `deploy/grafana`, and alerts in `deploy/prometheus`, with a \
          [runbook](../deploy/runbook.md).\n\n| name | type | labels | unit | meaning | dashboards \
          |\n|---|---|---|---|---|---|\n",
     );

@@ -126,7 +126,8 @@ impl Cluster {
         relay.serve(&session)?;
         let heartbeat = Heartbeat::start(&session, Arc::default(), TIMEOUT);
         let store = quorum_rollout_worker::weights::WeightStore::new(self.elements, relay.shelf.clone());
-        Ok(Client { id: id.to_owned(), session, store, relay: Some(relay), proxy, _heartbeat: heartbeat })
+        let published = self.weights.clone();
+        Ok(Client { id: id.to_owned(), session, store, published, relay: Some(relay), proxy, _heartbeat: heartbeat })
     }
 }
 
@@ -161,6 +162,8 @@ pub struct Client {
     pub id: String,
     pub session: Session,
     store: quorum_rollout_worker::weights::WeightStore,
+    /// The coordinator's store.
+    published: WeightStore,
     /// None = killed.
     pub relay: Option<Relay>,
     /// What stands before it.
@@ -178,8 +181,14 @@ impl Client {
         self
     }
 
-    /// The weights of `version`, as a worker gets them.
+    /// The weights of `version`, as a worker gets them. Also waits for the report that a worker sends afterwards.
     pub async fn get(&mut self, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
-        self.store.get(&self.session, version).await
+        let weights = self.store.get(&self.session, version).await?;
+        let is_reported = || self.published.fanout.whence(&self.id).0.is_some_and(|whence| whence.version >= version);
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        while !is_reported() && std::time::Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(weights)
     }
 }

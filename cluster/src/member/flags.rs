@@ -84,7 +84,7 @@ pub struct MemberFlags {
     /// Timeout for the first connection to the coordinator.
     #[arg(long, value_name = "SECONDS", default_value_t = 60.0, help_heading = "Connection")]
     pub join_seconds: f64,
-    /// Timeout for reconnecting. The run waits as long for this process.
+    /// Timeout for reconnecting. The run waits at least as long for this process.
     #[arg(long, value_name = "SECONDS", default_value_t = quorum_proto::RECONNECT_SECONDS, help_heading = "Connection")]
     pub reconnect_seconds: f64,
 }

@@ -197,7 +197,7 @@ impl Link {
     pub fn beside(&self, url: &str) -> Result<Self, ClientError> {
         let secure = url.starts_with("https://");
         let address = |reason: &str| ClientError::Address { url: url.to_owned(), reason: reason.to_owned() };
-        if !secure && self.url.starts_with("https://") && !loopback(url) {
+        if !secure && self.url.starts_with("https://") && (self.options.has_secret() || !loopback(url)) {
             return Err(address("it is plain text, but the coordinator speaks TLS"));
         }
         let mut options = LinkOptions { url: url.to_owned(), token_file: None, ..(*self.options).clone() };

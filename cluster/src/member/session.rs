@@ -156,6 +156,10 @@ impl Session {
         let version = held.version;
         let request = v1::JoinRequest { held: Some(held), ..self.continuity.request.clone() };
         let reply = self.link.call("Join", SHORT, self.link.cluster().join(request)).await?;
+        if reply.config_toml != self.reply.config_toml {
+            let reason = "the run was resumed with other settings or in another directory".to_owned();
+            return Err(ClientError::Fenced { url: self.link.url().to_owned(), reason });
+        }
         self.continuity.epoch.fetch_max(reply.epoch, Ordering::Relaxed);
         tracing::info!(version, epoch = reply.epoch, "back in the run; carrying on with the same weights");
         Ok(())

@@ -281,7 +281,7 @@ fn a_rank_that_cannot_take_part_is_told_why() {
     assert!(matches!(&refusal, Refusal::Forbidden(reason) if reason.contains("no learner rank 2")), "{refusal:?}");
     let refusal = state.join(0.0, "l9", member(1)).unwrap_err();
     assert!(
-        matches!(&refusal, Refusal::Forbidden(reason) if reason.contains("`l1`") && reason.contains("not lost")),
+        matches!(&refusal, Refusal::Later(reason) if reason.contains("`l1`") && reason.contains("not lost")),
         "{refusal:?}"
     );
     state.remove(0.0, RANKS[1]);

@@ -290,7 +290,7 @@ fn one_learner_and_one_rank_are_spoken_of_as_one() {
     let mut state = start_run(terms(), &[]);
     assert!(state.missing_ranks().is_empty());
     let second = state.join(0.0, "other", Member::new(Role::Learner, 0.0));
-    assert!(matches!(second, Err(Refusal::Forbidden(why)) if why.ends_with("a run has one")));
+    assert!(matches!(second, Err(Refusal::Later(why)) if why.contains("a run has one")));
     let mut state = start_run(Terms { ranks: 2, ..terms() }, &[]);
     let without_id = Meeting { collective_id: Default::default(), ..meeting(0, 2) };
     assert!(matches!(state.form_group(0.0, LEARNER, without_id), Ok(Formation::Refused(_))));

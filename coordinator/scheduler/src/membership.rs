@@ -57,6 +57,9 @@ impl RunState {
         if is_learner {
             self.admit_rank(now, id, member.rank)?;
             self.record_progress(now);
+        } else if self.worker_count() == 0 {
+            // The time without any worker does not count against this one.
+            self.worker_starting_at = now;
         }
 
         // A process that rejoins under the same id has lost its work in progress.

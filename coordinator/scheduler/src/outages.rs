@@ -120,10 +120,10 @@ fn a_group_waits_for_its_lost_rank_and_ends_when_that_restarts() {
     let mut state = start_run(2);
     lose_all_but(&mut state, 10.0, &["w0", RANKS[0]]);
     assert!(state.heartbeat(11.0, RANKS[0], 0, 0.0, 0).unwrap().is_rank_lost);
-    assert!(matches!(state.touch_rank(11.0, RANKS[0]), Err(Refusal::Later(_))));
+    assert!(matches!(state.touch_first(11.0, RANKS[0]), Err(Refusal::Later(_))));
 
     state.carry_on(12.0, RANKS[1], make_rank(1, 12.0), &hold(0)).unwrap();
-    assert_eq!(state.touch_rank(12.0, RANKS[0]), Ok(0));
+    assert_eq!(state.touch_first(12.0, RANKS[0]), Ok(()));
 
     lose_all_but(&mut state, 20.0, &["w0", RANKS[0]]);
     state.join(21.0, RANKS[1], make_rank(1, 21.0)).unwrap();
@@ -166,4 +166,13 @@ fn the_runs_clock_stands_while_a_workers_server_starts() {
     assert_eq!(state.late(1001.0, &[]), None);
     state.record_starting(1002.0, "w0", false);
     assert!(state.late(2000.0, &[]).is_some());
+}
+
+#[test]
+fn a_worker_that_ends_a_long_wait_gets_time_to_answer() {
+    let mut state = start_run(1);
+    lose_all_but(&mut state, 10.0, &[LEARNER]);
+    state.join(500.0, "w0", make_member(Role::RolloutWorker, 500.0)).unwrap();
+    assert_eq!(state.late(501.0, &[]), None);
+    assert!(state.late(600.0, &[]).unwrap().contains("no answer"));
 }

@@ -47,7 +47,7 @@ pub struct RunState {
     pub(super) learner_gone_at: Seconds,
     /// When the last eligible worker left, was lost or was barred.
     pub(super) workers_gone_at: Seconds,
-    /// When a worker last reported that it is starting.
+    /// When a worker last reported that it is starting, or joined a run that had none.
     pub(super) worker_starting_at: Seconds,
     /// Cost of the fastest worker that was refused work in this phase; cleared when `overdue` returns true.
     pub(super) fastest_idle: Option<Cost>,

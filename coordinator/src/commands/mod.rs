@@ -176,7 +176,7 @@ pub enum Command {
     Status(StatusOptions),
     /// Check that killing processes leaves the weights identical.
     Chaos(ChaosOptions),
-    /// Create TLS certificates and a token, for a cluster that does not use --host.
+    /// Create TLS certificates and a token for each role of a cluster.
     Certs(CertsOptions),
     /// Serve the dashboard of one or more stopped or finished runs.
     View {

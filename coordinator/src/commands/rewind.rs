@@ -19,10 +19,7 @@ pub(super) fn run(dir: &Path, older: bool) -> anyhow::Result<()> {
         0 => format!("run {} has no step after its checkpoint of step {retained}: nothing changed", dir.display()),
         _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(discarded, "step")),
     };
-    logging::notify(&format!(
-        "{summary}\nresume with: quorum resume {}, and the same device flags as before",
-        shell::path(dir)
-    ));
+    logging::notify(&format!("{summary}\nresume with: quorum resume {}", shell::path(dir)));
     Ok(())
 }
 

@@ -96,6 +96,9 @@ pub struct RunOptions {
     /// prints a join line for each role, and --workers defaults to 0. Repeatable (cluster.hosts).
     #[arg(long = "host", value_name = "NAME")]
     pub hosts: Vec<String>,
+    /// Whether neither the user nor the run to resume has said which processes to start.
+    #[arg(skip)]
+    pub(crate) lacks_layout: bool,
     /// Learner processes (learner.ranks). More than one needs learner.backend=torch, or a build with the mpi or nccl
     /// feature.
     #[arg(long, value_name = "R")]

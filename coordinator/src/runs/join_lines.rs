@@ -41,13 +41,17 @@ impl JoinLines {
         }
 
         let authority = Authority::open()?;
+        let is_resumed =
+            run_dir.is_some_and(|dir| dir.join("metrics.jsonl").metadata().is_ok_and(|file| file.len() > 0));
         let mut lines = format_member_lines(&authority, config, grpc, run_dir)?;
         lines += &format_viewer_lines(&authority, &PublicAddress::for_dashboard(&config.cluster, http));
         let file = authority.write_private(&name, &lines)?;
 
         let mut message = format!("the lines that join other machines are in {}", file.display());
         if authority.is_new {
-            message += "; their secrets are new, and later runs on this machine keep them";
+            message += ", and stay valid for later runs";
+        } else if is_resumed {
+            message += "; processes that are still running rejoin by themselves";
         }
         if std::io::stderr().is_terminal() && !is_json() {
             message += &format!(":\n\n{lines}");
@@ -132,7 +136,8 @@ fn format_viewer_lines(authority: &Authority, dashboard: &PublicAddress) -> Stri
         "# In a browser, which will warn of the private CA:
 {url}/?token={secret}
 # On Prometheus's machine:
-curl -fsS --insecure --pinnedpubkey {pin} -H 'Authorization: Bearer {secret}' --create-dirs -o 'quorum-prometheus/#1' \
+curl -fsS --noproxy '*' --insecure --pinnedpubkey {pin} \
+         -H 'Authorization: Bearer {secret}' --create-dirs -o 'quorum-prometheus/#1' \
          '{url}/prometheus/{{prometheus.yml,alerts.yml,ca.pem}}' && \
          prometheus --config.file=quorum-prometheus/prometheus.yml --storage.tsdb.path=quorum-prometheus/data
 "

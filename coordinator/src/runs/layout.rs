@@ -4,9 +4,10 @@
 use crate::options::RunOptions;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
+use quorum_core::RunConfig;
 use quorum_store::rundir::RunDir;
 use serde::{Deserialize, Serialize};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "layout.json";
@@ -38,7 +39,21 @@ pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
         engine_launch: options.engine_launch,
         engine_dir: options.engine_dir.map(std::path::absolute).transpose()?,
     };
-    Ok(dir.write(FILE, &(serde_json::to_string(&layout)? + "\n"))?)
+    // A temporary file is private, as this one should be: a server's command line may hold a key.
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(dir.path())?;
+        writeln!(file, "{}", serde_json::to_string(&layout)?)?;
+        file.as_file().sync_all()?;
+        anyhow::Ok(file.persist(dir.path().join(FILE))?)
+    };
+    write().with_context(|| format!("cannot write {}", dir.path().join(FILE).display()))?;
+    Ok(())
+}
+
+/// A run with `--host` that has no layout, such as one restored from its mirror, starts no processes of its own.
+pub(crate) fn apply_default(options: &RunOptions, config: &RunConfig) -> RunOptions {
+    let is_joined_by_hand = options.lacks_layout && config.cluster.uses_secrets();
+    RunOptions { workers: if is_joined_by_hand { 0 } else { options.workers }, ..options.clone() }
 }
 
 /// Gives `options` the layout of the run in `dir`, if it has one. An option that is set already keeps its value.
@@ -46,7 +61,10 @@ pub(crate) fn restore(dir: &Path, options: &mut RunOptions) -> anyhow::Result<()
     let file = dir.join(FILE);
     let advice = || format!("cannot read {}; say what to start with --workers N", file.display());
     let text = match std::fs::read_to_string(&file) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            options.lacks_layout = true;
+            return Ok(());
+        }
         text => text.with_context(advice)?,
     };
     let layout: Layout = serde_json::from_str(&text).with_context(advice)?;

@@ -73,7 +73,7 @@ async fn ranks_meet_and_a_lost_one_sends_the_others_back() {
     assert_eq!(e.code(), Code::PermissionDenied, "{e}");
     assert!(e.message().contains("only rank 0"), "{e}");
     let e = Rank::join(&c.url, "other", 1, 2).await.err().unwrap();
-    assert_eq!(e.code(), Code::PermissionDenied, "{e}");
+    assert_eq!(e.code(), Code::Unavailable, "{e}");
     assert!(e.message().contains("`l1`"), "{e}");
 
     let leave = v1::LeaveRequest { caller: Some(second.caller.clone()), ..Default::default() };

@@ -95,7 +95,8 @@ impl Relay {
 
         let address = resolve(listen, &relay_error)?;
         let has_secret = options.link.has_secret();
-        let tls = (has_secret || options.link.tls_cert.is_some()) && !address.ip().is_loopback();
+        // A secret outlives the run, so it goes only to a verified relay, even on loopback.
+        let tls = has_secret || (options.link.tls_cert.is_some() && !address.ip().is_loopback());
         if !may_listen(address, tls, has_secret || options.link.token_file.is_some(), options.insecure) {
             let what = "it is not a loopback address: join with a secret, or give --tls-cert, --tls-key and \
                         --token-file, or --insecure";

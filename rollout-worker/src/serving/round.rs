@@ -42,6 +42,20 @@ pub(super) struct ReadyBatch {
     received: Instant,
 }
 
+impl ReadyBatch {
+    /// Splits the prompts into batches of at most `size`.
+    pub(super) fn split(self, size: u32) -> Vec<Self> {
+        let Self { weights, prompts, received } = self;
+        let mut prompts = prompts.into_iter().peekable();
+        let mut batches = Vec::new();
+        while prompts.peek().is_some() {
+            let prompts = prompts.by_ref().take(size.max(1) as usize).collect();
+            batches.push(Self { weights: weights.clone(), prompts, received });
+        }
+        batches
+    }
+}
+
 impl Serving {
     /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run
     /// together. An engine that got a full batch is topped up until `closing`. Topping up one that got less would hold

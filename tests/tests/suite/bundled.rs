@@ -62,8 +62,12 @@ fn pages_are_rendered_into_the_configured_cache_if_the_home_is_unusable() {
     fs::write(home.join("cache"), "").unwrap();
     let invoices = repository().join("tests/fixtures/31eb2b64/documents/invoices");
     let model = repository().join("assets/model");
-    let mut answer = at(home, "answer --question=Which? --out=answers.jsonl --set=cache.dir=other");
-    answer.args(["--set=data.max_pixels=3136", "--set=rollout.max_new_tokens=2", "--model"]).arg(model).arg(invoices);
+    let mut answer = at(home, "answer --question=Which? --to=answers.jsonl --set=cache.dir=other");
+    answer
+        .args(["--set=data.max_pixels=3136", "--set=rollout.max_new_tokens=2", "--model"])
+        .arg(model)
+        .arg("--data")
+        .arg(invoices);
     stdout(&mut answer);
     assert_eq!(fs::read_to_string(home.join("answers.jsonl")).unwrap().lines().count(), 3);
     assert!(home.join("other/pages").is_dir());

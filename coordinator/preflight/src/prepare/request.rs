@@ -8,6 +8,7 @@ use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig};
 use quorum_core::fusion::voter::endpoint;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir};
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -74,7 +75,7 @@ fn open_to_other_hosts(cluster: &mut ClusterSection, request: &RunRequest) {
         return;
     }
     let defaults = ClusterSection::default();
-    let has_ipv6 = cluster.hosts.iter().any(|host| host.contains(':'));
+    let has_ipv6 = cluster.hosts.iter().any(|host| needs_ipv6(host));
     let widen = |address: &str| address.replace("127.0.0.1", if has_ipv6 { "[::]" } else { "0.0.0.0" });
     if cluster.listen == defaults.listen && !is_given("cluster.listen") {
         cluster.listen = widen(&cluster.listen);
@@ -85,6 +86,11 @@ fn open_to_other_hosts(cluster: &mut ClusterSection, request: &RunRequest) {
     if cluster.join_seconds == defaults.join_seconds && !is_given("cluster.join_seconds") {
         cluster.join_seconds = SECONDS_TO_JOIN_BY_HAND;
     }
+}
+
+/// Whether a host is an IPv6 address, or a name that has only those.
+fn needs_ipv6(host: &str) -> bool {
+    host.contains(':') || (host, 0).to_socket_addrs().is_ok_and(|mut found| found.all(|address| address.is_ipv6()))
 }
 
 /// Names a new run `<time>-<seed>`. If that name is taken, the next free second keeps the runs sorted by their start.

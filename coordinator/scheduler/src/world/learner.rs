@@ -50,7 +50,8 @@ impl World {
         let held = self.state.members.holder_of_rank(rank as u32).is_some();
         let member = Member { rank: rank as u32, ..Member::new(Role::Learner, self.now) };
         if held {
-            assert!(matches!(self.state.join(self.now, "other", member), Err(Refusal::Forbidden(_))));
+            let refusal = self.state.join(self.now, "other", member);
+            assert!(matches!(refusal, Err(Refusal::Later(_) | Refusal::Forbidden(_))));
             assert_eq!(self.state.generation(), generation, "whoever is refused changes nothing");
         }
     }

@@ -17,6 +17,7 @@ use rcgen::{ExtendedKeyUsagePurpose, Issuer, KeyPair, PublicKeyData};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
@@ -26,6 +27,9 @@ const COORDINATOR_KEY_FILE: &str = "coordinator-key.pem";
 const CA_DAYS: u64 = 3650;
 /// Other certificates are issued at every start. Apple's systems refuse any that lasts longer than 825 days.
 const LEAF_DAYS: u64 = 800;
+
+/// Whether this process has made a CA.
+static IS_NEW: AtomicBool = AtomicBool::new(false);
 
 /// A certificate followed by the CA's, and its key, all in PEM.
 #[derive(Clone, Default)]
@@ -37,7 +41,7 @@ pub(crate) struct ServerIdentity {
 /// This user's CA and secrets.
 pub struct Authority {
     dir: PathBuf,
-    /// Whether the CA was made just now, so that no earlier join line works.
+    /// Whether the CA was made by this process, so that no earlier join line works.
     pub is_new: bool,
     /// The CA's certificate, in PEM.
     pub ca: String,
@@ -67,23 +71,24 @@ impl Authority {
     pub fn open() -> anyhow::Result<Self> {
         let dir = locate_folder()?;
         Self::open_in(&dir).with_context(|| {
-            format!(
-                "cannot use the cluster's secrets in {} (remove that folder to make new ones, or name another place \
-                 with XDG_STATE_HOME)",
-                dir.display()
-            )
+            format!("cannot use the cluster's secrets in {} (XDG_STATE_HOME names another place)", dir.display())
         })
     }
 
     fn open_in(dir: &Path) -> anyhow::Result<Self> {
         std::fs::create_dir_all(quorum_core::durable::parent(dir))?;
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        let is_new = !dir.join(CA_FILE).exists();
+        if !dir.join(CA_FILE).exists() {
+            IS_NEW.store(true, Ordering::Relaxed);
+        }
         let ca_file = read_or_create(&dir.join(CA_FILE), || {
             let key = KeyPair::generate()?;
-            Ok(key.serialize_pem() + &make_ca_params(CA_DAYS)?.self_signed(&key)?.pem())
+            let mut params = make_ca_params(CA_DAYS)?;
+            // The CA is kept, and must stay valid if this machine's clock turns out to have been fast.
+            params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+            Ok(key.serialize_pem() + &params.self_signed(&key)?.pem())
         })?;
-        let start = ca_file.find("-----BEGIN CERTIFICATE-----").with_context(|| format!("{CA_FILE} is damaged"))?;
+        let start = ca_file.find("-----BEGIN CERTIFICATE-----").with_context(|| describe_damage(dir))?;
         let (ca_key, ca) = ca_file.split_at(start);
         let ca_sha256 = sha256_hex(&CertificateDer::from_pem_slice(ca.as_bytes())?);
 
@@ -93,17 +98,22 @@ impl Authority {
                 let secret = Secret::new(role, &ca_sha256, &generate_hex(RANDOM_DIGITS / 2)?);
                 Ok(format!("{}\n", secret.expose()))
             })?;
-            let secret = Secret::read(&file)?;
-            ensure!(secret.ca_sha256()? == ca_sha256, "{} belongs to another CA", file.display());
+            let secret = Secret::read(&file).ok().with_context(|| describe_damage(&file))?;
+            ensure!(
+                secret.ca_sha256()? == ca_sha256,
+                "{} belongs to another CA; delete it to make a new one",
+                file.display()
+            );
             Ok(secret)
         };
         let key = read_or_create(&dir.join(COORDINATOR_KEY_FILE), || Ok(KeyPair::generate()?.serialize_pem()))?;
         Ok(Self {
             dir: dir.to_owned(),
-            is_new,
+            is_new: IS_NEW.load(Ordering::Relaxed),
             ca: ca.to_owned(),
             issuer: Issuer::new(make_ca_params(CA_DAYS)?, KeyPair::from_pem(ca_key)?),
-            coordinator_key: KeyPair::from_pem(&key)?,
+            coordinator_key: KeyPair::from_pem(&key)
+                .with_context(|| describe_damage(&dir.join(COORDINATOR_KEY_FILE)))?,
             worker: open_secret(SecretRole::Worker)?,
             learner: open_secret(SecretRole::Learner)?,
             viewer: open_secret(SecretRole::Viewer)?,
@@ -169,6 +179,10 @@ fn read_or_create(path: &Path, make_text: impl FnOnce() -> anyhow::Result<String
     std::fs::read_to_string(path).with_context(|| path.display().to_string())
 }
 
+fn describe_damage(path: &Path) -> String {
+    format!("{} is damaged; delete it to make a new one", path.display())
+}
+
 /// A temporary file has mode 0600 from the start.
 fn draft_private(dir: &Path, text: &str) -> anyhow::Result<tempfile::NamedTempFile> {
     let mut draft = tempfile::NamedTempFile::new_in(dir)?;
@@ -197,7 +211,7 @@ mod tests {
 
         std::fs::remove_file(locate_secret(&dir, SecretRole::Worker)).unwrap();
         let second = Authority::open_in(&dir).unwrap();
-        assert!(first.is_new && !second.is_new);
+        assert!(first.is_new);
         assert_eq!(second.secret(SecretRole::Learner), first.secret(SecretRole::Learner));
         assert_ne!(second.secret(SecretRole::Worker), first.secret(SecretRole::Worker));
         assert_eq!(second.format_curl_pin(), first.format_curl_pin());

@@ -42,11 +42,14 @@ impl Epoch {
     /// Checks that the caller belongs to this run and this epoch.
     pub(super) fn admit(&self, caller: &v1::Caller) -> Result<(), Refusal> {
         if caller.run_id != self.run_id {
-            return Err(Refusal::Forbidden(format!("this is run {}, not {}", self.run_id, caller.run_id)));
+            return Err(Refusal::Forbidden(format!(
+                "this is run {}, not {}; start the process again to join this one",
+                self.run_id, caller.run_id
+            )));
         }
         if caller.epoch != self.number {
             return Err(Refusal::Rejoin(format!(
-                "the coordinator is in epoch {}, the call is of {}: join again",
+                "the coordinator has restarted (its epoch is {}, the call's is {}), so the caller must rejoin",
                 self.number, caller.epoch
             )));
         }

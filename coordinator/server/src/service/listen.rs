@@ -23,7 +23,8 @@ pub enum ListenError {
     Open { key: &'static str, address: String },
     #[error(
         "port in use: cannot listen on {address}; stop what listens there, or choose another with --set \
-         {key}=127.0.0.1:PORT (0 = any)"
+         {key}={}:PORT (0 = any)",
+        .address.to_string().rsplit_once(':').unwrap_or_default().0
     )]
     InUse { key: &'static str, address: SocketAddr },
     #[error("cannot listen on {address} ({key}): {source}")]

@@ -1,5 +1,5 @@
-//! Binds a member's id to the certificate it joined with, so that no other caller can leave, send heartbeats or submit
-//! under that id.
+//! Binds a member's id to the certificate or secret it joined with, so that no other caller can leave, send heartbeats
+//! or submit under that id.
 
 use super::auth::counted;
 use quorum_cluster::certificate::Holder;
@@ -51,5 +51,5 @@ impl Names {
 }
 
 fn taken(id: &str) -> String {
-    format!("this certificate may not speak as `{id}`, who joined with another one: give the process another --id")
+    format!("this process may not speak as `{id}`, who joined with another secret or certificate: give it another --id")
 }

@@ -32,7 +32,10 @@ fn lasting(mut overview: Value) -> Value {
     let Some(status) = overview.get_mut("status").and_then(Value::as_object_mut) else { return overview };
     status.remove("seconds");
     if let Some(waiting) = status.get_mut("waiting").and_then(Value::as_object_mut) {
-        waiting.retain(|key, _| key == "for");
+        waiting.retain(|key, _| key == "for" || key == "lost");
+    }
+    for member in status.get_mut("lost_members").and_then(Value::as_array_mut).into_iter().flatten() {
+        *member = member["id"].clone();
     }
     for member in status.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
         let Some(member) = member.as_object_mut() else { continue };

@@ -32,11 +32,7 @@ const LABEL_EXAMPLE: &str =
 
 /// The options that `-h` shows, for the commands that have more than a dozen.
 const COMMON: &[(&str, &str)] = &[
-    (
-        "train",
-        "model test question short-answers choices schema voter known-labels recipe preset set workers device int8 out \
-         host",
-    ),
+    ("train", "model test question short-answers choices schema voter recipe preset set workers host device int8 out"),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
     ("label", "to question choices schema locale voter known-labels set continue device int8 json"),

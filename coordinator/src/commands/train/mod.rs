@@ -25,6 +25,7 @@ use quorum_core::shell;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
 use quorum_preflight::prepare::{BIASED, Prepared, configuration, is_biased, prepare, prepare_checked, schema};
+use quorum_server::authority::Authority;
 use quorum_server::run::RunEnd;
 use quorum_server::service::{Sockets, bind};
 use quorum_server::trace::TraceOptions;
@@ -54,6 +55,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if let Some(what_is_missing) = lacking(&config) {
         bail!(what_is_missing);
     }
+    let options = &layout::apply_default(options, &config);
     let traces = TraceOptions::new(options.trace, options.otlp.as_deref())?;
     check_settings(options, &config)?;
     let bucket = mirror::configured_bucket(&config.run.mirror).context("run.mirror")?;
@@ -61,6 +63,9 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     // Open every input first, so that a mistake in one shows before the run is created.
     let config = options.fetch_inputs(config, true)?;
     let mut sockets = bind(&config.cluster)?;
+    if config.cluster.uses_secrets() {
+        Authority::open()?;
+    }
     let voters = open_voters_if_new(options, &request, &config)?;
     let replay_sources = ReplaySources::open(&config)?;
     if config.forgetting.check {

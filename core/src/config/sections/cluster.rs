@@ -15,8 +15,8 @@ pub struct ClusterSection {
     pub lease_seconds: f64,
     /// Heartbeat interval. A worker that misses 5 is considered lost.
     pub heartbeat_seconds: f64,
-    /// Timeout for a worker or the learner to join. For one that is lost, the run waits at least as long as that
-    /// process waits for the run (its `--reconnect-seconds`).
+    /// Timeout for a worker or the learner to join; `--host` raises it to 1800. For one that is lost, the run waits at
+    /// least as long as that process waits for the run (its `--reconnect-seconds`).
     pub join_seconds: f64,
     /// Timeout for one learner step; 0 = the step at 250 tokens per second, at least 1800.
     pub step_seconds: f64,

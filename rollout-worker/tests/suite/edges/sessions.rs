@@ -69,10 +69,11 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         tasks.remove(0).answer(Generated::Cancelled);
         assert!(tokio::time::timeout(Duration::from_millis(300), jobs.recv()).await.is_err());
         assert_eq!(fake.inside().leases.len(), 3, "{versions:?}");
-        // Neither the prompt nor the run is at fault, so the worker sends no Leave.
+        // Neither the prompt nor the run is at fault, so the worker reports no failed prompt, and leaves with its error.
         tasks.into_iter().for_each(|task| task.answer(Generated::Lost("the device is gone".into())));
         assert!(!in_time(worker).await.unwrap().unwrap_err().is_run_failed());
-        assert!(fake.inside().left.is_empty());
+        let left = std::mem::take(&mut fake.inside().left);
+        assert!(matches!(&left[..], [reason] if reason.contains("the device is gone")), "{left:?}");
     };
     let continuous = Batching::Continuous;
     tokio::join!(

@@ -6,17 +6,17 @@ use std::process::Command;
 
 const QUESTIONS: &str = "tests/fixtures/tiny_digits/questions.parquet";
 
-fn make_command(name: &str) -> Command {
-    coordinator(&[name, QUESTIONS, "--model", TINY_MODEL, "--config=tests/configs/small.toml"])
+fn make_answer_command() -> Command {
+    coordinator(&["answer", "--data", QUESTIONS, "--model", TINY_MODEL, "--config=tests/configs/small.toml"])
 }
 
 #[test]
 fn a_remote_worker_gives_the_answers_of_a_local_one() {
     let site = Site::new();
-    stdout(make_command("answer").arg("--out").arg(site.path("local.jsonl")));
+    stdout(make_answer_command().arg("--to").arg(site.path("local.jsonl")));
 
-    let mut command = make_command("answer");
-    site.open_to_members(command.arg("--out").arg(site.path("remote.jsonl")));
+    let mut command = make_answer_command();
+    site.open_to_members(command.arg("--to").arg(site.path("remote.jsonl")));
     let coordinator = site.start(&mut command);
     let worker = site.run_line("worker", &format!("{} --id remote", site.read_line("rollout-worker")));
     coordinator.wait_for("the worker", LIMIT, |_| coordinator.log().contains("remote joined").then_some(()));

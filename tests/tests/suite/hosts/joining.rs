@@ -70,6 +70,21 @@ fn a_member_with_the_wrong_credentials_is_refused_at_once_in_plain_words() {
 }
 
 #[test]
+fn a_worker_cannot_take_the_learners_name() {
+    let site = Site::new();
+    let coordinator = site.start(&mut site.make_training());
+    let learner = site.run_line("learner", &format!("{} --id same", site.read_line("learner")));
+    learner.wait_for("the model", LIMIT, |_| learner.log().contains("learner ready").then_some(()));
+    let namesake = site.run_line("namesake", &format!("{} --id same", site.read_line("rollout-worker")));
+    namesake.wait_for("the refusal", LIMIT, |_| namesake.log().contains("another --id").then_some(()));
+
+    // These two also relay weights to each other, if the second is quick enough.
+    let _workers = ["first", "second"].map(|name| site.run_line(name, &site.read_line("rollout-worker")));
+    assert_eq!(&coordinator.finish(LIMIT)["weights_sha256"], train_locally());
+    assert_succeeds(learner);
+}
+
+#[test]
 fn a_members_fatal_error_reaches_the_coordinators_terminal() {
     let site = Site::new();
     let coordinator = site.start(&mut site.make_training());

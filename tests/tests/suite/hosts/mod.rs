@@ -57,10 +57,10 @@ impl Site {
         cluster
     }
 
-    fn resume(&self) -> Cluster {
+    fn resume(&self, run: &str) -> Cluster {
         let mut command = coordinator(&["resume", "--progress=plain"]);
-        command.arg(self.path("run")).env("XDG_STATE_HOME", self.path("state"));
-        Cluster::spawn(&self.path("run"), &mut command)
+        command.arg(self.path(run)).env("XDG_STATE_HOME", self.path("state"));
+        Cluster::spawn(&self.path(run), &mut command)
     }
 
     fn locate_join_file(&self) -> PathBuf {

@@ -23,12 +23,30 @@ fn a_resumed_run_starts_no_members_of_its_own_and_its_learner_carries_on() {
     pauses.wait_for(&coordinator, 2, LIMIT);
     coordinator.kill();
 
-    let resumed = site.resume();
+    let resumed = site.resume("run");
     assert_eq!(&resumed.finish(LIMIT)["weights_sha256"], train_locally());
     let log = std::fs::read_to_string(site.path("run.log")).unwrap();
     assert!(log.contains("resuming with --workers 0, as before"), "{log}");
     assert_carried_on(learner);
     assert_succeeds(worker);
+}
+
+#[test]
+fn a_run_that_is_moved_without_its_layout_takes_its_members_to_the_new_directory() {
+    let site = Site::new();
+    let mut command = site.make_training();
+    let pauses = Pauses::new(&mut command, &site.path("run"), &[2]);
+    let coordinator = site.start(&mut command);
+    let learner = site.join("learner");
+    let _worker = site.join("rollout-worker");
+    pauses.wait_for(&coordinator, 2, LIMIT);
+    coordinator.kill();
+    std::fs::remove_file(site.path("run/layout.json")).unwrap();
+    std::fs::rename(site.path("run"), site.path("moved")).unwrap();
+
+    assert_eq!(&site.resume("moved").finish(LIMIT)["weights_sha256"], train_locally());
+    assert_succeeds(learner);
+    assert!(!site.path("moved/logs/learner-0.log").exists() && !site.path("run").exists());
 }
 
 #[test]
