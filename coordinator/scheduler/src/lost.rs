@@ -59,7 +59,8 @@ impl RunState {
         });
     }
 
-    /// The terms of a wait for a member with this role that began at `since`. `launched` has the coordinator's children.
+    /// The terms of a wait for a member with this role that began at `since`.
+    /// `launched` has the coordinator's children.
     pub(super) fn describe_absence(&self, role: Role, since: Seconds, launched: &[(String, u32)]) -> Absence {
         let awaited = self
             .lost

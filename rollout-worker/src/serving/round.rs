@@ -186,8 +186,8 @@ impl Serving {
         }
     }
 
-    /// Fetches the weights and the images for leases of one version, both at once. A prompt whose image cannot be had is
-    /// reported as failed. Returns `None` if the coordinator no longer has that version.
+    /// Fetches the weights and the images for leases of one version, both at once. A prompt whose image cannot be had
+    /// is reported as failed. Returns `None` if the coordinator no longer has that version.
     pub(super) async fn fetch_batch(
         &self,
         leases: Vec<(v1::LeaseGrant, Share)>,

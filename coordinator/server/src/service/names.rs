@@ -51,5 +51,5 @@ impl Names {
 }
 
 fn taken(id: &str) -> String {
-    format!("this process may not speak as `{id}`, who joined with another secret or certificate: give it another --id")
+    format!("this secret or certificate may not speak as `{id}`, who joined with another one: use another --id")
 }

@@ -69,7 +69,7 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         tasks.remove(0).answer(Generated::Cancelled);
         assert!(tokio::time::timeout(Duration::from_millis(300), jobs.recv()).await.is_err());
         assert_eq!(fake.inside().leases.len(), 3, "{versions:?}");
-        // Neither the prompt nor the run is at fault, so the worker reports no failed prompt, and leaves with its error.
+        // Neither the prompt nor the run is at fault, so the worker only leaves with its error.
         tasks.into_iter().for_each(|task| task.answer(Generated::Lost("the device is gone".into())));
         assert!(!in_time(worker).await.unwrap().unwrap_err().is_run_failed());
         let left = std::mem::take(&mut fake.inside().left);
