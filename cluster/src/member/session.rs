@@ -248,7 +248,7 @@ fn request(options: &JoinOptions) -> v1::JoinRequest {
         pid: std::process::id(),
         relay_address: options.relay_address.clone(),
         host: crate::os::hostname(),
-        reconnect_seconds: options.reconnect_timeout.as_secs_f64(),
+        reconnect_seconds: options.reconnect_timeout.as_secs_f64().ceil() as u64,
         held: None,
     }
 }

@@ -11,7 +11,7 @@ pub struct Caller {
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
     #[prost(enumeration = "Role", tag = "1")]
     pub role: i32,
@@ -48,8 +48,8 @@ pub struct JoinRequest {
     #[prost(string, tag = "13")]
     pub host: ::prost::alloc::string::String,
     /// How long the caller waits for a coordinator that it has lost. The run waits as long for the caller.
-    #[prost(double, tag = "14")]
-    pub reconnect_seconds: f64,
+    #[prost(uint64, tag = "14")]
+    pub reconnect_seconds: u64,
     /// Set by a learner rank that was lost, or whose coordinator has restarted, and that wants to carry on where it is.
     /// If it cannot, the answer is FAILED_PRECONDITION, and it joins afresh.
     #[prost(message, optional, tag = "15")]

@@ -82,7 +82,7 @@ impl Cluster for ClusterService {
             metrics_address: request.metrics_address,
             instruction_set: request.instruction_set,
             host: request.host,
-            reconnect_seconds: request.reconnect_seconds,
+            reconnect_seconds: request.reconnect_seconds as f64,
             ..Member::new(role, 0.0)
         };
         let id = request.caller_id.clone();

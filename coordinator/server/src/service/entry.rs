@@ -12,7 +12,7 @@ const MAX_METRICS: usize = 256;
 /// Maximum characters of a member's fatal error, whose remedy usually comes last.
 const LONGEST_ERROR: usize = 2000;
 /// The run waits for a lost member for at most a week, whatever that member says.
-const LONGEST_OUTAGE_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
+const LONGEST_OUTAGE_SECONDS: u64 = 7 * 24 * 3600;
 
 /// Sanitises the caller's identity.
 pub(super) fn caller(caller: Option<v1::Caller>) -> v1::Caller {
@@ -59,8 +59,7 @@ pub(super) fn join(request: v1::JoinRequest) -> Result<v1::JoinRequest, String> 
         metrics_address: reason(&request.metrics_address),
         relay_address: reason(&request.relay_address),
         host: to_id(&request.host),
-        // Unlike `clamp`, this also replaces NaN.
-        reconnect_seconds: f64::min(request.reconnect_seconds.max(0.0), LONGEST_OUTAGE_SECONDS),
+        reconnect_seconds: request.reconnect_seconds.min(LONGEST_OUTAGE_SECONDS),
         ..request
     })
 }
