@@ -18,7 +18,7 @@ if [ $# -eq 0 ]; then
         --features cpu,quorum-engine/candle --auditwheel skip --out "$scratch"
     set -- "$scratch"/*.whl
 fi
-add "$1" pytest pandas pydantic pillow openpyxl psutil
+add "$1" pytest pandas pyarrow pydantic pillow openpyxl psutil
 selection="not long"
 if [ -n "${LONG:-}" ]; then
     add datasets label-studio-sdk nbclient ipykernel

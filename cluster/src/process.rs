@@ -130,6 +130,19 @@ impl Drop for Child {
     }
 }
 
+/// The Python of the virtual environment that this program is installed in, or else the one on the PATH. The
+/// environment of `uv tool install` is never on the PATH.
+#[doc(hidden)]
+pub fn python() -> Command {
+    let executable = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
+    let is_in_environment = executable.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
+    let mut command =
+        Command::new(if is_in_environment { executable.with_file_name("python3") } else { "python3".into() });
+    // Keep the working directory off Python's path, where a user's file could pass for a package.
+    command.env("PYTHONSAFEPATH", "1");
+    command
+}
+
 /// Calls `check` until it returns a value; `None` after `timeout`.
 pub fn poll_for<T>(timeout: Duration, mut check: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();

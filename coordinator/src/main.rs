@@ -4,7 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use quorum_cluster::{listen, logging};
-use quorum_coordinator::commands::{Cli, dispatch, init_logging, parse_or_exit, values_of};
+use quorum_coordinator::commands::{Cli, collect_repeated_flags, dispatch, init_logging, parse_or_exit};
 use quorum_coordinator::pages;
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
@@ -37,13 +37,4 @@ fn main() -> ExitCode {
     quorum_coordinator::show::flush();
     logging::flush();
     code
-}
-
-/// Reads the repeatable flags again. If one is given before and after a sub-command, clap keeps only the later values.
-fn collect_repeated_flags(cli: &mut Cli) {
-    let words = || std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-    cli.run.set = values_of("--set", words());
-    cli.run.voter = values_of("--voter", words());
-    cli.run.voter_weight = values_of("--voter-weight", words());
-    cli.run.known_labels = values_of("--known-labels", words());
 }

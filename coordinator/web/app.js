@@ -164,18 +164,19 @@
     const cell = (f, key) => h('td', { class: 'n' }, Q.percent(f[key]) + ' ' + interval(f, key));
     const first = run.evaluations?.[versions[0]];
     const fieldHeadings = first?.fields ? [...first.fields.map((field) => `Greedy, ${field.name}`), 'Valid JSON'] : [];
-    const headings = ['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote', ...fieldHeadings];
+    const headings = ['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote', ...fieldHeadings, ...(first?.sets || []).map((set) => `Greedy, ${set.name}`)];
     const number = (text) => h('td', { class: 'n' }, text);
     const row = (version) => {
       const f = run.evaluations[version];
       const byField = f.fields ? [...f.fields.map((field) => cell(field, 'greedy')), number(Q.percent(f.valid))] : [];
       const measures = ['greedy', 'mean', 'mean_cool', 'vote'].map((key) => cell(f, key));
       const step = h('td', null, version === 0 ? '0 (start)' : String(version));
-      return h('tr', null, step, number(String(f.n)), ...measures, ...byField);
+      return h('tr', null, step, number(String(f.n)), ...measures, ...byField, ...(f.sets || []).map((set) => cell(set, 'greedy')));
     };
     $('table').replaceChildren(
       h('thead', null, h('tr', null, h('th', null, 'Step'), ...headings.map((t) => h('th', { class: 'n' }, t)))),
       h('tbody', null, ...versions.map(row)));
+    Q.offerResponses(embedded ? versions.filter((v) => 'evaluations/' + v in embedded.answers) : versions);
   }
 
   function news(fresh) {

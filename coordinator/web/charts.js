@@ -36,9 +36,12 @@ const ratio = { range: (_, lo, hi) => [Math.max(0, Math.floor((lo - 0.02) * 20) 
 // [title, [[column, label]…], what it shows and what is good, scale, hint shown when there is nothing]
 const CHARTS = [
   ['Reward', [['reward_mean', 'mean']], 'Mean reward in a step. It measures how much the model agrees with itself, not accuracy. Near 1 with few distinct answers, little is left to learn. In self-training, it is the share of rows whose pseudo-label is trained on.', ratio],
+  ['Reward by part', 'reward_by_part/', 'Mean of each reward function, and of each named part that it returns, before any weight.'],
+  ['Accuracy on the training questions', [['pseudo_label_accuracy', 'pseudo-labels'], ['response_accuracy', 'responses']], 'Share of a step’s pseudo-labels, and of all its responses, that match the data’s labels. A run without labels in its reward only reports this, and never learns from it.', ratio],
   ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
-  ['Agreement by field', 'fields', 'Share of a group that gives a field’s majority value. A field that stays low is one that the model cannot read.', ratio],
+  ['Agreement by field', 'agreement_by_field/', 'Share of a group that gives a field’s majority value. A field that stays low is one that the model cannot read.', ratio],
   ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
+  ['Held-out accuracy by set', 'sets', 'Greedy accuracy on each test set.', ratio],
   ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
   ['KL to the initial model', [['kl', 'nats per token']], 'KL divergence from the initial model. It should grow slowly; if it rises steeply, lower the learning rate or raise objective.beta. With distillation, it is the divergence from the teacher and should fall.'],
   ['Entropy', [['vote_entropy_mean', 'of votes, nats'], ['entropy_sampled', 'of tokens, nats']], 'Entropy of the votes and of the next token. Both fall as the model sharpens; at 0 no training signal is left.'],
@@ -56,13 +59,16 @@ const CHARTS = [
 Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ratio', 'kl', 'vote_entropy_mean', 'entropy_sampled', 'response_length_mean', 'votes_used',
   'votes_zero_variance', 'votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie', 'grad_norm', 'tokens_per_second',
   'learner_tokens_per_second', 'step_seconds', 'sample_seconds', 'wait_seconds', 'train_seconds', 'run_seconds', 'loss', 'policy_loss', 'kl_loss',
-  'learning_rate', 'clip_high', 'clip_low', 'truncated_ratio', 'common_answer_ratio', 'samples', 'agreement_by_field'];
-// With a schema, a run has a column for each field.
-const BY_FIELD = 'agreement_by_field/';
-const fields = (run) => Object.keys(run.columns).filter((key) => key.startsWith(BY_FIELD)).map((key) => [key, key.slice(BY_FIELD.length)]);
+  'learning_rate', 'clip_high', 'clip_low', 'truncated_ratio', 'common_answer_ratio', 'samples', 'agreement_by_field', 'reward_by_part',
+  'pseudo_label_accuracy', 'response_accuracy'];
+// A series that is a prefix stands for a column for each field of a schema, or for each part of a reward.
+const family = (run, prefix) => Object.keys(run.columns).filter((key) => key.startsWith(prefix)).map((key) => [key, key.slice(prefix.length)]);
+const isEvaluated = (series) => series === 'evaluations' || series === 'sets';
+// The charts that are hidden in a run that has nothing for them.
+const OPTIONAL = ['Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out accuracy by set'];
 // What a run without rollouts shows of them.
-const WITHOUT_ROLLOUTS = ['Held-out accuracy', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
-const OF_VOTES = ['Reward', 'Vote agreement', 'Agreement by field'];
+const WITHOUT_ROLLOUTS = ['Held-out accuracy', 'Held-out accuracy by set', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
+const OF_VOTES = ['Reward', 'Accuracy on the training questions', 'Vote agreement', 'Agreement by field'];
 const ONLY_OF_ROLLOUTS = ['policy_loss', 'kl_loss', 'sample_seconds', 'wait_seconds', 'train_seconds'];
 
 // The runs shown, the first of them the page's own; `path` leads to its part of the API.
@@ -111,14 +117,18 @@ const seconds = (run) => { let at = 0; return (run.columns.run_seconds || run.co
 // [x, [[label, values]…]] of one run. Steps are counted from 1; version v is the policy after v steps.
 function curves(run, series) {
   const at = view.time ? seconds(run) : null;
-  if (series === 'evaluations') {
+  if (isEvaluated(series)) {
     const versions = Object.keys(run.evaluations).map(Number).sort((a, b) => a - b);
     const get = (key) => versions.map((v) => run.evaluations[v][key]);
     const x = at ? versions.map((v) => (v ? at[v - 1] || 0 : 0)) : versions;
+    if (series === 'sets') {
+      const names = (run.evaluations[versions[0]]?.sets || []).map((set) => set.name);
+      return [x, names.map((name) => [name, get('sets').map((sets) => sets?.find((set) => set.name === name)?.greedy ?? null)])];
+    }
     return [x, versions.length ? [['greedy', get('greedy')], ['mean of samples', get('mean')], ['vote', get('vote')]] : []];
   }
   const applies = (key) => (Q.samples ? Q.regularised || key !== 'kl_loss' : !ONLY_OF_ROLLOUTS.includes(key));
-  const there = (series === 'fields' ? fields(run) : series).filter(([key]) => applies(key) && (run.columns[key] || []).some((v) => v !== null));
+  const there = (typeof series === 'string' ? family(run, series) : series).filter(([key]) => applies(key) && (run.columns[key] || []).some((v) => v !== null));
   return [at || run.columns.step, there.map(([key, label]) => [label, run.columns[key]])];
 }
 
@@ -130,7 +140,7 @@ function data(series) {
     if (!own.length || !x.length) return;
     const table = [x];
     own.forEach(([label, values], i) => {
-      const k = several ? r : i, smoothed = view.smooth > 0 && series !== 'evaluations';
+      const k = several ? r : i, smoothed = view.smooth > 0 && !isEvaluated(series);
       const name = several ? run.name : label;
       if (smoothed) { table.push(values); lines.push({ label: name, k, faint: true }); }
       table.push(smoothed ? smooth(values) : values);
@@ -177,7 +187,7 @@ function draw(card, series, scale, hint) {
   const few = values[0].length < 60;
   const axis = { stroke: ink('--quiet'), grid: { stroke: ink('--line'), width: 1 }, ticks: { show: false }, font: '11px system-ui, sans-serif' };
   const longest = () => Math.max(1, ...Q.runs.map((run) => (view.time ? seconds(run).at(-1) || 0 : run.columns.step.length)));
-  const range = (u) => (series === 'evaluations' && !view.zoom ? [0, longest()] : span(u));
+  const range = (u) => (isEvaluated(series) && !view.zoom ? [0, longest()] : span(u));
   const short = (ticks) => ticks.map((v) => (v === null ? '' : Q.number(v).replace(/\.0+$|(\.\d*[1-9])0+$/, '$1')));
   const options = {
     width: Math.max(200, body.clientWidth), height: 150, padding: [8, 14, 0, 0], legend: { show: false },
@@ -214,9 +224,9 @@ Q.curves = (again) => {
   if (!root.children.length) root.append(...CHARTS.map(card));
   CHARTS.forEach(([title, series, , scale, hint], i) => {
     const isOff = series === 'evaluations' ? !Q.live && Q.runs.every((run) => !Object.keys(run.evaluations).length) : title.startsWith('KL') && !Q.regularised;
-    const lacksFields = series === 'fields' && Q.runs.every((run) => !fields(run).length);
+    const isEmpty = OPTIONAL.includes(title) && Q.runs.every((run) => !curves(run, series)[1].length);
     const applies = Q.samples || WITHOUT_ROLLOUTS.includes(title) || (Q.votes && OF_VOTES.includes(title));
-    root.children[i].hidden = isOff || lacksFields || !applies;
+    root.children[i].hidden = isOff || isEmpty || !applies;
     if (root.children[i].hidden) return;
     const [values, lines] = data(series), plot = drawn[i];
     if (!again && plot && plot.series.length === lines.length + 1 && (values[0].length < 60) === plot.few) {

@@ -39,7 +39,7 @@ catalogue! {
     histogram VOTE_ENTROPY_NATS: "quorum_vote_entropy_nats" ["dataset"] "nat" "Entropy of a group's answer distribution.";
     counter VOTE_UNPARSED_ANSWERS: "quorum_vote_unparsed_answers_total" ["dataset"] "1" "Completions with no extractable answer.";
     counter VOTE_GROUPS: "quorum_vote_groups_total" ["dataset", "outcome"] "1" "Groups by outcome (used, zero_variance, no_majority, below_threshold, tie, above_band).";
-    gauge VOTE_LABEL_ACCURACY_RATIO: "quorum_vote_label_accuracy_ratio" ["dataset"] "ratio" "Share of held-out questions whose majority answer equals the reference label.";
+    gauge VOTE_LABEL_ACCURACY_RATIO: "quorum_vote_label_accuracy_ratio" ["dataset"] "ratio" "Share of questions whose majority answer equals the reference label: held-out ones (test), or those with a pseudo-label in the newest step (train).";
     histogram REWARD_VALUE: "quorum_reward_value" ["source"] "1" "Reward per completion by reward source. For teacher, 1 means that it gives the accepted majority; for pseudo_label, that it is trained on.";
     histogram REWARD_GROUP_STD: "quorum_reward_group_std" [] "1" "Standard deviation of rewards in a group.";
     gauge REWARD_ZERO_VARIANCE_GROUPS_RATIO: "quorum_reward_zero_variance_groups_ratio" [] "ratio" "Share of groups in the step with no reward spread.";

@@ -50,7 +50,7 @@ pub struct VoteRule {
     /// Drop groups whose agreement is above this.
     pub band_high: f32,
     /// Also apply these filters to rewards that do not use the vote: "expected", "entropy", "self_certainty", "judge",
-    /// "command" and the baselines.
+    /// "command", "function" and the baselines.
     pub gate_all: bool,
     /// Exponent of the "soft" reward, above 0. EvoLMM uses 0.7.
     pub soft_power: f32,

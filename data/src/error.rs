@@ -84,6 +84,8 @@ pub enum DataError {
     NoRecords { path: PathBuf, rows: u64, first: String },
     #[error("labels {path}, line {line}: {reason}")]
     Label { path: PathBuf, line: usize, reason: String },
+    #[error("labels {path}: {reason}; give the labels as a table with the columns `row` and `answer`")]
+    UnclearLabels { path: PathBuf, reason: String },
     #[error("writing {path}: {reason}")]
     Write { path: PathBuf, reason: String },
     #[error("data set {path}: cannot be read as {format}: {reason}")]

@@ -108,13 +108,22 @@ pub struct Record {
     pub choices: Vec<String>,
     /// With a schema: the field that it asks for.
     pub field: Option<Arc<FieldQuestion>>,
+    /// The beginning of the assistant's turn, which the model continues.
+    #[doc(hidden)]
+    pub prefill: Option<String>,
+    /// The name of the set that it belongs to, if its data has several.
+    #[doc(hidden)]
+    pub set: Option<String>,
 }
 
 impl Record {
     /// A short digest of all that a model sees of it. Stored judgements and labels name their rows by it.
     pub fn content(&self) -> String {
         let images = Vec::from_iter(self.images.iter().map(ImageBytes::hash));
-        let seen = serde_json::json!([self.question, self.system, self.choices, images]);
+        let seen = match &self.prefill {
+            Some(prefill) => serde_json::json!([self.question, self.system, self.choices, images, prefill]),
+            None => serde_json::json!([self.question, self.system, self.choices, images]),
+        };
         format!("{:.16}", blake3::hash(seen.to_string().as_bytes()).to_hex())
     }
 

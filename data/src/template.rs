@@ -19,6 +19,8 @@ enum Part {
     Column(String),
     /// The `?` of `{?name}`: the line is left out if the question contains it.
     UnlessInQuestion,
+    /// `{question:trim}`: the question without the white space around it.
+    TrimmedQuestion,
 }
 
 /// A template, split into lines.
@@ -36,6 +38,7 @@ pub struct LoneBrace {
 
 /// Stands for the question's column, whatever its name.
 pub const QUESTION: &str = "question";
+pub(crate) const TRIMMED_QUESTION: &str = "{question:trim}";
 
 impl Template {
     /// Whether each brace that is not doubled has its partner: one without is most likely a column's name that was not
@@ -97,7 +100,11 @@ impl Template {
 
     /// Whether it shows the column of that name.
     pub fn shows(&self, name: &str) -> bool {
-        self.0.iter().flatten().any(|p| matches!(p, Part::Column(column) if column == name))
+        self.0.iter().flatten().any(|part| match part {
+            Part::Column(column) => column == name,
+            Part::TrimmedQuestion => name == QUESTION,
+            Part::Literal(_) | Part::UnlessInQuestion => false,
+        })
     }
 
     /// The text; `cell` gives the value of a column, `None` if it is empty. A line whose columns are all empty is left
@@ -112,6 +119,13 @@ impl Template {
                 match part {
                     Part::Literal(literal) => text.push_str(literal),
                     Part::UnlessInQuestion => {}
+                    Part::TrimmedQuestion => {
+                        columns += 1;
+                        if let Some(question) = cell(QUESTION) {
+                            filled += 1;
+                            text.push_str(question.to_text().trim());
+                        }
+                    }
                     Part::Column(name) => {
                         columns += 1;
                         if let Some(shown) = cell(name) {
@@ -182,6 +196,9 @@ fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {
         if from.starts_with("{{") || from.starts_with("}}") {
             literal.push_str(&from[..1]);
             rest = &from[2..];
+        } else if let Some(after) = from.strip_prefix(TRIMMED_QUESTION) {
+            parts.extend([Part::Literal(std::mem::take(&mut literal)), Part::TrimmedQuestion]);
+            rest = after;
         } else if let Some(name) = name {
             parts.push(Part::Literal(std::mem::take(&mut literal)));
             parts.push(Part::Column(name.to_string()));
@@ -245,6 +262,13 @@ mod tests {
         );
         assert_eq!(columns("\\boxed{a} \\frac{b}{ c}"), ["b"], "a column wins over LaTeX");
         assert_eq!(Template::fixed_text("Why {hint}?\nHow many?"), "How many?");
+    }
+
+    #[test]
+    fn the_question_may_be_trimmed() {
+        let question = [("question", Shown::Text(" Why?\n".into()))];
+        assert_eq!(render("<{question:trim}|{question}>", &question), "<Why?| Why?\n>");
+        assert!(Template::parse("{question:trim}", |_| false).shows(QUESTION));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Writes records as parquet in the Hugging Face layout (`images: list<struct<bytes, path>>`, …), readable by
 //! `datasets` and pyarrow. Byte-deterministic.
 
-use crate::dataset::SHOWN_CHOICES;
+use crate::dataset::{PREFILL, SHOWN_CHOICES};
 use crate::error::DataError;
 use crate::record::Record;
 use parquet::basic::{Compression, ZstdLevel};
@@ -23,17 +23,18 @@ const GROUP_BYTES: u64 = 16 << 20;
 /// Text columns in file order, with the value of each in a record. All but `problem` exist only if some record has one.
 type TextColumn = (&'static str, fn(&Record) -> Option<String>);
 
-const TEXT_COLUMNS: [TextColumn; 6] = [
+const TEXT_COLUMNS: [TextColumn; 7] = [
     ("id", |r| r.id.clone()),
     ("problem", |r| Some(r.question.clone())),
     ("answer", |r| r.answer.clone()),
     ("response", |r| r.response.clone()),
     ("system", |r| r.system.clone()),
     (SHOWN_CHOICES, |r| (!r.choices.is_empty()).then(|| serde_json::json!(r.choices).to_string())),
+    (PREFILL, |r| r.prefill.clone()),
 ];
 
-/// Writes `records` to `path` (columns id, problem, answer, response, system and shown_choices as far as present, and
-/// images).
+/// Writes `records` to `path` (columns id, problem, answer, response, system, shown_choices and assistant_prefill as far
+/// as present, and images).
 ///
 /// # Errors
 /// `DataError::Write` names the file and the reason.

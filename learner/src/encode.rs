@@ -156,10 +156,14 @@ impl PromptEncoder<'_> {
         if let Some(encoded) = self.cache.get(&augmentation) {
             return Ok(encoded.clone());
         }
-        let system = self.prompt.system.as_deref();
         let text = self.scene.text(&self.prompt.text, augmentation);
         let images = self.scene.augmented(augmentation);
-        let encoded = self.processor.encode_prompt_with_system(system, &text, &images).map_err(|e| e.to_string())?;
+        let turns = quorum_model::Turns {
+            system: self.prompt.system.as_deref(),
+            text: &text,
+            prefill: self.prompt.prefill.as_deref(),
+        };
+        let encoded = self.processor.encode_turns(turns, &images).map_err(|e| e.to_string())?;
         let encoded = Arc::new(encoded);
         self.cache.insert(augmentation, encoded.clone());
         Ok(encoded)

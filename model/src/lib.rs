@@ -42,6 +42,8 @@ pub use json::parse_json;
 pub use layout::{Entry, Layout};
 pub use partition::{Lora, Part, Partition};
 pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, Patches, resize_bicubic, smart_resize, to_rgb};
+#[doc(hidden)]
+pub use processor::Turns;
 pub use processor::{EncodedPrompt, Processor, PromptLength, TemplateOptions};
 pub use projection::Projection;
 pub use template::ChatTemplate;

@@ -9,6 +9,9 @@ mod options;
 mod own;
 mod remembered;
 mod responses;
+mod turns;
+
+pub use turns::Turns;
 
 pub use length::PromptLength;
 pub use options::TemplateOptions;
@@ -130,10 +133,19 @@ impl Processor {
         text: &str,
         images: &[RgbImage],
     ) -> Result<EncodedPrompt, ModelError> {
+        self.encode_turns(Turns { system, text, prefill: None }, images)
+    }
+
+    /// As [`Self::encode_prompt_with_system`], for a prompt that may end inside the assistant's turn.
+    ///
+    /// # Errors
+    /// As for [`Self::encode_prompt`].
+    #[doc(hidden)]
+    pub fn encode_turns(&self, turns: Turns, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
         if self.is_contrastive() {
             return self.image_alone(images);
         }
-        let messages = self.conversation(system, text, images.len())?;
+        let messages = self.conversation(turns, images.len())?;
         self.encode_messages(&messages, images)
     }
 
@@ -142,7 +154,16 @@ impl Processor {
     /// # Errors
     /// The number of marks differs from the number of images, or the template refuses the prompt.
     pub fn render_prompt(&self, system: Option<&str>, text: &str, images: usize) -> Result<String, ModelError> {
-        self.render(&self.conversation(system, text, images)?)
+        self.render_turns(Turns { system, text, prefill: None }, images)
+    }
+
+    /// The same for [`Self::encode_turns`].
+    ///
+    /// # Errors
+    /// As for [`Self::render_prompt`].
+    #[doc(hidden)]
+    pub fn render_turns(&self, turns: Turns, images: usize) -> Result<String, ModelError> {
+        self.render(&self.conversation(turns, images)?)
     }
 
     /// Jinja statements that make the configured system prompt and thinking mode the defaults of a template that
@@ -167,7 +188,8 @@ impl Processor {
     }
 
     /// One user turn, after the system turn if there is one, as templates take it.
-    fn conversation(&self, system: Option<&str>, text: &str, images: usize) -> Result<Value, ModelError> {
+    fn conversation(&self, turns: Turns, images: usize) -> Result<Value, ModelError> {
+        let Turns { system, text, prefill } = turns;
         let marks = text.matches(IMAGE_MARK).count();
         if marks != images {
             let problem = format!(
@@ -186,6 +208,7 @@ impl Processor {
             system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": self.plain(s)})),
         );
         messages.push(json!({"role": "user", "content": content}));
+        messages.extend(prefill.map(turns::make_prefill_message));
         Ok(Value::from(messages))
     }
 
@@ -239,7 +262,12 @@ impl Processor {
     /// # Errors
     /// The template refuses it.
     pub fn render(&self, messages: &Value) -> Result<String, ModelError> {
-        self.template.render(messages, true, &self.options.variables(self.tokenizer.named()))
+        let render =
+            |messages: &Value| self.template.render(messages, true, &self.options.variables(self.tokenizer.named()));
+        match turns::split_prefill(messages) {
+            Some((earlier, prefill)) => Ok(turns::append_prefill(&render(&earlier)?, prefill)),
+            None => render(messages),
+        }
     }
 
     /// Ids of a conversation, one image token an image. Control tokens spelled out in the messages stay ordinary text.

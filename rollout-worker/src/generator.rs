@@ -32,6 +32,8 @@ pub struct LeasedPrompt {
 
 /// The outcome of a leased prompt.
 #[derive(Debug, Clone, PartialEq)]
+// Nearly all outcomes are groups, so a box would save nothing.
+#[allow(clippy::large_enum_variant)]
 pub enum Generated {
     Group(v1::GroupMsg),
     /// Why this prompt cannot be answered.
@@ -314,9 +316,13 @@ impl Generator {
             }
 
             let mut images = scene.augmented(spec.view);
-            let system = prompt.system.as_deref();
             let text = scene.text(&prompt.text, spec.view);
-            let prompt = self.checkpoint.processor.encode_prompt_with_system(system, &text, &images)?;
+            let turns = quorum_model::Turns {
+                system: prompt.system.as_deref(),
+                text: &text,
+                prefill: prompt.prefill.as_deref(),
+            };
+            let prompt = self.checkpoint.processor.encode_turns(turns, &images)?;
             if !self.sampler.reads_images() {
                 images.clear();
             }

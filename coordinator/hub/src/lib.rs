@@ -29,7 +29,7 @@ mod unreadable;
 pub use support::{Backends, ONLY_VOTES, Part};
 
 use name::{Name, SCHEME, parse};
-use quorum_core::config::RunConfig;
+use quorum_core::config::{self, RunConfig};
 use std::path::{Path, PathBuf};
 
 /// Why a model or data set could not be fetched.
@@ -71,7 +71,23 @@ fn sources(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
 
 /// Whether anything is to be fetched.
 pub fn needs_fetching(config: &mut RunConfig) -> bool {
-    sources(config).iter().any(|(key, location)| is_remote(key, location))
+    sources(config).iter().any(|(key, value)| list_places(key, value).iter().any(|place| is_remote(key, place)))
+}
+
+/// A key of data may hold a list.
+fn list_places(key: &str, value: &str) -> Vec<String> {
+    if key == "model.path" { vec![value.to_owned()] } else { config::sources::split(value) }
+}
+
+/// The local directory of a hub name, with its subset and split.
+fn fetch_place(key: &'static str, location: &str, part: Part) -> Result<String, HubError> {
+    let found = parse(location, key != "model.path").and_then(|name| {
+        let directory = directory(&name, part)?;
+        Ok(format!("{}{}", std::path::absolute(&directory).unwrap_or(directory).display(), name.selection()))
+    });
+    let local =
+        if is_name(location) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
+    found.map_err(|reason| HubError { key, location: location.to_owned(), reason: format!("{local}{reason}") })
 }
 
 /// Replaces hub names and bundled assets in the configuration by local directories, downloading what is missing.
@@ -81,15 +97,12 @@ pub fn needs_fetching(config: &mut RunConfig) -> bool {
 pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
     let mut config = crate::bundled::located(config);
     let name = config.model.path.clone();
-    for (key, location) in sources(&mut config).into_iter().filter(|(key, location)| is_remote(key, location)) {
-        let found = parse(location, key != "model.path").and_then(|name| {
-            let directory = directory(&name, part)?;
-            Ok(format!("{}{}", std::path::absolute(&directory).unwrap_or(directory).display(), name.selection()))
-        });
-        let local =
-            if is_name(location) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
-        *location =
-            found.map_err(|reason| HubError { key, location: location.clone(), reason: format!("{local}{reason}") })?;
+    for (key, value) in sources(&mut config) {
+        let mut places = list_places(key, value);
+        for place in places.iter_mut().filter(|place| is_remote(key, place)) {
+            *place = fetch_place(key, place, part)?;
+        }
+        *value = config::sources::join(places);
     }
     if let Part::For(backends) = part
         && let Some(reason) = backends.refusal(config.model.path.as_ref(), &name)
@@ -112,11 +125,15 @@ pub fn voter(source: &str, part: Part) -> Result<PathBuf, HubError> {
 
 /// Keeps the directories that a resumed run (`then`) resolved its hub names to, even if the hub has newer commits.
 pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
-    for ((key, location), (_, before)) in sources(config).into_iter().zip(sources(&mut then)) {
-        let requested = parse(location, key != "model.path").ok().map(|name| name.id() + &name.selection());
-        if is_remote(key, location) && requested.is_some() && requested == named(before) {
-            location.clone_from(before);
+    for ((key, value), (_, stored)) in sources(config).into_iter().zip(sources(&mut then)) {
+        let mut places = list_places(key, value);
+        for (place, before) in places.iter_mut().zip(list_places(key, stored)) {
+            let requested = parse(place, key != "model.path").ok().map(|name| name.id() + &name.selection());
+            if is_remote(key, place) && requested.is_some() && requested == named(&before) {
+                *place = before;
+            }
         }
+        *value = config::sources::join(places);
     }
 }
 

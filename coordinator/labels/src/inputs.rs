@@ -12,6 +12,7 @@ use quorum_core::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use quorum_core::task::TaskKind;
+use quorum_data::dataset::SourceRow;
 use quorum_data::schema::Schema;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SkippedRow};
 use quorum_model::{FrozenSource, Processor};
@@ -75,6 +76,12 @@ pub struct RunInputs {
     pub known_labels: Vec<KnownLabel>,
     /// Rows of the runs that gave known labels, as far as the data lacks them.
     pub earlier_rows: Vec<EarlierRow>,
+    /// The labels of `data.train_labels` by row, in a run that does not train on them.
+    #[doc(hidden)]
+    pub audit_labels: HashMap<u64, String>,
+    /// The training rows with all their columns, in a run with reward functions.
+    #[doc(hidden)]
+    pub source_rows: HashMap<u64, SourceRow>,
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
@@ -136,11 +143,19 @@ impl RunInputs {
             teacher: Votes::default(),
             known_labels: Vec::new(),
             earlier_rows: Vec::new(),
+            audit_labels: HashMap::new(),
+            source_rows: HashMap::new(),
             later_blobs: Mutex::default(),
             listed_names: OnceLock::new(),
             answers_in_use: OnceLock::new(),
             replay: Replay::default(),
         }
+    }
+
+    /// Whether the data or the model has a file with this hash.
+    #[doc(hidden)]
+    pub fn has_blob(&self, hash: &str) -> bool {
+        self.blobs.contains_key(hash)
     }
 
     /// Whether reading this blob needs the disk.
@@ -378,7 +393,13 @@ impl RunInputs {
         } else {
             record.images.iter().map(|image| self.name_blob(image)).collect()
         };
-        Ok(v1::PromptSpec { row: record.row, text, system: record.system.clone(), images })
+        Ok(v1::PromptSpec {
+            row: record.row,
+            text,
+            system: record.system.clone(),
+            images,
+            prefill: record.prefill.clone(),
+        })
     }
 
     /// The configuration as shown to viewers of the run.

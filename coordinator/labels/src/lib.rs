@@ -3,6 +3,8 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+#[doc(hidden)]
+pub mod audit;
 pub mod ballot;
 pub mod check;
 mod checked;
@@ -31,6 +33,8 @@ pub mod reader;
 pub mod replay;
 pub mod reply;
 pub mod reward;
+#[doc(hidden)]
+pub mod reward_functions;
 pub mod reward_program;
 #[cfg(test)]
 mod reward_properties;

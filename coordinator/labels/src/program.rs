@@ -34,9 +34,21 @@ pub(super) enum NoAnswer {
     Unasked,
 }
 
+/// Makes the command that starts a copy.
+pub(super) type Launch = Box<dyn Fn() -> Command + Send + Sync>;
+
+pub(super) fn launch_in_shell(command: &str) -> Launch {
+    let command = command.to_owned();
+    Box::new(move || {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &command]);
+        shell
+    })
+}
+
 /// The copies of a program.
 pub(super) struct ProgramPool {
-    command: String,
+    launch: Launch,
     deadline: Duration,
     /// Where its standard error goes.
     log: PathBuf,
@@ -46,10 +58,10 @@ pub(super) struct ProgramPool {
 
 impl ProgramPool {
     /// Nothing is started before the first line.
-    pub fn new(command: &str, deadline: Duration, log: &Path) -> Self {
+    pub fn new(launch: Launch, deadline: Duration, log: &Path) -> Self {
         let permits = Semaphore::new(COPIES);
         let idle = Mutex::default();
-        Self { command: command.to_owned(), deadline, log: log.to_owned(), permits, idle }
+        Self { launch, deadline, log: log.to_owned(), permits, idle }
     }
 
     /// The answer to `line`, without the newline.
@@ -100,9 +112,9 @@ impl ProgramPool {
 
     fn start(&self) -> io::Result<Program> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &self.command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
-        let mut child = Child::spawn_group(&mut shell)?;
+        let mut command = (self.launch)();
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        let mut child = Child::spawn_group(&mut command)?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or_else(|| io::Error::other("it has no pipes"))?;
         let input = ChildStdin::from_std(input)?;
@@ -166,7 +178,7 @@ mod tests {
     use super::*;
 
     fn programs(dir: &Path, command: &str, seconds: f64) -> ProgramPool {
-        ProgramPool::new(command, Duration::from_secs_f64(seconds), &dir.join("log"))
+        ProgramPool::new(launch_in_shell(command), Duration::from_secs_f64(seconds), &dir.join("log"))
     }
 
     #[tokio::test]

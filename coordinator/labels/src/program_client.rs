@@ -1,6 +1,6 @@
 //! Queries a user's program about groups, once per distinct request. Errors name its configuration key and the fix.
 
-use crate::program::{NoAnswer, ProgramPool};
+use crate::program::{Launch, NoAnswer, ProgramPool, launch_in_shell};
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::task::TaskKind;
@@ -44,10 +44,14 @@ impl fmt::Display for Subject {
 #[derive(Clone)]
 pub(super) struct ProgramClient(Arc<ClientState>);
 
+/// How error messages speak of a program.
+pub(super) struct Wording {
+    pub name: String,
+    pub remedy: String,
+}
+
 struct ClientState {
-    /// The setting that names the program.
-    key: &'static str,
-    command: String,
+    wording: Wording,
     /// Name of the program's log file in RUN_DIR/logs.
     log: &'static str,
     programs: ProgramPool,
@@ -57,11 +61,18 @@ struct ClientState {
 }
 
 impl ProgramClient {
-    /// `seconds` is the timeout for each reply. The program starts on the first request.
+    /// A client of the shell command that the setting `key` holds.
     pub fn new(key: &'static str, command: &str, seconds: f64, logs: &Path, log: &'static str) -> Self {
+        let name = format!("{key} `{}`", printable(command, SHOWN));
+        let remedy = format!("fix it, or name another with --set {key}=…");
+        Self::from_launch(launch_in_shell(command), Wording { name, remedy }, seconds, logs, log)
+    }
+
+    /// `seconds` is the timeout for each reply. The program starts on the first request.
+    pub fn from_launch(launch: Launch, wording: Wording, seconds: f64, logs: &Path, log: &'static str) -> Self {
         let deadline = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
-        let programs = ProgramPool::new(command, deadline, &logs.join(log));
-        Self(Arc::new(ClientState { key, command: command.to_owned(), log, programs, replies: Mutex::default() }))
+        let programs = ProgramPool::new(launch, deadline, &logs.join(log));
+        Self(Arc::new(ClientState { wording, log, programs, replies: Mutex::default() }))
     }
 
     /// Sends `line` to the program and parses the reply with `parse`.
@@ -116,11 +127,7 @@ impl ClientState {
     }
 
     fn describe_failure(&self, subject: Subject, why: &str) -> String {
-        let key = self.key;
-        let command = printable(&self.command, SHOWN);
-        format!(
-            "{key} `{command}` {why} ({subject}): fix it, or name another with --set {key}=…; groups that were \
-             recorded are kept"
-        )
+        let Wording { name, remedy } = &self.wording;
+        format!("{name} {why} ({subject}): {remedy}; groups that were recorded are kept")
     }
 }

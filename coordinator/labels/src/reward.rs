@@ -73,7 +73,7 @@ pub(crate) fn subtract_length_penalties(config: &RunConfig, due: &Due<'_>, mut s
 }
 
 /// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
-fn length_penalty(rollout: &RolloutSection, tokens: usize) -> f32 {
+pub(crate) fn length_penalty(rollout: &RolloutSection, tokens: usize) -> f32 {
     let buffer = rollout.overlong_buffer as f32;
     let limit = rollout.max_new_tokens as f32;
     if buffer > 0.0 { ((tokens as f32 - (limit - buffer)) / buffer).clamp(0.0, 1.0) } else { 0.0 }

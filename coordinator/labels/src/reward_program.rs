@@ -1,6 +1,11 @@
-//! `rollout.reward = "command"`: sends each group to the user's program and parses the rewards it returns.
+//! Rewards from the user's own code: sends each group to a program as one line, and parses the rewards that it returns.
+//! The program is `rollout.reward_command`, or the one that calls `rollout.reward_functions`.
 
+use crate::evaluate::average;
+use crate::inputs::RunInputs;
 use crate::program_client::{ProgramClient, SHOWN, Subject};
+use crate::reward::length_penalty;
+use crate::reward_functions;
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
@@ -8,39 +13,118 @@ use quorum_core::group::Group;
 use quorum_core::reward::{RewardSource, bounded};
 use quorum_core::task::TaskKind;
 use quorum_core::types::Finish;
+use quorum_proto::v1::GroupMsg;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The program's log file in RUN_DIR/logs.
 const LOG: &str = "reward-command.log";
 
+/// metrics.jsonl has the mean of each named part of a reward as `reward_by_part/NAME`.
+#[doc(hidden)]
+pub const REWARD_BY_PART: &str = "reward_by_part";
+
 /// Computes rewards with the user's program. Cheap to clone.
 #[derive(Clone)]
 pub struct RewardProgram(ProgramClient);
 
+/// What the user's code made of a group, beside its rewards.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct RewardDetails {
+    /// The mean of each named part of the reward.
+    pub parts: BTreeMap<String, f64>,
+    /// How many rewards were lowered, because their responses have no answer.
+    pub lowered: u32,
+}
+
 impl RewardProgram {
-    /// `None` unless rewards come from a program.
+    /// `None` unless rewards come from the user's code.
     pub fn from_config(config: &RunConfig, logs: &Path) -> Option<Self> {
         let rollout = &config.rollout;
-        if rollout.reward != RewardSource::Command || !config.objective.kind.samples() {
-            return None;
+        match rollout.reward {
+            _ if !config.objective.kind.samples() => None,
+            RewardSource::Command => {
+                let command = &rollout.reward_command;
+                Some(Self(ProgramClient::new("rollout.reward_command", command, rollout.reward_seconds, logs, LOG)))
+            }
+            RewardSource::Function => Some(Self(reward_functions::connect(config, logs))),
+            _ => None,
         }
-        let command = &rollout.reward_command;
-        Some(Self(ProgramClient::new("rollout.reward_command", command, rollout.reward_seconds, logs, LOG)))
     }
 
-    /// Returns one reward per response of a validated group.
+    /// Returns one reward per response of a validated group, by `rollout.reward_command`.
     ///
     /// # Errors
     /// The program gave no valid rewards. This is fatal to the run, and the message gives the fix.
     pub async fn rewards(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
+        let reply = self.ask(group, request_json(group, question)).await?;
+        Ok(bounded(&group.vote, reply.rewards))
+    }
+
+    /// Sets the rewards of a validated group, by either kind of program.
+    ///
+    /// # Errors
+    /// As for [`Self::rewards`].
+    #[doc(hidden)]
+    pub async fn reward(&self, inputs: &RunInputs, group: &mut Group) -> Result<RewardDetails, String> {
+        let config = &inputs.config;
+        let question = inputs.prompt_record(group.prompt).map_or("", |record| &record.question);
+        let mut request = request_json(group, question);
+        if config.rollout.reward == RewardSource::Command {
+            let given = self.ask(group, request).await?.rewards;
+            group.rewards = bounded(&group.vote, given.clone());
+            let lowered = given.iter().zip(&group.rewards).filter(|(given, kept)| given > kept).count();
+            return Ok(RewardDetails { lowered: lowered as u32, ..RewardDetails::default() });
+        }
+
+        if !reward_functions::complete_request(&mut request, inputs, group) {
+            return Ok(RewardDetails::default());
+        }
+        let reply = self.ask(group, request).await?;
+        let penalties = group.completions.iter().map(|response| length_penalty(&config.rollout, response.tokens.len()));
+        group.rewards = reply.rewards.iter().zip(penalties).map(|(reward, penalty)| reward - penalty).collect();
+        Ok(RewardDetails { parts: reply.parts, lowered: 0 })
+    }
+
+    async fn ask(&self, group: &Group, request: Value) -> Result<Reply, String> {
         let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
         let subject = Subject { task, row: group.prompt };
-        let line = request_json(group, question).to_string();
-        let rewards = self.0.ask(subject, line, |reply| parse_rewards(reply, group.completions.len())).await?;
-        Ok(bounded(&group.vote, rewards))
+        self.0.ask(subject, request.to_string(), |reply| parse_reply(reply, group.completions.len())).await
     }
+}
+
+/// A step's metrics from the [`RewardDetails`] that were recorded with its groups.
+#[doc(hidden)]
+pub fn measure_user_rewards(groups: &[GroupMsg], config: &RunConfig) -> Vec<(String, f64)> {
+    if config.rollout.reward == RewardSource::Command {
+        return vec![("rewards_lowered".to_owned(), groups.iter().map(|group| f64::from(group.rewards_lowered)).sum())];
+    }
+    let mut by_part: BTreeMap<String, Vec<f64>> = BTreeMap::new();
+    for group in groups {
+        let parts: BTreeMap<String, f64> = serde_json::from_str(&group.reward_parts_json).unwrap_or_default();
+        for (name, value) in parts {
+            by_part.entry(name).or_default().push(value);
+        }
+    }
+    by_part.iter().map(|(name, values)| (format!("{REWARD_BY_PART}/{name}"), average(values))).collect()
+}
+
+struct Reply {
+    rewards: Vec<f32>,
+    parts: BTreeMap<String, f64>,
+}
+
+/// Parses a program's reply. Only the program that calls Python functions adds parts, or reports an error instead.
+fn parse_reply(reply: &str, responses: usize) -> Result<Reply, String> {
+    let object: Value = serde_json::from_str(reply).unwrap_or_default();
+    if let Some(error) = object["function_error"].as_str() {
+        return Err(printable(error, 3 * SHOWN));
+    }
+    let parts = BTreeMap::deserialize(&object["parts"]).unwrap_or_default();
+    Ok(Reply { rewards: parse_rewards(reply, responses)?, parts })
 }
 
 /// The JSON request for a group, which depends on nothing else. Steps are counted from 1.

@@ -94,7 +94,8 @@ proptest! {
         let punished = config.rollout.truncated == Truncated::Punish;
         let missing = |i: &usize| !group[*i].1 || (punished && group[*i].0.finish == Finish::Length);
         prop_assert_eq!(count_votes(&config, &given).missing as usize, (0..group.len()).filter(missing).count());
-        for &reward in RewardSource::ALL {
+        // The rewards of Python functions stand as given.
+        for &reward in RewardSource::ALL.iter().filter(|reward| **reward != RewardSource::Function) {
             config.rollout.reward = reward;
             let rewards = compute_rewards(&config, &given, &teacher_vote);
             let moved_rewards = compute_rewards(&config, &moved, &teacher_vote);

@@ -61,8 +61,12 @@ impl Inputs {
         self
     }
 
-    /// Adds a data source: a file, a folder, or `DIR#SPLIT`.
-    pub fn data(mut self, source: &str) -> Self {
+    /// Adds a data source: a file, a folder, `DIR#SPLIT`, or a list of these.
+    pub fn data(self, source: &str) -> Self {
+        quorum_core::config::sources::split(source).iter().fold(self, |inputs, place| inputs.add_place(place))
+    }
+
+    fn add_place(mut self, source: &str) -> Self {
         let parts = source.rsplit_once('#').filter(|_| !Path::new(source).exists());
         let (path, split) = parts.unwrap_or((source, ""));
         // In DIR/SUBSET#SPLIT, the subset need not be a folder.
@@ -152,6 +156,7 @@ fn is_of_a_run(path: &Path) -> bool {
         REVISIONS,
         skipped::FILE,
         "owner.json",
+        "evaluations.jsonl",
         "metrics.jsonl",
         "timing.jsonl",
         "trace.json",

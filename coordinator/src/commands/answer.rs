@@ -24,8 +24,8 @@ pub struct AnswerOptions {
     /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Step of the checkpoint. Default: the newest.
-    #[arg(long, value_name = "N")]
+    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// New .jsonl, .csv, .xlsx or .parquet file. If interrupted, the same command resumes from FILE.work.
     #[arg(long, value_name = "FILE")]

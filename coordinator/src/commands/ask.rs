@@ -25,8 +25,8 @@ pub struct AskOptions {
     /// An image that the question is about; may be repeated. Images come before the question, or where it says <image>.
     #[arg(long, value_name = "FILE")]
     pub image: Vec<PathBuf>,
-    /// Step of the checkpoint. Default: the newest.
-    #[arg(long, value_name = "N")]
+    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// Accepted as for `eval`; one question keeps only one worker busy.
     #[arg(long, value_name = "N", hide = true)]

@@ -15,7 +15,7 @@ use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
 use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
-use quorum_preflight::prepare::lengths::{Followed, Ruler};
+use quorum_preflight::prepare::lengths::{Followed, Ruler, make_turns};
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
@@ -72,6 +72,7 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
     }
     if let Some(train) = &mut train
         && !config.data.train_labels.is_empty()
+        && !config.rewards_by_labels()
     {
         train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
     }
@@ -139,7 +140,7 @@ impl<'a> ShownRow<'a> {
             id: record.id.as_deref(),
             question: &record.question,
             system,
-            prompt: processor.render_prompt(system, &text, record.images.len())?,
+            prompt: processor.render_turns(make_turns(record, &text), record.images.len())?,
             prompt_tokens: Ruler::new(config, processor).length(record, Followed::Evaluated)?.prompt.tokens,
             images: image_names,
             choices: &record.choices,

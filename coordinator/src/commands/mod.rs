@@ -226,6 +226,24 @@ pub enum Command {
     },
 }
 
+/// Reads the repeatable flags again. If one is given before and after a sub-command, clap keeps only the later values.
+#[doc(hidden)]
+pub fn collect_repeated_flags(cli: &mut Cli) {
+    let line = help::read_command_line();
+    let words = || line.iter().map(|word| word.to_string_lossy().into_owned());
+    cli.run.set = values_of("--set", words());
+    cli.run.voter = values_of("--voter", words());
+    cli.run.voter_weight = values_of("--voter-weight", words());
+    cli.run.known_labels = values_of("--known-labels", words());
+    cli.run.reward = values_of("--reward", words());
+    for (flag, place) in [("--data", &mut cli.run.data), ("--test", &mut cli.run.test)] {
+        let places = values_of(flag, words());
+        if places.len() > 1 {
+            *place = Some(quorum_core::config::sources::join(places).into());
+        }
+    }
+}
+
 /// Moves data that was given without a flag into `--data`, or into `--test` for `eval`, and returns it.
 fn place_bare_data(cli: &mut Cli) -> anyhow::Result<Option<PathBuf>> {
     let is_test = matches!(cli.command, Some(Command::Eval(_)));
@@ -274,6 +292,10 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
         cli.run.voter = Default::default();
         cli.run.voter_weight = Default::default();
         cli.run.known_labels = Default::default();
+    }
+
+    if cli.ignored.has("reward") {
+        cli.run.reward = Default::default();
     }
 
     let bare_data = place_bare_data(&mut cli)?;

@@ -70,7 +70,7 @@ impl CheckRequest {
     }
 
     fn choose_checkpoint(&self, history: &History) -> anyhow::Result<Weights> {
-        let (row, _) = checkpoint::choose(&self.run_dir, &history.checkpoints(), self.step)?;
+        let (row, _) = checkpoint::choose(&self.run_dir, history, self.step)?;
         Ok(Weights::new(&row, checkpoint::recorded_digest(history, &row)))
     }
 

@@ -1,21 +1,49 @@
 //! Finds a run's checkpoint and verifies it against the ledger.
 
 use anyhow::{Context, bail, ensure};
-use quorum_core::config::RunConfig;
+use quorum_core::config::{self, RunConfig};
+use quorum_labels::evaluate::BestStep;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
 use quorum_preflight::prepare::hash_model;
-use quorum_store::ledger::{CheckpointRow, History};
+use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use std::path::{Path, PathBuf};
 
+/// The value of `--step best`. No run has so many steps.
+const BEST: u64 = u64::MAX;
+
+pub(crate) fn parse_step(text: &str) -> Result<u64, &'static str> {
+    if text == "best" { Ok(BEST) } else { text.parse().map_err(|_| "give the number of a step, or `best`") }
+}
+
+/// The step with the best held-out accuracy, which must have a checkpoint.
+fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
+    let config = config::from_toml(history.meta.get("config").map_or("", String::as_str), "the ledger")?;
+    let evaluations = recover(history, supervised_per_step(&config))?.evaluations;
+    let questions = history.meta.get("test_rows").and_then(|rows| rows.parse().ok()).unwrap_or(0);
+    let Some(best) = BestStep::find(&evaluations, questions, 1..=history.committed()) else {
+        bail!("--step best: run {} has evaluated no trained step; that needs --test and eval.every", run.display())
+    };
+    match BestStep::find(&evaluations, questions, list_saved_steps(run, &history.checkpoints())) {
+        Some(saved) if saved.greedy == best.greedy => Ok(saved.step),
+        _ => bail!(
+            "--step best: step {} of run {} was the best, but has no checkpoint; checkpoint.keep_best = true keeps it",
+            best.step,
+            run.display()
+        ),
+    }
+}
+
+/// The steps whose checkpoints are still on disk.
+pub(crate) fn list_saved_steps(run: &Path, rows: &[CheckpointRow]) -> Vec<u64> {
+    rows.iter().filter(|row| run.join("checkpoints").join(&row.name).is_dir()).map(|row| row.steps).collect()
+}
+
 /// Returns the checkpoint of `step`, or by default the newest one on disk.
-pub(crate) fn choose(
-    run: &Path,
-    newest_first: &[CheckpointRow],
-    step: Option<u64>,
-) -> anyhow::Result<(CheckpointRow, PathBuf)> {
+pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow::Result<(CheckpointRow, PathBuf)> {
+    let step = if step == Some(BEST) { Some(find_best(run, history)?) } else { step };
     let mut other_steps = Vec::new();
-    for row in newest_first {
+    for row in &history.checkpoints() {
         let dir = run.join("checkpoints").join(&row.name);
         if !dir.is_dir() {
             continue;

@@ -56,7 +56,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     let run = &options.run_dir;
     let is_for_user = matches!(audience, Audience::User | Audience::Converter);
     let (history, config) = crate::runs::stored::read_run(run)?;
-    let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
+    let (row, dir) = choose(run, &history, options.step)?;
     let to = quorum_output::directory(&options.to).context("--to")?;
 
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;

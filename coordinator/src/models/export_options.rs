@@ -90,8 +90,8 @@ pub struct ExportOptions {
     /// Number format of the weights; f16 and q8_0 are for gguf, whose default is f16.
     #[arg(long, value_enum, default_value_t, default_value_if("format", "gguf", "f16"))]
     pub dtype: Dtype,
-    /// Step of the checkpoint. Default: the newest.
-    #[arg(long, value_name = "N")]
+    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// Write only the LoRA adapters, in PEFT format, instead of the merged model.
     #[arg(long)]

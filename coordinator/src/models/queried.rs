@@ -92,7 +92,7 @@ impl QueriedModel {
     pub fn prepare_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
         let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
         let (history, _) = crate::runs::stored::read_run(run_dir)?;
-        let (row, _) = super::checkpoint::choose(run_dir, &history.checkpoints(), self.step)?;
+        let (row, _) = super::checkpoint::choose(run_dir, &history, self.step)?;
         let export_dir = scratch.join("export");
         // An interrupted command may have left another checkpoint, or half of one.
         make_empty_dir(&export_dir).with_context(|| format!("cannot make {}", export_dir.display()))?;

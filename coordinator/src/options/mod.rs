@@ -1,6 +1,7 @@
 //! The flags of a run, which other sub-commands take, too.
 
 pub(crate) mod address;
+pub(crate) mod bare_overrides;
 mod choices;
 mod hardware;
 mod request;
@@ -22,11 +23,11 @@ pub struct RunOptions {
     /// Hugging Face checkpoint directory, or hub name [hf://]ORGANISATION/NAME[@REVISION] (model.path).
     #[arg(long, value_name = "MODEL")]
     pub model: Option<PathBuf>,
-    /// Unlabelled data: a file, a directory, DIR#SPLIT or hf://ORGANISATION/NAME#SPLIT (data.train).
-    #[arg(long, value_name = "PATH")]
+    /// Unlabelled data: a file, a directory, DIR#SPLIT or hf://ORGANISATION/NAME#SPLIT. Repeatable (data.train).
+    #[arg(long, value_name = "PATH", overrides_with = "data")]
     pub data: Option<PathBuf>,
-    /// Labelled data for measuring held-out accuracy (data.test).
-    #[arg(long, value_name = "PATH")]
+    /// Labelled data for measuring held-out accuracy. Repeatable, with a curve for each set (data.test).
+    #[arg(long, value_name = "PATH", overrides_with = "test")]
     pub test: Option<PathBuf>,
     /// Ask this question about every image. Replaces any questions in --data and --test (data.template).
     #[arg(long, value_name = "TEXT", value_parser = parse_question)]
@@ -81,7 +82,11 @@ pub struct RunOptions {
     /// Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
-    /// TOML configuration file.
+    /// Reward responses with a Python function, written as for EasyR1, verl or TRL. Repeatable, each with a weight as
+    /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). The name of a built-in reward works too.
+    #[arg(long, value_name = "FILE.py:FUNCTION")]
+    pub reward: Vec<String>,
+    /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT or verl. Their KEY=VALUE arguments may follow as they are.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Set a configuration key, e.g. run.epochs=3, run.steps=100 or optim.learning_rate=1e-4. Repeatable, and
@@ -171,6 +176,9 @@ pub struct RunOptions {
     /// Send traces to an OpenTelemetry collector (gRPC). Default: OTEL_EXPORTER_OTLP_ENDPOINT. Needs the otel feature.
     #[arg(long, value_name = "URL")]
     pub otlp: Option<String>,
+    /// Log metrics and settings to these trackers, through their Python clients: wandb, mlflow (run.report_to).
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub report_to: Vec<String>,
     /// Shell command to run in the background after each step, for up to 30 s, with the metrics as JSON lines on stdin.
     #[arg(long, value_name = "CMD")]
     pub exec_on_step: Option<String>,

@@ -28,6 +28,8 @@ impl RunOptions {
             preset: None,
             recipe: None,
             config: None,
+            reward: Vec::new(),
+            report_to: Vec::new(),
             voter: Vec::new(),
             voter_weight: Vec::new(),
             known_labels: Vec::new(),
@@ -70,6 +72,11 @@ impl RunOptions {
         set.extend(read_environment_settings());
         self.add_model_and_data_settings(&mut set, scoring_key);
         self.add_voter_settings(&mut set);
+        self.add_reward_settings(&mut set);
+        if !self.report_to.is_empty() {
+            let trackers = Vec::from_iter(self.report_to.iter().map(String::as_str).filter(|name| *name != "none"));
+            set.push(format!("run.report_to={}", toml::Value::from(trackers)));
+        }
         if !self.hosts.is_empty() {
             set.push(format!("cluster.hosts={}", toml::Value::from(self.hosts.clone())));
         }
@@ -84,7 +91,13 @@ impl RunOptions {
         if self.answers_only {
             set.extend(ANSWERS_ONLY.map(str::to_owned));
         }
-        RunRequest { config: self.config.clone(), set, resume: self.resume.clone(), insecure: self.insecure }
+        RunRequest {
+            config: self.config.clone(),
+            set,
+            resume: self.resume.clone(),
+            insecure: self.insecure,
+            has_fixed_question: self.question.is_some(),
+        }
     }
 
     fn votes_on_server(&self) -> bool {
@@ -125,6 +138,17 @@ impl RunOptions {
         }
         if self.int8 {
             set.push("model.int8=true".to_owned());
+        }
+    }
+
+    fn add_reward_settings(&self, set: &mut Vec<String>) {
+        match &self.reward[..] {
+            [] => {}
+            [name] if !name.contains(['.', ':']) => set.push(format_text_setting("rollout.reward", name)),
+            functions => {
+                set.push("rollout.reward=function".to_owned());
+                set.push(format!("rollout.reward_functions={}", toml::Value::from(functions.to_vec())));
+            }
         }
     }
 

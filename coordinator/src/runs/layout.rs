@@ -24,6 +24,8 @@ struct Layout {
     engine_nccl: Option<String>,
     engine_launch: Option<String>,
     engine_dir: Option<PathBuf>,
+    /// It is never run from here, and only reminds the user.
+    exec_on_step: Option<String>,
 }
 
 pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
@@ -38,6 +40,7 @@ pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
         engine_nccl: options.engine_nccl,
         engine_launch: options.engine_launch,
         engine_dir: options.engine_dir.map(std::path::absolute).transpose()?,
+        exec_on_step: options.exec_on_step.or_else(|| read_earlier_hook(dir.path())),
     };
     // A temporary file is private, as this one should be: a server's command line may hold a key.
     let write = || {
@@ -48,6 +51,21 @@ pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
     };
     write().with_context(|| format!("cannot write {}", dir.path().join(FILE).display()))?;
     Ok(())
+}
+
+fn read_earlier_hook(dir: &Path) -> Option<String> {
+    serde_json::from_slice::<Layout>(&std::fs::read(dir.join(FILE)).ok()?).ok()?.exec_on_step
+}
+
+/// Warns if the run had `--exec-on-step` before, and goes on without it.
+pub(crate) fn warn_of_dropped_hook(dir: &Path, options: &RunOptions) {
+    if options.exec_on_step.is_none() && read_earlier_hook(dir).is_some() {
+        notify(&format!(
+            "warning: this run was started with --exec-on-step, which must be repeated and is not called now; {} has \
+             the command",
+            dir.join(FILE).display()
+        ));
+    }
 }
 
 /// A run with `--host` that has no layout, such as one restored from its mirror, starts no processes of its own.

@@ -84,7 +84,9 @@ fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
         ObjectiveKind::Grpo => &["grpo", "label-free"],
     };
     // Rewards that are not based on a vote may have used labels.
-    let is_label_free = (reward.by_vote || !kind.uses_rewards()) && !config.teacher.has_known_labels();
+    let is_label_free =
+        (reward.by_vote || config.gives_function(quorum_core::config::GroundTruth::Majority) || !kind.uses_rewards())
+            && !config.teacher.has_known_labels();
     tags.iter().copied().filter(|tag| *tag != "label-free" || is_label_free).collect()
 }
 

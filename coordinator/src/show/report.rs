@@ -4,7 +4,7 @@
 use quorum_core::config;
 use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, NoSignal, assess_with_fields};
-use quorum_labels::evaluate::{EvalMetrics, Gains};
+use quorum_labels::evaluate::{BestStep, EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::known::Summary;
 use quorum_labels::outcome::Outcome;
@@ -80,6 +80,9 @@ pub struct Report {
     /// With a schema: the fields that collapsed in training, and any loss of valid JSON.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// With `checkpoint.keep_best`: the saved step with the highest held-out greedy accuracy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub best: Option<BestStep>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -119,7 +122,9 @@ pub fn report(
     let of_fields = health.reasons.iter().filter(|reason| FIELD_RULES.contains(&reason.rule));
     let no_signal = NoSignal::find(&recovery.points, &config);
     let dir = Path::new(run_dir);
+    let saved_steps = crate::models::checkpoint::list_saved_steps(dir, &recovery.checkpoints);
     Ok(Report {
+        best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| config.checkpoint.keep_best),
         outcome: Comparisons::shown(dir)
             .combine_outcomes(dir, &weights_sha256, evaluation_outcome)
             .with_no_signal(no_signal),

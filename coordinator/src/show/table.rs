@@ -5,6 +5,7 @@ use super::line::wrap_words;
 use super::measures::MEASURES;
 use super::report::{EvalReport, Report};
 use quorum_core::text::{count, duration};
+use quorum_labels::evaluate::FieldAccuracy;
 use std::fmt::Write;
 
 /// Width at which prose is wrapped, in columns.
@@ -45,7 +46,17 @@ fn write_accuracy(out: &mut String, eval: &EvalReport) {
         let [before, after, change] = row.cells();
         let _ = writeln!(out, "{:<21} {before:>5}{:12}  {after:>5}{:12}  {change:>17}", row.name, "", "");
     }
+    for (before, after) in before.sets.iter().zip(&after.sets) {
+        let _ = writeln!(out, "greedy on {}, n = {}", after.name, after.n);
+        let change = format!("{:+.1}", 100.0 * (after.greedy - before.greedy));
+        let _ = writeln!(out, "{:<21} {:>17}  {:>17}  {change:>17}", "", format_set(before), format_set(after));
+    }
     let _ = writeln!(out);
+}
+
+fn format_set(set: &FieldAccuracy) -> String {
+    let [low, high] = set.greedy_interval.map(|end| 100.0 * end);
+    format!("{:.1} [{low:.1}, {high:.1}]", 100.0 * set.greedy)
 }
 
 fn write_training_summary(out: &mut String, report: &Report) {
@@ -88,6 +99,10 @@ fn write_paths(out: &mut String, report: &Report) {
     if !report.checkpoint.is_empty() && !report.outcome.nothing_learned {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
         let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
+        if let Some(best) = report.best {
+            let _ = writeln!(out, "best step      {}, with {:.1} % greedy", best.step, 100.0 * best.greedy);
+            let _ = writeln!(out, "               quorum export {quoted_dir} --step best --to DIR");
+        }
     }
 }
 
@@ -133,9 +148,11 @@ mod tests {
             truncated: 0.0,
             valid: None,
             fields: Vec::new(),
+            sets: Vec::new(),
         };
         let report = Report {
             warnings: Vec::new(),
+            best: None,
             known_labels: None,
             forgetting: None,
             eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },

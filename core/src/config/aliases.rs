@@ -1,131 +1,281 @@
-//! The names that other frameworks use for Quorum's configuration keys.
+//! The names that other frameworks use for Quorum's configuration keys, and how their values convert.
+//!
+//! This one table serves the translation of their files (`foreign`), the hints for unknown keys, and the manual.
+
+use Conversion::{Combined, Same, Words, ZeroIfUnset};
 
 /// Another framework's name for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Alias {
-    /// The name in that framework, without its section.
+    /// The name in that framework. For EasyR1, MM-UPT and verl it is the key's whole path.
     pub name: &'static str,
-    /// The source of the name: verl, TRL, OpenRLHF, transformers, vLLM, or the literature.
+    /// The source of the name: EasyR1, verl, TRL, OpenRLHF, transformers, vLLM, or the literature.
     pub system: &'static str,
     pub key: &'static str,
     /// How the two settings differ; empty if they do not.
     pub remark: &'static str,
+    #[doc(hidden)]
+    pub conversion: Conversion,
 }
 
-const fn a(name: &'static str, system: &'static str, key: &'static str, remark: &'static str) -> Alias {
-    Alias { name, system, key, remark }
+/// How a value of another framework becomes the value of its key in Quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Conversion {
+    /// The value stays as it is. Null leaves the key alone.
+    Same,
+    /// Null and negative numbers switch the setting off, which is 0 here.
+    ZeroIfUnset,
+    /// Their words and ours. Any other word is refused.
+    Words(&'static [(&'static str, &'static str)]),
+    /// It takes several keys to find the value; see `foreign/combined.rs`.
+    Combined,
+    /// The framework's files are not translated, so the name only gets a hint.
+    HintOnly,
 }
+
+pub(super) const EASY_R1: &str = "EasyR1";
+pub(super) const VERL: &str = "verl";
+pub(super) const BOTH: &str = "verl, EasyR1";
+pub(super) const MM_UPT: &str = "MM-UPT";
+
+const fn map(name: &'static str, system: &'static str, key: &'static str, conversion: Conversion) -> Alias {
+    Alias { name, system, key, remark: "", conversion }
+}
+
+const fn hint(name: &'static str, system: &'static str, key: &'static str) -> Alias {
+    map(name, system, key, Conversion::HintOnly)
+}
+
+impl Alias {
+    const fn note(self, remark: &'static str) -> Self {
+        Self { remark, ..self }
+    }
+}
+
+const SCHEDULES: Conversion = Words(&[("constant", "constant"), ("cosine", "cosine")]);
+const MEANS: Conversion = Words(&[("token", "token"), ("seq", "sequence")]);
+const AGGREGATIONS: Conversion =
+    Words(&[("token-mean", "token"), ("seq-mean-token-mean", "sequence"), ("seq-mean-token-sum-norm", "constant")]);
+const PER_UPDATE: &str = "gradient_batches = prompts_per_step / this size";
+const IN_TOKENS: &str = "in tokens: this size times rollout.max_new_tokens";
+const ESTIMATORS: &str = "grpo is \"mean\"; rloo is \"leave_one_out\" with scale_advantages = false";
+const LOSSES: &str = "gspo is \"sequence\"; cispo is objective.clip = \"weight\"";
+const KL: &str = "low_var_kl is \"k3_clamped\"";
+const FLAT: &str = "flat groups are left out, and not sampled again";
+const FUNCTION: &str = "--reward FILE.py:FUNCTION; a program of your own is rollout.reward_command";
 
 /// All known aliases.
 pub const ALIASES: &[Alias] = &[
-    a("n", "verl", "rollout.group_size", ""),
-    a("overlong_buffer.len", "verl", "rollout.overlong_buffer", "its penalty factor is 1"),
-    a("soft_overlong_punishment", "TRL", "rollout.overlong_buffer", "a reward function in TRL, with `cache_length`"),
-    a("cispo", "TRL", "objective.clip", "for this loss_type, use \"weight\", with objective.loss_mean = \"token\""),
-    a("num_generations", "TRL", "rollout.group_size", ""),
-    a("n_samples_per_prompt", "OpenRLHF", "rollout.group_size", ""),
-    a("n_votes_per_prompt", "TTRL", "rollout.group_size", "the vote pool"),
-    a("n_samples_per_prompt", "TTRL", "rollout.train_size", "the part of the pool that is trained on"),
-    a("rollout_batch_size", "EasyR1", "rollout.prompts_per_step", ""),
-    a("train_batch_size", "verl", "rollout.prompts_per_step", "prompts, not responses"),
-    a("generation_batch_size", "TRL", "rollout.prompts_per_step", "TRL counts responses: divide by the group size"),
-    a("global_batch_size", "EasyR1", "optim.gradient_batches", "equals prompts_per_step / gradient_batches"),
-    a("ppo_mini_batch_size", "verl", "optim.gradient_batches", "equals prompts_per_step / gradient_batches"),
-    a("num_iterations", "TRL", "optim.gradient_batches", "Quorum trains on each response only once"),
-    a("gradient_accumulation_steps", "transformers", "learner.lanes", "nothing to set: accumulation is automatic"),
-    a("micro_batch_size", "verl", "train.micro_batch_tokens", "in tokens, not responses"),
-    a("per_device_train_batch_size", "transformers", "optim.gradient_batches", "independent of the number of devices"),
-    a("max_completion_length", "TRL", "rollout.max_new_tokens", ""),
-    a("max_response_length", "verl", "rollout.max_new_tokens", ""),
-    a("max_tokens", "vLLM", "rollout.max_new_tokens", ""),
-    a("generate_max_len", "OpenRLHF", "rollout.max_new_tokens", ""),
-    a("max_prompt_length", "verl, TRL", "rollout.max_prompt_tokens", "longer prompts are skipped, never truncated"),
-    a("kl_coef", "verl", "objective.beta", ""),
-    a("kl_loss_coef", "verl", "objective.beta", ""),
-    a("use_kl_loss", "verl", "objective.beta", "0 = none"),
-    a("kl_loss_type", "verl", "objective.kl_estimator", "low_var_kl is \"k3_clamped\""),
-    a("entropy_coeff", "verl", "objective.entropy_bonus", ""),
-    a("eps_clip", "OpenRLHF", "objective.epsilon_low", "set objective.epsilon_high, too"),
-    a("ppo_micro_batch_size_per_gpu", "verl", "train.micro_batch_tokens", "in tokens, not responses"),
-    a("torch_dtype", "transformers", "train.precision", ""),
-    a("batch_size", "", "rollout.prompts_per_step", "prompts, not responses"),
-    a("init_kl_coef", "OpenRLHF", "objective.beta", ""),
-    a("clip_ratio", "verl", "objective.epsilon_low", "set objective.epsilon_high, too"),
-    a("epsilon", "TRL", "objective.epsilon_low", "the lower clip; optim.epsilon is AdamW's"),
-    a("clip_ratio_low", "verl", "objective.epsilon_low", ""),
-    a("clip_ratio_high", "verl", "objective.epsilon_high", ""),
-    a("clip_ratio_c", "verl", "objective.dual_clip", ""),
-    a("clip_ratio_dual", "EasyR1", "objective.dual_clip", ""),
-    a("delta", "TRL", "objective.dual_clip", "the two-sided clip of negative advantages"),
-    a("loss_agg_mode", "verl", "objective.loss_mean", "token-mean is \"token\", seq-mean-token-mean is \"sequence\""),
-    a("loss_type", "TRL", "objective.loss_mean", "grpo is \"sequence\", bnpo and dapo are near \"token\""),
-    a(
-        "adv_estimator",
-        "verl",
-        "objective.baseline",
-        "grpo is \"mean\", rloo is \"leave_one_out\" with scale_advantages = false",
+    map("data.train_files", BOTH, "data.train", Combined),
+    map("data.val_files", BOTH, "data.test", Combined),
+    map("data.prompt_key", BOTH, "data.question_column", Same),
+    map("data.answer_key", EASY_R1, "data.answer_column", Same),
+    map("data.image_key", BOTH, "data.image_column", Combined),
+    map("data.image_dir", EASY_R1, "data.image_root", Same),
+    map("data.format_prompt", EASY_R1, "data.template", Combined).note("the text after the question is data.suffix"),
+    map("data.min_pixels", EASY_R1, "data.min_pixels", ZeroIfUnset),
+    map("data.max_pixels", EASY_R1, "data.max_pixels", ZeroIfUnset),
+    map("data.max_prompt_length", BOTH, "rollout.max_prompt_tokens", Same)
+        .note("longer prompts are skipped, never truncated"),
+    map("data.max_response_length", BOTH, "rollout.max_new_tokens", Same),
+    map("data.rollout_batch_size", EASY_R1, "rollout.prompts_per_step", Same),
+    map("data.train_batch_size", VERL, "rollout.prompts_per_step", Same),
+    map("data.val_max_samples", VERL, "eval.questions", ZeroIfUnset).note("the first questions, not a random sample"),
+    map("data.seed", BOTH, "run.seed", Same),
+    map(
+        "data.apply_chat_template_kwargs.enable_thinking",
+        VERL,
+        "template.thinking",
+        Words(&[("true", "on"), ("false", "off")]),
     ),
-    a(
-        "advantage_estimator",
-        "OpenRLHF",
-        "objective.baseline",
-        "group_norm is \"mean\", rloo is \"leave_one_out\" with scale_advantages = false",
-    ),
-    a("norm_adv_by_std_in_grpo", "verl", "objective.scale_advantages", ""),
-    a("scale_rewards", "TRL", "objective.scale_advantages", ""),
-    a("filter_groups", "verl (DAPO)", "objective.skip_flat_groups", "no resampling: flat groups are left out"),
-    a("lr", "verl, PyTorch", "optim.learning_rate", ""),
-    a("actor_learning_rate", "OpenRLHF", "optim.learning_rate", ""),
-    a("lr_scheduler_type", "transformers", "optim.schedule", ""),
-    a("lr_warmup_steps", "verl", "optim.warmup_steps", ""),
-    a("warmup_ratio", "transformers", "optim.warmup_steps", "in steps, not as a share"),
-    a("adam_beta1", "transformers", "optim.beta1", ""),
-    a("adam_beta2", "transformers", "optim.beta2", ""),
-    a("adam_epsilon", "transformers", "optim.epsilon", ""),
-    a("max_grad_norm", "transformers, EasyR1", "optim.grad_clip", ""),
-    a("grad_clip", "verl", "optim.grad_clip", ""),
-    a("total_epochs", "verl", "run.epochs", ""),
-    a("num_train_epochs", "transformers", "run.epochs", ""),
-    a("max_steps", "transformers, EasyR1", "run.steps", ""),
-    a("total_training_steps", "verl", "run.steps", ""),
-    a("output_dir", "transformers", "run.dir", ""),
-    a("default_local_dir", "verl", "run.dir", ""),
-    a("save_steps", "transformers", "checkpoint.every", ""),
-    a("save_freq", "verl", "checkpoint.every", ""),
-    a("save_total_limit", "transformers", "checkpoint.keep", ""),
-    a("save_limit", "EasyR1", "checkpoint.keep", ""),
-    a("eval_steps", "transformers", "eval.every", ""),
-    a("test_freq", "verl", "eval.every", ""),
-    a("val_freq", "EasyR1", "eval.every", ""),
-    a("train_files", "verl, EasyR1", "data.train", ""),
-    a("val_files", "verl, EasyR1", "data.test", ""),
-    a("prompt_key", "verl, EasyR1", "data.question_column", ""),
-    a("image_key", "verl, EasyR1", "data.image_column", ""),
-    a("answer_key", "EasyR1", "data.answer_column", ""),
-    a("format_prompt", "EasyR1", "data.template", "and data.suffix"),
-    a("min_pixels", "EasyR1, transformers", "data.min_pixels", ""),
-    a("max_pixels", "EasyR1, transformers", "data.max_pixels", ""),
-    a("kl_penalty", "verl, EasyR1", "objective.kl_estimator", "low_var_kl is \"k3_clamped\""),
-    a("importance_sampling_level", "TRL", "objective.ratio", ""),
-    a("mask_truncated_completions", "TRL", "rollout.truncated", "truncated = \"mask\""),
-    a("system_prompt", "open-r1", "template.system", ""),
-    a("enable_thinking", "Qwen3", "template.thinking", ""),
-    a("model_name_or_path", "transformers", "model.path", "a checkpoint directory"),
-    a("pretrain", "OpenRLHF", "model.path", "a checkpoint directory"),
-    a("lora_r", "PEFT", "train.lora.rank", ""),
-    a("lora_rank", "verl", "train.lora.rank", ""),
-    a("lora_alpha", "PEFT", "train.lora.alpha", ""),
-    a("target_modules", "PEFT", "train.lora.targets", ""),
-    a("gradient_checkpointing", "transformers", "train.checkpointing", ""),
-    a("enable_gradient_checkpointing", "verl", "train.checkpointing", ""),
-    a("freeze_vision_tower", "EasyR1", "train.freeze", "freeze = [\"vision\"]"),
-    a("bf16", "transformers", "train.precision", "precision = \"bf16\""),
-    a("reward_funcs", "TRL", "rollout.reward", "the vote is the reward; labels are only for baselines"),
-    a("reward_function", "EasyR1", "rollout.reward", "the vote is the reward; labels are only for baselines"),
+    map("algorithm.adv_estimator", BOTH, "objective.baseline", Combined).note(ESTIMATORS),
+    map("algorithm.norm_adv_by_std_in_grpo", VERL, "objective.scale_advantages", Combined),
+    map("algorithm.kl_coef", EASY_R1, "objective.beta", Combined),
+    map("algorithm.disable_kl", EASY_R1, "objective.beta", Combined).note("true is objective.beta = 0"),
+    map("algorithm.use_kl_loss", EASY_R1, "objective.beta", Combined).note("the penalty is always a part of the loss"),
+    map("algorithm.kl_penalty", BOTH, "objective.kl_estimator", Combined).note(KL),
+    map("algorithm.online_filtering", EASY_R1, "objective.skip_flat_groups", Combined).note(FLAT),
+    map("algorithm.filter_groups.enable", VERL, "objective.skip_flat_groups", Combined).note(FLAT),
+    map("worker.actor.global_batch_size", EASY_R1, "optim.gradient_batches", Combined).note(PER_UPDATE),
+    map("worker.actor.micro_batch_size_per_device_for_update", EASY_R1, "train.micro_batch_tokens", Combined)
+        .note(IN_TOKENS),
+    map("worker.actor.max_grad_norm", EASY_R1, "optim.grad_clip", Same),
+    map("worker.actor.clip_ratio_low", EASY_R1, "objective.epsilon_low", Same),
+    map("worker.actor.clip_ratio_high", EASY_R1, "objective.epsilon_high", Same),
+    map("worker.actor.clip_ratio_dual", EASY_R1, "objective.dual_clip", Same),
+    map("worker.actor.loss_avg_mode", EASY_R1, "objective.loss_mean", MEANS).note("seq is \"sequence\""),
+    map("worker.actor.loss_type", EASY_R1, "objective.ratio", Combined).note(LOSSES),
+    map("worker.actor.model.model_path", EASY_R1, "model.path", Combined),
+    map("worker.actor.model.enable_gradient_checkpointing", EASY_R1, "train.checkpointing", Same),
+    map("worker.actor.model.freeze_vision_tower", EASY_R1, "train.freeze", Combined).note("true is [\"vision\"]"),
+    map("worker.actor.model.lora.rank", EASY_R1, "train.lora.rank", Combined),
+    map("worker.actor.model.lora.alpha", EASY_R1, "train.lora.alpha", Combined),
+    map("worker.actor.model.lora.target_modules", EASY_R1, "train.lora.targets", Combined),
+    map("worker.actor.model.lora.exclude_modules", EASY_R1, "train.lora.targets", Combined)
+        .note("the vision tower never gets adapters"),
+    map("worker.actor.optim.lr", EASY_R1, "optim.learning_rate", Same),
+    map("worker.actor.optim.betas", EASY_R1, "optim.beta1", Combined).note("and optim.beta2"),
+    map("worker.actor.optim.weight_decay", EASY_R1, "optim.weight_decay", Same),
+    map("worker.actor.optim.lr_warmup_ratio", EASY_R1, "optim.warmup_ratio", Same),
+    map("worker.actor.optim.lr_warmup_steps", EASY_R1, "optim.warmup_steps", ZeroIfUnset),
+    map("worker.actor.optim.lr_scheduler_type", EASY_R1, "optim.schedule", SCHEDULES),
+    map("worker.actor.optim.warmup_style", EASY_R1, "optim.schedule", SCHEDULES),
+    map("worker.actor.fsdp.mp_param_dtype", EASY_R1, "train.precision", Words(&[("bf16", "bf16"), ("fp32", "f32")])),
+    map("worker.rollout.n", EASY_R1, "rollout.group_size", Same),
+    map("worker.rollout.temperature", EASY_R1, "rollout.temperature", Same),
+    map("worker.rollout.top_p", EASY_R1, "rollout.top_p", Same),
+    map("worker.rollout.top_k", EASY_R1, "rollout.top_k", ZeroIfUnset),
+    map("worker.rollout.val_override_config.n", EASY_R1, "eval.samples", Same),
+    map("worker.rollout.val_override_config.temperature", EASY_R1, "eval.temperature", Combined)
+        .note("greedy accuracy is always reported too"),
+    map("worker.reward.reward_function", EASY_R1, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("worker.reward.reward_function_kwargs", EASY_R1, "rollout.reward_kwargs", Combined),
+    map("worker.reward.score_function", EASY_R1, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("worker.reward.score_function_kwargs", EASY_R1, "rollout.reward_kwargs", Combined),
+    map("worker.reward.n", MM_UPT, "rollout.group_size", Combined).note("a group votes as a whole"),
+    map("actor_rollout_ref.model.path", VERL, "model.path", Combined),
+    map("actor_rollout_ref.model.enable_gradient_checkpointing", VERL, "train.checkpointing", Same),
+    map("actor_rollout_ref.model.lora_rank", VERL, "train.lora.rank", Combined),
+    map("actor_rollout_ref.model.lora_alpha", VERL, "train.lora.alpha", Combined),
+    map("actor_rollout_ref.model.lora.rank", VERL, "train.lora.rank", Combined),
+    map("actor_rollout_ref.model.lora.alpha", VERL, "train.lora.alpha", Combined),
+    map("actor_rollout_ref.model.target_modules", VERL, "train.lora.targets", Combined),
+    map("actor_rollout_ref.model.exclude_modules", VERL, "train.lora.targets", Combined)
+        .note("the vision tower never gets adapters"),
+    map("actor_rollout_ref.actor.ppo_mini_batch_size", VERL, "optim.gradient_batches", Combined).note(PER_UPDATE),
+    map("actor_rollout_ref.actor.ppo_micro_batch_size_per_gpu", VERL, "train.micro_batch_tokens", Combined)
+        .note(IN_TOKENS),
+    map("actor_rollout_ref.actor.ppo_max_token_len_per_gpu", VERL, "train.micro_batch_tokens", Combined)
+        .note("with use_dynamic_bsz"),
+    map("actor_rollout_ref.actor.clip_ratio", VERL, "objective.epsilon_low", Combined)
+        .note("and objective.epsilon_high"),
+    map("actor_rollout_ref.actor.clip_ratio_low", VERL, "objective.epsilon_low", Same),
+    map("actor_rollout_ref.actor.clip_ratio_high", VERL, "objective.epsilon_high", Same),
+    map("actor_rollout_ref.actor.clip_ratio_c", VERL, "objective.dual_clip", Same),
+    map("actor_rollout_ref.actor.loss_agg_mode", VERL, "objective.loss_mean", AGGREGATIONS)
+        .note("token-mean is \"token\", seq-mean-token-mean is \"sequence\""),
+    map("actor_rollout_ref.actor.policy_loss.loss_mode", VERL, "objective.ratio", Combined).note(LOSSES),
+    map("actor_rollout_ref.actor.entropy_coeff", VERL, "objective.entropy_bonus", Same),
+    map("actor_rollout_ref.actor.kl_loss_coef", VERL, "objective.beta", Combined),
+    map("actor_rollout_ref.actor.use_kl_loss", VERL, "objective.beta", Combined).note("false is objective.beta = 0"),
+    map("actor_rollout_ref.actor.kl_loss_type", VERL, "objective.kl_estimator", Combined).note(KL),
+    map("actor_rollout_ref.actor.freeze_vision_tower", VERL, "train.freeze", Combined).note("true is [\"vision\"]"),
+    map("actor_rollout_ref.actor.grad_clip", VERL, "optim.grad_clip", Combined),
+    map("actor_rollout_ref.actor.optim.clip_grad", VERL, "optim.grad_clip", Combined),
+    map("actor_rollout_ref.actor.optim.lr", VERL, "optim.learning_rate", Same),
+    map("actor_rollout_ref.actor.optim.betas", VERL, "optim.beta1", Combined).note("and optim.beta2"),
+    map("actor_rollout_ref.actor.optim.weight_decay", VERL, "optim.weight_decay", Same),
+    map("actor_rollout_ref.actor.optim.lr_warmup_steps", VERL, "optim.warmup_steps", ZeroIfUnset),
+    map("actor_rollout_ref.actor.optim.lr_warmup_steps_ratio", VERL, "optim.warmup_ratio", Same),
+    map("actor_rollout_ref.actor.optim.lr_scheduler_type", VERL, "optim.schedule", SCHEDULES),
+    map("actor_rollout_ref.actor.optim.warmup_style", VERL, "optim.schedule", SCHEDULES),
+    map("actor_rollout_ref.actor.optim.lr_decay_style", VERL, "optim.schedule", SCHEDULES),
+    map("actor_rollout_ref.rollout.n", VERL, "rollout.group_size", Same),
+    map("actor_rollout_ref.rollout.temperature", VERL, "rollout.temperature", Same),
+    map("actor_rollout_ref.rollout.top_p", VERL, "rollout.top_p", Same),
+    map("actor_rollout_ref.rollout.top_k", VERL, "rollout.top_k", ZeroIfUnset),
+    map("actor_rollout_ref.rollout.val_kwargs.n", VERL, "eval.samples", Same),
+    map("actor_rollout_ref.rollout.val_kwargs.temperature", VERL, "eval.temperature", Combined)
+        .note("greedy accuracy is always reported too"),
+    map("custom_reward_function.path", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("custom_reward_function.name", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("custom_reward_function.reward_kwargs", VERL, "rollout.reward_kwargs", Combined),
+    map("reward_model.reward_kwargs.overlong_buffer_cfg.enable", VERL, "rollout.overlong_buffer", Combined),
+    map("reward_model.reward_kwargs.overlong_buffer_cfg.len", VERL, "rollout.overlong_buffer", Combined),
+    map("reward_model.reward_kwargs.overlong_buffer_cfg.penalty_factor", VERL, "rollout.overlong_buffer", Combined)
+        .note("the factor is always 1"),
+    map("trainer.total_epochs", BOTH, "run.epochs", Combined),
+    map("trainer.total_episodes", EASY_R1, "run.epochs", Combined),
+    map("trainer.max_steps", EASY_R1, "run.steps", Combined),
+    map("trainer.total_training_steps", VERL, "run.steps", Combined),
+    map("trainer.val_freq", EASY_R1, "eval.every", ZeroIfUnset),
+    map("trainer.test_freq", VERL, "eval.every", ZeroIfUnset),
+    map("trainer.save_freq", BOTH, "checkpoint.every", Combined),
+    map("trainer.save_limit", EASY_R1, "checkpoint.keep", Combined),
+    map("trainer.max_actor_ckpt_to_keep", VERL, "checkpoint.keep", Combined),
+    map("trainer.save_checkpoint_path", EASY_R1, "run.dir", Combined),
+    map("trainer.default_local_dir", VERL, "run.dir", Combined),
+    map("trainer.logger", BOTH, "run.report_to", Combined)
+        .note("--report-to wandb,mlflow; --exec-on-step reaches other trackers"),
+    map("trainer.project_name", BOTH, "run.project", Same),
+    map("trainer.experiment_name", BOTH, "run.name", Same),
+    hint("num_generations", "TRL", "rollout.group_size"),
+    hint("generation_batch_size", "TRL", "rollout.prompts_per_step")
+        .note("TRL counts responses: divide by the group size"),
+    hint("num_iterations", "TRL", "optim.gradient_batches").note("Quorum trains on each response only once"),
+    hint("max_completion_length", "TRL", "rollout.max_new_tokens"),
+    hint("soft_overlong_punishment", "TRL", "rollout.overlong_buffer")
+        .note("a reward function in TRL, with `cache_length`"),
+    hint("mask_truncated_completions", "TRL", "rollout.truncated").note("truncated = \"mask\""),
+    hint("reward_funcs", "TRL", "rollout.reward_functions").note("--reward FILE.py:FUNCTION, once for each"),
+    hint("reward_weights", "TRL", "rollout.reward_functions").note("--reward FILE.py:FUNCTION=WEIGHT"),
+    hint("epsilon", "TRL", "objective.epsilon_low").note("the lower clip; optim.epsilon is AdamW's"),
+    hint("delta", "TRL", "objective.dual_clip").note("the two-sided clip of negative advantages"),
+    hint("loss_type", "TRL", "objective.loss_mean").note("grpo is \"sequence\", bnpo and dapo are near \"token\""),
+    hint("cispo", "TRL", "objective.clip")
+        .note("for this loss_type, use \"weight\", with objective.loss_mean = \"token\""),
+    hint("scale_rewards", "TRL", "objective.scale_advantages"),
+    hint("importance_sampling_level", "TRL", "objective.ratio"),
+    hint("dataset_name", "TRL", "data.train"),
+    hint("model_name_or_path", "transformers", "model.path"),
+    hint("output_dir", "transformers", "run.dir"),
+    hint("run_name", "transformers", "run.name"),
+    hint("num_train_epochs", "transformers", "run.epochs"),
+    hint("gradient_accumulation_steps", "transformers", "learner.lanes")
+        .note("nothing to set: accumulation is automatic"),
+    hint("per_device_train_batch_size", "transformers", "optim.gradient_batches")
+        .note("independent of the number of devices"),
+    hint("adam_beta1", "transformers", "optim.beta1"),
+    hint("adam_beta2", "transformers", "optim.beta2"),
+    hint("adam_epsilon", "transformers", "optim.epsilon"),
+    hint("save_steps", "transformers", "checkpoint.every"),
+    hint("save_total_limit", "transformers", "checkpoint.keep"),
+    hint("load_best_model_at_end", "transformers", "checkpoint.keep_best").note("then export with --step best"),
+    hint("eval_steps", "transformers", "eval.every"),
+    hint("gradient_checkpointing", "transformers", "train.checkpointing"),
+    hint("torch_dtype", "transformers", "train.precision"),
+    hint("bf16", "transformers", "train.precision").note("precision = \"bf16\""),
+    hint("lora_r", "PEFT", "train.lora.rank"),
+    hint("system_prompt", "open-r1", "template.system"),
+    hint("max_tokens", "vLLM", "rollout.max_new_tokens"),
+    hint("n_votes_per_prompt", "TTRL", "rollout.group_size").note("the vote pool"),
+    hint("n_samples_per_prompt", "OpenRLHF", "rollout.group_size"),
+    hint("n_samples_per_prompt", "TTRL", "rollout.train_size").note("the part of the pool that is trained on"),
+    hint("generate_max_len", "OpenRLHF", "rollout.max_new_tokens"),
+    hint("eps_clip", "OpenRLHF", "objective.epsilon_low").note("set objective.epsilon_high, too"),
+    hint("init_kl_coef", "OpenRLHF", "objective.beta"),
+    hint("advantage_estimator", "OpenRLHF", "objective.baseline").note("group_norm is \"mean\""),
+    hint("actor_learning_rate", "OpenRLHF", "optim.learning_rate"),
+    hint("pretrain", "OpenRLHF", "model.path"),
+    hint("filter_groups", "DAPO", "objective.skip_flat_groups").note(FLAT),
+    hint("overlong_buffer.len", "DAPO", "rollout.overlong_buffer").note("its penalty factor is 1"),
+    hint("micro_batch_size", "", "train.micro_batch_tokens").note("in tokens, not responses"),
+    hint("batch_size", "", "rollout.prompts_per_step").note("prompts, not responses"),
 ];
 
-/// Returns the aliases that match the last component of a dotted `name`, ignoring case.
+/// The aliases that `name` stands for, ignoring case.
+///
+/// A path of EasyR1 or verl matches only as a whole. Any other name may be the end of a path, such as `rollout.n`, or a
+/// distinctive last word in the wrong section, such as `objective.kl_coef`.
 pub fn alias(name: &str) -> impl Iterator<Item = &'static Alias> {
-    let leaf = name.rsplit('.').next().unwrap_or(name).to_owned();
-    ALIASES.iter().filter(move |a| a.name.eq_ignore_ascii_case(&leaf))
+    let name = name.to_ascii_lowercase();
+    let last_word = name.rsplit('.').next().unwrap_or_default();
+    let is_distinctive = last_word.contains('_') && last_word != "top_p" && last_word != "top_k";
+    let mut found = find_aliases(|known| known == name);
+    if found.is_empty() && !super::foreign::is_foreign_section(name.split('.').next().unwrap_or_default()) {
+        if name.contains('.') || ["n", "lr"].contains(&last_word) {
+            found = find_aliases(|known| known.ends_with(&format!(".{name}")));
+        }
+        if found.is_empty() {
+            found = find_aliases(|known| known == last_word);
+        }
+        if found.is_empty() && is_distinctive {
+            found = find_aliases(|known| known.ends_with(&format!(".{last_word}")));
+        }
+    }
+    found.into_iter()
+}
+
+fn find_aliases(matches: impl Fn(&str) -> bool) -> Vec<&'static Alias> {
+    ALIASES.iter().filter(|alias| matches(alias.name)).collect()
 }

@@ -6,6 +6,7 @@ use super::{
     RunConfig, SentinelSection, TeacherSection,
 };
 use crate::objective::Correction;
+use crate::reward::RewardFunction;
 use crate::rules;
 
 /// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts
@@ -14,6 +15,9 @@ pub fn digest(config: &RunConfig) -> String {
     let mut c = config.clone();
     c.run.dir = String::new();
     c.run.mirror = String::new();
+    c.run.report_to = Vec::new();
+    c.run.project = String::new();
+    c.run.name = String::new();
     c.model.path = String::new();
     c.data.train = String::new();
     c.data.train_labels = String::new();
@@ -52,6 +56,11 @@ pub fn digest(config: &RunConfig) -> String {
     // A program can change under the same name, and a faulty one must be replaceable.
     // So only the use of a reward or extraction program counts.
     c.rollout.reward_command = String::new();
+    for spec in &mut c.rollout.reward_functions {
+        if let Ok(function) = spec.parse::<RewardFunction>() {
+            *spec = format!("{}={}", function.name, function.weight);
+        }
+    }
     c.vote.extract_command = if c.vote.by_program() { "a program".to_owned() } else { String::new() };
     c.rollout.reward_seconds = RolloutSection::default().reward_seconds;
     if c.learner.reduction == Reduction::Fixed || c.learner.uses_torch() {

@@ -7,6 +7,8 @@ pub enum ConfigError {
     Read { path: String, source: std::io::Error },
     #[error("{origin} is not valid TOML: {message}")]
     Toml { origin: String, message: String },
+    #[error("{origin} is not valid YAML: {message}")]
+    Yaml { origin: String, message: String },
     #[error("unknown configuration key `{key}` in {origin}{hint}")]
     UnknownKey { key: String, origin: String, hint: String },
     #[error("there is no key or section `{name}`; the nearest are {near}. `quorum config` prints all")]

@@ -3,8 +3,8 @@
 use super::error::ConfigError;
 use super::merge::{at, flatten, merge, put};
 use super::overlay::Overlay;
-use super::{RunConfig, methods, presets, recipes, younger};
-use std::path::Path;
+use super::{RunConfig, foreign, methods, presets, prompt_files, recipes, younger};
+use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// Mistakes found so far.
@@ -17,7 +17,7 @@ type Mistakes = Vec<ConfigError>;
 /// # Errors
 /// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
 pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, ConfigError> {
-    let gathered = gather(file.map(Overlay::read), overrides);
+    let gathered = gather(Base::Given(file), overrides);
     settle(gathered.config, gathered.mistakes)
 }
 
@@ -29,7 +29,7 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, Conf
 pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, ConfigError> {
     let mut overlay = Overlay::read(file)?;
     younger::complete(&mut overlay.table);
-    let gathered = gather(Some(Ok(overlay)), overrides);
+    let gathered = gather(Base::Resolved(overlay), overrides);
     settle(gathered.config, gathered.mistakes)
 }
 
@@ -41,7 +41,7 @@ pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, Con
 pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
     let mut overlay = Overlay::parse(text, origin.to_owned())?;
     younger::complete(&mut overlay.table);
-    let gathered = gather(Some(Ok(overlay)), &[]);
+    let gathered = gather(Base::Resolved(overlay), &[]);
     settle(gathered.config, gathered.mistakes)
 }
 
@@ -56,13 +56,23 @@ pub struct Examined {
     pub method: Option<&'static str>,
     /// One message per error.
     pub mistakes: Vec<String>,
+    /// If settings of another trainer were translated: where Quorum trains differently.
+    #[doc(hidden)]
+    pub notes: Vec<String>,
+    /// That trainer's keys that have no effect on the result.
+    #[doc(hidden)]
+    pub without_effect: Vec<String>,
+    /// The files that prompts were read from.
+    #[doc(hidden)]
+    pub prompt_files: Vec<PathBuf>,
 }
 
 /// Like [`load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
 pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
-    let Gathered { config, recipe, method, mistakes } = gather(file.map(Overlay::read), overrides);
+    let Gathered { config, recipe, method, mistakes, remarks, prompt_files } = gather(Base::Given(file), overrides);
+    let foreign::Remarks { notes, without_effect } = remarks;
     let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
-    Examined { config: config.unwrap_or_default(), recipe, method, mistakes }
+    Examined { config: config.unwrap_or_default(), recipe, method, mistakes, notes, without_effect, prompt_files }
 }
 
 /// The resolved configuration as TOML.
@@ -82,25 +92,53 @@ struct Gathered {
     recipe: Option<&'static str>,
     method: Option<&'static str>,
     mistakes: Mistakes,
+    remarks: foreign::Remarks,
+    prompt_files: Vec<PathBuf>,
 }
 
-fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> Gathered {
+/// What the overrides apply to.
+enum Base<'a> {
+    /// The user's file, if there is one.
+    Given(Option<&'a Path>),
+    /// A run's stored configuration, whose values are final.
+    Resolved(Overlay),
+}
+
+/// The settings of the file and of each override, lowest priority first.
+fn read_overlays(base: Base, overrides: &[String], known: &Table, mistakes: &mut Mistakes) -> foreign::Translated {
+    let file = match base {
+        Base::Given(file) if foreign::applies(file, overrides) => {
+            return foreign::translate(file, overrides, known, mistakes);
+        }
+        Base::Given(file) => file.map(Overlay::read),
+        Base::Resolved(overlay) => Some(Ok(overlay)),
+    };
+    let settings = overrides.iter().filter(|item| *item != foreign::BARE_OVERRIDES);
+    let mut overlays = Vec::new();
+    for source in file.into_iter().chain(settings.map(|item| Overlay::setting(item, known))) {
+        match source {
+            Ok(overlay) => overlays.push(overlay),
+            Err(e) => mistakes.push(e),
+        }
+    }
+    foreign::Translated { overlays, remarks: foreign::Remarks::default() }
+}
+
+fn gather(base: Base, overrides: &[String]) -> Gathered {
     let mut mistakes = Mistakes::new();
     let known = match to_table(&RunConfig::default()) {
         Ok(table) => table,
         Err(e) => return Gathered { mistakes: vec![e], ..Gathered::default() },
     };
     let mut table = known.clone();
-    let whole = file.is_none();
-    let mut overlays = Vec::new();
-    for source in file.into_iter().chain(overrides.iter().map(|item| Overlay::setting(item, &known))) {
-        match source {
-            Ok(overlay) => overlays.push(overlay),
-            Err(e) => mistakes.push(e),
-        }
-    }
+    let has_file = !matches!(base, Base::Given(None));
+    let first_unresolved = usize::from(matches!(base, Base::Resolved(_)));
+    let foreign::Translated { mut overlays, remarks } = read_overlays(base, overrides, &known, &mut mistakes);
+    overlays.iter_mut().skip(first_unresolved).for_each(Overlay::normalize_sources);
+    let prompt_files = prompt_files::resolve(&mut overlays, first_unresolved, &mut mistakes);
+
     let (method, fitting) = methods::apply(&mut overlays).map_err(|e| mistakes.push(e)).ok().flatten().unzip();
-    let recipe = recipes::chosen(&mut overlays, !whole, fitting).unwrap_or_else(|e| {
+    let recipe = recipes::chosen(&mut overlays, has_file || !remarks.notes.is_empty(), fitting).unwrap_or_else(|e| {
         mistakes.push(e);
         None
     });
@@ -119,7 +157,7 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
     if by_steps {
         put(&mut table, "run.epochs", Value::Float(0.0));
     }
-    Gathered { recipe, method, ..finish(table, &known, mistakes) }
+    Gathered { recipe, method, remarks, prompt_files, ..finish(table, &known, mistakes) }
 }
 
 /// Whether `run.steps` comes from a higher-priority source than `run.epochs`.

@@ -1,8 +1,12 @@
-//! Merges tables of settings. Reports unknown keys with the nearest known name, and checks types against the defaults.
+//! Merges tables of settings. Reports unknown keys, and checks types against the defaults.
 
 use super::error::ConfigError;
-use strsim::levenshtein as distance;
+use super::hints::{suggest_key, suggest_section};
 use toml::{Table, Value};
+
+/// The keys that 0 switches off. Other trainers write -1 for that.
+const OFF_AT_ZERO: [&str; 5] =
+    ["eval.every", "eval.questions", "checkpoint.keep_every", "rollout.top_k", "optim.warmup_steps"];
 
 /// The value at a dotted key.
 pub(super) fn at<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
@@ -38,10 +42,10 @@ pub(super) fn merge(
         let unknown = |path: &str| ConfigError::UnknownKey {
             key: path.to_owned(),
             origin: origin.into(),
-            hint: hint(path, root),
+            hint: suggest_key(path, root),
         };
         match (base.get_mut(&key), value) {
-            (None, Value::Table(inner)) => match section(&path, root) {
+            (None, Value::Table(inner)) => match suggest_section(&path, root) {
                 Some(hint) => mistakes.push(ConfigError::UnknownKey { key: path, origin: origin.into(), hint }),
                 // Report each key separately, because it may be a known alias.
                 None if !inner.is_empty() => {
@@ -70,6 +74,7 @@ pub(super) fn merge(
 /// Integers are converted to floats, and scalars to strings, where those are expected.
 fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
     match (current, value) {
+        (_, Value::Integer(-1)) if OFF_AT_ZERO.contains(&path) => Ok(Value::Integer(0)),
         (Value::Float(_), Value::Integer(i)) => Ok(Value::Float(i as f64)),
         (Value::String(_), v @ (Value::Integer(_) | Value::Float(_) | Value::Boolean(_))) => {
             Ok(Value::String(v.to_string()))
@@ -80,33 +85,6 @@ fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigErro
             message: format!("expects {} such as `{a}`, got `{b}`", a.type_str()),
         }),
     }
-}
-
-/// Suggests a replacement for an unknown key.
-fn hint(path: &str, root: &Table) -> String {
-    if let Some(a) = super::aliases::alias(path).next() {
-        return format!("; {}'s {} is `{}` here", a.system, a.name, a.key);
-    }
-    let mut keys = Vec::new();
-    flatten(root, "", &mut keys);
-    let leaf = path.rsplit('.').next().unwrap_or(path);
-    let score = |key: &String| {
-        let tail = key.rsplit('.').next().unwrap_or(key);
-        distance(key, path).min(distance(tail, leaf) + 1)
-    };
-    match keys.iter().min_by_key(|k| score(k)) {
-        Some(best) if score(best) <= 1 + leaf.len() / 2 => format!("; did you mean `{best}`?"),
-        _ => format!("; sections are {}", root.keys().cloned().collect::<Vec<_>>().join(", ")),
-    }
-}
-
-/// Suggests the intended section if `path` looks like a misspelling of one.
-fn section(path: &str, root: &Table) -> Option<String> {
-    let mut keys = Vec::new();
-    flatten(root, "", &mut keys);
-    let sections = keys.iter().filter_map(|key| key.rsplit_once('.')).map(|(section, _)| section);
-    let (off, best) = sections.map(|s| (distance(s, path), s)).min()?;
-    (off <= (path.chars().count() / 4).max(1)).then(|| format!("; did you mean `[{best}]`?"))
 }
 
 /// Dotted keys of all values.

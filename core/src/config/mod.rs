@@ -7,13 +7,18 @@ mod digest;
 mod error;
 mod explain;
 mod extend;
+mod foreign;
+mod hints;
 mod load;
 mod merge;
 mod methods;
 mod overlay;
 mod presets;
+mod prompt_files;
 mod recipes;
 mod sections;
+#[doc(hidden)]
+pub mod sources;
 mod train;
 mod validate;
 mod versions;
@@ -22,12 +27,14 @@ mod younger;
 
 pub use crate::deprecated::config::*;
 pub use crate::vote::Truncated;
-#[doc(hidden)]
-pub use aliases::alias;
 pub use aliases::{ALIASES, Alias};
+#[doc(hidden)]
+pub use aliases::{Conversion, alias};
 pub use digest::digest;
 pub use error::ConfigError;
 pub use explain::{Key, Section, annotated, explain, key, reference, sections};
+#[doc(hidden)]
+pub use foreign::BARE_OVERRIDES;
 pub use load::{Examined, examine, from_toml, load, load_resolved, to_table, to_toml};
 pub use merge::put;
 pub use methods::methods;
@@ -88,7 +95,26 @@ pub struct RunConfig {
 impl RunConfig {
     /// Whether a group is dropped if its vote gives no reward signal.
     pub fn gates(&self) -> bool {
-        self.rollout.reward.rule().by_vote || self.vote.gate_all
+        self.rollout.reward.rule().by_vote || self.vote.gate_all || self.gives_function(GroundTruth::Majority)
+    }
+
+    /// Whether rewards come from Python functions that get this as their ground truth.
+    #[doc(hidden)]
+    pub fn gives_function(&self, truth: GroundTruth) -> bool {
+        self.rollout.reward == RewardSource::Function && self.rollout.ground_truth == truth
+    }
+
+    /// Whether the training data's labels reach the rewards.
+    #[doc(hidden)]
+    pub fn rewards_by_labels(&self) -> bool {
+        self.rollout.reward.rule().needs_labels || self.gives_function(GroundTruth::Label)
+    }
+
+    /// The bytes of `checkpoint.texts_mb` that are reserved for the responses of evaluations.
+    #[doc(hidden)]
+    pub fn evaluation_text_bytes(&self) -> u64 {
+        let evaluates = self.eval.enabled && !self.data.test.is_empty() && self.data.behaviours().audits;
+        if evaluates { self.checkpoint.texts_mb.saturating_mul(1_000_000) / 4 } else { 0 }
     }
 
     /// Whether a group's own vote decides if it is rewarded, so that the group is dropped if that vote gives no reward
@@ -188,13 +214,16 @@ impl RunConfig {
         self.objective.kind == ObjectiveKind::Imitation
     }
 
-    /// Returns a copy that is safe to publish. User commands are redacted, because they may contain keys and paths.
+    /// Returns a copy that is safe to publish. User commands and arguments are redacted, because they may hold keys.
     pub fn published(&self) -> Self {
         let mut c = self.clone();
         for command in [&mut c.rollout.reward_command, &mut c.vote.extract_command] {
             if !command.trim().is_empty() {
                 "(a program)".clone_into(command);
             }
+        }
+        if !c.rollout.reward_kwargs.is_empty() {
+            "(not shown)".clone_into(&mut c.rollout.reward_kwargs);
         }
         c
     }

@@ -2,6 +2,7 @@
 
 use super::error::ConfigError;
 use super::merge::at;
+use super::sources;
 use std::path::Path;
 use toml::{Table, Value};
 
@@ -36,13 +37,41 @@ impl Overlay {
         let text = text.trim();
         let is_text = at(known, key).is_some_and(Value::is_str) && !text.starts_with(['"', '\'']);
         let value = if is_text { Value::String(text.to_owned()) } else { scalar(text) };
-        let mut parts = key.rsplit('.');
-        let last = parts.next().filter(|k| !k.is_empty()).ok_or_else(wrong)?;
-        let mut table = Table::from_iter([(last.to_owned(), value)]);
-        for part in parts {
-            table = Table::from_iter([(part.to_owned(), Value::Table(table))]);
+        if key.is_empty() || key.ends_with('.') {
+            return Err(wrong());
         }
-        Ok(Self { table, origin: "--set".to_owned() })
+        let mut overlay = Self::empty("--set");
+        overlay.set(key, value);
+        Ok(overlay)
+    }
+
+    pub fn empty(origin: &str) -> Self {
+        Self { table: Table::new(), origin: origin.to_owned() }
+    }
+
+    /// Sets a dotted key, and makes its sections as needed.
+    pub fn set(&mut self, key: &str, value: Value) {
+        insert(&mut self.table, key, value);
+    }
+
+    /// Removes a key of a section and returns its value.
+    pub fn take(&mut self, section: &str, key: &str) -> Option<Value> {
+        self.table.get_mut(section)?.as_table_mut()?.remove(key)
+    }
+
+    /// Gives the places of data sets the one form that the rest of Quorum reads.
+    pub fn normalize_sources(&mut self) {
+        for key in sources::KEYS {
+            let places = match at(&self.table, key) {
+                Some(Value::String(value)) => Some(sources::split(value)),
+                Some(Value::Array(items)) => items.iter().map(|item| item.as_str().map(str::to_owned)).collect(),
+                _ => None,
+            };
+            if let Some(mut places) = places {
+                places.iter_mut().for_each(sources::rewrite_split);
+                self.set(key, sources::join(places).into());
+            }
+        }
     }
 
     pub fn has(&self, section: &str, key: &str) -> bool {
@@ -50,8 +79,21 @@ impl Overlay {
     }
 }
 
-/// Parses a TOML value, falling back to a plain string.
+fn insert(table: &mut Table, key: &str, value: Value) {
+    let Some((section, rest)) = key.split_once('.') else {
+        table.insert(key.to_owned(), value);
+        return;
+    };
+    if let Value::Table(inner) = table.entry(section).or_insert_with(|| Table::new().into()) {
+        insert(inner, rest, value);
+    }
+}
+
+/// Parses a TOML value or one of Python's booleans, falling back to a plain string.
 fn scalar(text: &str) -> Value {
+    if matches!(text, "True" | "False") {
+        return Value::Boolean(text == "True");
+    }
     let read = format!("v = {text}").parse::<Table>().ok().and_then(|mut t| t.remove("v"));
     read.unwrap_or_else(|| Value::String(text.to_owned()))
 }

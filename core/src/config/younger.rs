@@ -113,6 +113,9 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.pages", "''"), ("data.split_pages", "false"), ("data.max_pages", "100")],
     &[("view.crop", "true"), ("view.fixed", "false")],
     &[("cluster.hosts", "[]")],
+    &[("run.report_to", "[]"), ("run.project", "''"), ("run.name", "''")],
+    &[("rollout.reward_functions", "[]"), ("rollout.reward_kwargs", "''"), ("rollout.ground_truth", "'label'")],
+    &[("optim.warmup_ratio", "0.0")],
 ];
 
 /// Parses a legacy value.

@@ -91,7 +91,12 @@ pub(super) fn no_signal(c: &RunConfig) -> Remedy {
     match c.rollout.reward {
         RewardSource::GroundTruth => (
             &["data.train_labels", "rollout.reward"],
-            "check that the labels of data.train_labels have the same format as the model's answers".to_owned(),
+            "check that the labels (data.answer_column or data.train_labels) have the same format as the model's answers"
+                .to_owned(),
+        ),
+        RewardSource::Function | RewardSource::Command => (
+            &["rollout.reward"],
+            "read some responses with `quorum ledger RUN show 1 0`, and try your reward on them".to_owned(),
         ),
         RewardSource::Judge => (
             &["judge.prompt", "judge.max_new_tokens"],

@@ -3,6 +3,7 @@
 use super::point::{Point, groups, mean, share, sum};
 use super::{advice, percent};
 use crate::config::RunConfig;
+use crate::reward::RewardSource;
 
 /// Why a run learned nothing, and the one change that is most likely to help.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +20,7 @@ impl NoSignal {
         }
         let explained = explain_missing_answers(steps, config).or_else(|| explain_votes(steps, config));
         Some(explained.unwrap_or_else(|| {
-            let cause = if config.imitates() { "no row had a pseudo-label" } else { "no group had different rewards" };
+            let cause = if config.imitates() { "no row had a pseudo-label" } else { describe_equal_rewards(steps) };
             Self::new(cause, advice::no_signal(config).1)
         }))
     }
@@ -27,6 +28,14 @@ impl NoSignal {
     fn new(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { cause: cause.into(), remedy: remedy.into() }
     }
+}
+
+fn are_rewards_zero(steps: &[Point]) -> bool {
+    steps.iter().all(|step| step.reward == Some(0.0))
+}
+
+fn describe_equal_rewards(steps: &[Point]) -> &'static str {
+    if are_rewards_zero(steps) { "every reward was 0" } else { "the rewards within each group were equal" }
 }
 
 fn explain_missing_answers(steps: &[Point], config: &RunConfig) -> Option<NoSignal> {
@@ -43,6 +52,10 @@ fn explain_missing_answers(steps: &[Point], config: &RunConfig) -> Option<NoSign
         let cause = format!("{} of the responses were cut off", percent(truncated));
         return Some(NoSignal::new(cause, "train again with a higher rollout.max_new_tokens"));
     }
+    if config.rollout.reward == RewardSource::Function && !config.gates() {
+        // The functions read the responses themselves.
+        return None;
+    }
     if config.vote.extract.whole || config.vote.by_program() || !config.data.schema.is_empty() {
         let cause = format!("{} of the responses had no answer", percent(missing));
         return Some(NoSignal::new(cause, format!("read some responses, since {}", advice::unanswered(config).1)));
@@ -56,11 +69,14 @@ fn explain_votes(steps: &[Point], config: &RunConfig) -> Option<NoSignal> {
         let most = share(steps, count).filter(|share| *share >= 0.5)?;
         Some(NoSignal::new(format!("{} of the groups {what}", percent(most)), format!("train again with {change}")))
     };
-    let unanimous =
-        explain(|step| step.unanimous, "were unanimous", "a higher rollout.temperature or harder questions");
+    let unanimous = explain(
+        |step| step.unanimous,
+        "were unanimous, so the rewards within them were equal",
+        "a higher rollout.temperature or harder questions",
+    );
     let unanimous = unanimous.filter(|_| !config.imitates());
     if !config.gates() {
-        return unanimous;
+        return unanimous.filter(|_| !are_rewards_zero(steps));
     }
     let more_votes = if config.teacher.votes() { "more teacher.samples" } else { "a larger rollout.group_size" };
     unanimous
@@ -92,5 +108,15 @@ mod tests {
             assert_eq!(NoSignal::find(&[Point { used: Some(1.0), ..idle }, step], &config), None);
         }
         assert_eq!(NoSignal::find(&[], &config), None);
+    }
+
+    #[test]
+    fn equal_rewards_are_told_from_rewards_of_zero() {
+        let mut config = RunConfig::default();
+        config.rollout.reward = RewardSource::GroundTruth;
+        let idle = Point { groups: Some(8.0), used: Some(0.0), answered: Some(1.0), ..Point::default() };
+        let cause = |step| NoSignal::find(&[step], &config).unwrap().cause;
+        assert_eq!(cause(Point { reward: Some(0.0), unanimous: Some(8.0), ..idle }), "every reward was 0");
+        assert_eq!(cause(Point { reward: Some(0.5), ..idle }), "the rewards within each group were equal");
     }
 }

@@ -59,6 +59,8 @@ pub struct Point {
     pub mismatch: Option<f64>,
     /// Groups in which that difference exceeds `learner.max_mismatch_nats`.
     pub mismatched: Option<f64>,
+    /// The mean reward.
+    pub reward: Option<f64>,
     /// The version that the step rolled back to, if it was a rollback.
     pub rollback_to: Option<u64>,
     /// With a schema, the share of responses that have a fitting value for every field.
@@ -102,6 +104,7 @@ impl Point {
             nonfinite: get("nonfinite"),
             mismatch: get("mismatch_nats"),
             mismatched: get("groups_mismatched"),
+            reward: get("reward_mean"),
             rollback_to: get("rollback_to").map(|version| version as u64),
             valid: get("valid_ratio"),
         }

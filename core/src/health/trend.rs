@@ -199,8 +199,7 @@ pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &
     const FALL: Thresholds = Thresholds { watch: 0.1, collapse: 0.2 };
 
     // A policy trained on an external signal may rightly overturn the start model's answers.
-    let reward = config.rollout.reward;
-    if reward.rule().needs_labels || reward == RewardSource::Command || !config.teacher.run.is_empty() {
+    if config.rewards_by_labels() || config.rollout.reward == RewardSource::Command || !config.teacher.run.is_empty() {
         return;
     }
     let Some(now) = anchor_retention(tail) else { return };

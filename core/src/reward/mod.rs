@@ -1,5 +1,6 @@
 //! Rewards for a group's samples, given the vote.
-//! Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9).
+//! Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9), except from
+//! the user's Python functions.
 
 use crate::types::Completion;
 use crate::vote::{VoteRecord, VoteRule};
@@ -61,10 +62,14 @@ pub enum RewardSource {
     Random: random,
     /// The output of `rollout.reward_command`.
     Command: command,
+    /// The weighted sum of the Python functions in `rollout.reward_functions`.
+    Function: function,
 }
 }
 
 pub use command::bounded;
+#[doc(hidden)]
+pub use function::RewardFunction;
 
 /// The properties of a reward, so that callers need not match on its source.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The versions of `data.rules`: how files, choices and responses are read.
 
-pub(crate) const NEWEST: u32 = 7;
+pub(crate) const NEWEST: u32 = 8;
 
 /// What a version of `data.rules` understands. A file that earlier versions refuse as a whole needs no entry, because
 /// no run can have begun with it.
@@ -58,6 +58,15 @@ pub struct DataRules {
     /// Items are matched by the cells that tell them apart, and their cells are read and spelled as fields are.
     #[doc(hidden)]
     pub treats_items_as_fields: bool,
+    /// A template or a system prompt may be a file or Jinja, and an assistant's unfinished turn is continued.
+    #[doc(hidden)]
+    pub foreign_prompts: bool,
+    /// Training labels are read as test labels are, and a repeated id is never matched by guess.
+    #[doc(hidden)]
+    pub reads_labels_as_data: bool,
+    /// Steps report their accuracy where there are labels, and evaluations keep responses and tell test sets apart.
+    #[doc(hidden)]
+    pub audits: bool,
 }
 
 impl DataRules {
@@ -83,6 +92,9 @@ impl DataRules {
             checks_surroundings: version >= 7,
             checks_all_parts: version >= 7,
             treats_items_as_fields: version >= 7,
+            foreign_prompts: version >= 8,
+            reads_labels_as_data: version >= 8,
+            audits: version >= 8,
         }
     }
 
@@ -107,7 +119,11 @@ pub(crate) fn version_to_resume(requested: u32, stored: u32) -> u32 {
 
 /// The newest version with the same tokens, unless that would change the configuration's digest.
 pub(crate) fn upgrade(version: u32) -> u32 {
-    let has_same_tokens = |&newer: &u32| DataRules::new(newer).own_markup == DataRules::new(version).own_markup;
+    let stored = DataRules::new(version);
+    let has_same_tokens = |&newer: &u32| {
+        let newer = DataRules::new(newer);
+        newer.own_markup == stored.own_markup && newer.foreign_prompts == stored.foreign_prompts
+    };
     (version..=NEWEST).rfind(has_same_tokens).filter(|_| has_newest_digest(version)).unwrap_or(version)
 }
 

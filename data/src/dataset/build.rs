@@ -73,6 +73,10 @@ impl Builder<'_> {
         notes.extend(
             (chat.more > 0).then_some(Note::LaterQuestions).into_iter().chain(chat.rendered.then_some(Note::Rendered)),
         );
+        let prefill = chosen.implied.prefill.as_ref().and_then(|column| self.prose(column)).or(chat.prefill.take());
+        notes.extend(prefill.is_some().then_some(Note::Continued));
+        notes.extend((chat.has_stray_reply && prefill.is_none()).then_some(Note::AssistantLeftOut));
+        notes.extend(self.check_shadowed(&chat));
         let cells = self.images(&mut chat, &mut notes)?;
         let shown = self.shown(chat.question)?;
         let mut question =
@@ -105,13 +109,24 @@ impl Builder<'_> {
         }
         let question = place_pages(&question, order.iter().map(|&i: &usize| loaded[i].len()));
         let images = order.into_iter().flat_map(|i| loaded[i].clone()).collect();
-        let record = Record { row: 0, id, question, images, answer: None, response, system, choices, field: None };
+        let set = chosen.implied.set.as_ref().and_then(|column| self.prose(column));
+        let record = Record { id, question, images, response, system, choices, prefill, set, ..Record::default() };
         Ok(Built { record, labels, notes, images: loaded.concat() })
     }
 
     fn conversation(&self) -> Result<Conversation, Fault> {
         let read = |column: &String| Conversation::from_cell(column, self.row.column(column), self.rules);
         self.chosen.question.as_ref().map_or_else(|| Ok(Conversation::default()), read)
+    }
+
+    /// A note if the ignored column `prompt` has more than the question that is used.
+    fn check_shadowed(&self, used: &Conversation) -> Option<Note> {
+        let column = self.chosen.shadowed.as_ref().filter(|column| !self.row.column(column).is_missing())?;
+        let is_same = Conversation::from_cell(column, self.row.column(column), self.rules).is_ok_and(|ignored| {
+            let has_same_question = without_images(&ignored.question) == without_images(&used.question);
+            has_same_question && ignored.system == used.system && ignored.prefill.is_none()
+        });
+        (!is_same).then(|| Note::Shadowed(quoted(column)))
     }
 
     fn text(&self, column: Option<&String>) -> Result<Option<String>, Fault> {
@@ -149,10 +164,10 @@ impl Builder<'_> {
         let implied = &self.chosen.implied;
         if let Some(column) = &self.chosen.replaced {
             let own = Conversation::from_cell(column, self.row.column(column), self.rules);
-            notes.extend(
-                own.is_ok_and(|own| without_images(&own.question) != without_images(question))
-                    .then(|| Note::Replaced(quoted(column))),
-            );
+            let note = if self.chosen.answer.is_some() { Note::Replaced } else { Note::ReplacedUnlabelled };
+            if own.is_ok_and(|own| without_images(&own.question) != without_images(question)) {
+                notes.push(note(quoted(column)));
+            }
         }
         for column in implied.context.iter().rev().chain(&implied.input).filter(|c| !self.row.column(c).is_missing()) {
             match self.prose(column) {

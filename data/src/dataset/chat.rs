@@ -3,7 +3,8 @@
 
 use super::cells::{Cell, wrong};
 use super::markup;
-use super::name::quoted;
+use super::name::{folded, quoted};
+use super::prefill::is_unfinished;
 use crate::fault::Fault;
 use crate::prompt::IMAGE_PLACEHOLDER;
 use quorum_core::rules::DataRules;
@@ -21,6 +22,10 @@ pub(super) struct Conversation {
     pub images: Vec<Cell>,
     /// The assistant's reply to the question.
     pub response: Option<String>,
+    /// The beginning of that reply instead, if the conversation ends inside it.
+    pub prefill: Option<String>,
+    /// Whether the conversation is meant as a prompt, and still has a finished reply.
+    pub has_stray_reply: bool,
     /// Questions after the first, which are not read.
     pub more: usize,
     /// Image placeholders in the turns after the question.
@@ -100,14 +105,26 @@ impl Conversation {
             }
             None => Self { question: cell.text(column)?.unwrap_or_default(), ..Self::default() },
         };
+        // TRL and verl continue the assistant's turn in a column of this name.
+        let mut is_prompt = folded(column) == "prompt";
         if let Some(turns) = markup::rendered(&this.question).filter(|_| rules.prompts) {
-            let inner = Self::read(column, &turns, rules)?;
+            let mut inner = Self::read(column, &turns, rules)?;
+            let trimmed = this.question.trim_end();
+            if let Some(reply) = inner.response.as_mut().filter(|_| rules.foreign_prompts) {
+                // A reply that no mark closes ends the text, and a continuation follows its white space.
+                is_prompt = trimmed.ends_with(reply.as_str());
+                reply.extend(this.question.strip_prefix(trimmed).filter(|_| is_prompt));
+            }
             append(&mut this.system, &inner.system);
             let response = this.response.or(inner.response);
             this = Self { system: this.system, images: this.images, response, rendered: true, ..inner };
         }
         if this.question.trim().is_empty() {
             return Err(Fault::new(Fault::MISSING_FIELD, format!("no question in column `{column}`")));
+        }
+        if rules.foreign_prompts && this.more == 0 {
+            this.prefill = this.response.take_if(|reply| is_unfinished(reply, is_prompt));
+            this.has_stray_reply = is_prompt && this.response.as_ref().is_some_and(|reply| !reply.trim().is_empty());
         }
         Ok(this)
     }

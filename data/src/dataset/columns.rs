@@ -23,8 +23,10 @@ pub(super) struct Chosen {
     pub shown: Vec<(String, Option<String>)>,
     pub template: Template,
     pub implied: Implied,
-    /// The question column of a labelled file, if one fixed question replaces it.
+    /// The question column, if one fixed question replaces it.
     pub replaced: Option<String>,
+    /// The column `prompt`, if the questions come from another only because its name is preferred.
+    pub shadowed: Option<String>,
 }
 
 /// A column that is not there.
@@ -61,6 +63,7 @@ impl Chosen {
             template,
             implied: Implied::default(),
             replaced: None,
+            shadowed: None,
         };
         if !missing.is_empty() {
             missing.extend(chosen.likely_images(options, available, &missing));
@@ -78,7 +81,10 @@ impl Chosen {
             chosen.answer = implied::label_column(&chosen, available);
             chosen.implied.label = chosen.answer.is_some();
         }
-        if chosen.template.is_fixed() && chosen.answer.is_some() {
+        if chosen.question.is_some() && question.contains('|') && options.rules().foreign_prompts {
+            chosen.shadowed = spelled("prompt", available, true).filter(|name| !chosen.reads(name));
+        }
+        if chosen.template.is_fixed() && (chosen.answer.is_some() || options.rules().foreign_prompts) {
             chosen.replaced = choose("question", &question, available, loose).ok().flatten().and_then(|mut c| c.pop());
         }
         Ok(chosen)
@@ -117,7 +123,9 @@ impl Chosen {
             .iter_mut()
             .filter(|(_, role)| self.implied.label && *role == "answer")
             .for_each(|(_, role)| *role = IMPLIED);
-        for name in self.implied.names().map(|(name, _)| name).chain(self.replaced.as_deref()) {
+        for name in
+            self.implied.names().map(|(name, _)| name).chain(self.replaced.as_deref()).chain(self.shadowed.as_deref())
+        {
             if !names.iter().any(|(n, _)| *n == name) {
                 names.push((name, IMPLIED));
             }

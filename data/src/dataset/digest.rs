@@ -30,6 +30,9 @@ impl Dataset {
             if record.system.is_some() || !record.choices.is_empty() {
                 field(&mut both, Some(serde_json::json!([record.system, record.choices]).to_string()));
             }
+            if record.prefill.is_some() {
+                field(&mut both, record.prefill.as_ref());
+            }
             field(&mut both, Some((record.images.len() as u64).to_le_bytes()));
             // An image's other cells would only read it again, and a page's pixels depend on the renderer.
             let is_first_cell = record.field.as_ref().is_none_or(|question| question.index == 0);

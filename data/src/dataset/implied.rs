@@ -4,10 +4,16 @@ use super::OpenOptions;
 use super::available::Available;
 use super::columns::{Chosen, spelled};
 use crate::record::Columns;
+use crate::template::TRIMMED_QUESTION;
 use quorum_core::answer::options::letter;
 
 /// Options that the question shows already, as `write_parquet` stores them.
 pub(crate) const SHOWN_CHOICES: &str = "shown_choices";
+
+/// The beginning of the assistant's turn, as `write_parquet` stores it.
+pub(crate) const PREFILL: &str = "assistant_prefill";
+/// verl's name for the set that a row comes from.
+const SET: &str = "data_source";
 
 const QUESTIONS: &str = "instruction|conversation|texts|question_text|user_prompt";
 const LABELS: &str = "answers|multiple_choice_answer|correct_answer|gt_answer|gt_answers|gold_answer|final_answer|answer_key|answer_idx|\
@@ -37,6 +43,8 @@ pub(super) struct Implied {
     pub index: Option<String>,
     /// Video, audio and earlier turns.
     pub unsupported: Vec<String>,
+    pub prefill: Option<String>,
+    pub set: Option<String>,
 }
 
 fn present<'a>(names: &'a str, available: &'a [Available]) -> impl Iterator<Item = String> + 'a {
@@ -80,6 +88,7 @@ impl Implied {
             spare_images: unread(&options.columns.image),
             index: present("index", available).next(),
             unsupported: unread(UNSUPPORTED),
+            set: present(SET, available).next().filter(|_| options.rules().audits),
             ..Self::default()
         };
         // One fixed question has nothing to do with the file's own.
@@ -87,11 +96,12 @@ impl Implied {
             return this;
         }
         this.system = unread(SYSTEM).into_iter().next();
+        this.prefill = unread(PREFILL).pop().filter(|_| options.rules().foreign_prompts);
         this.choices = present(CHOICES, available).next().map_or_else(|| option_columns(available), |name| vec![name]);
         this.shows_choices = this.choices.iter().any(|name| is_read(name) || name == SHOWN_CHOICES);
         // A preset knows its layout.
         if options.preset.is_empty() {
-            this.extend_prompt = options.template == "{question}";
+            this.extend_prompt = ["{question}", TRIMMED_QUESTION].contains(&options.template.as_str());
             this.context = unread(CONTEXT);
             this.input = unread("input").pop().filter(|_| chosen.question == present("instruction", available).next());
         }
@@ -109,6 +119,8 @@ impl Implied {
             (&self.spare_images, None),
             (self.index.as_slice(), None),
             (&self.unsupported, None),
+            (self.prefill.as_slice(), Some("prefill")),
+            (self.set.as_slice(), None),
         ];
         groups.into_iter().flat_map(|(names, role)| names.iter().map(move |name| (name.as_str(), role)))
     }

@@ -38,9 +38,12 @@ mod notes;
 mod open;
 mod options;
 mod picture;
+mod prefill;
 mod reading;
 mod repeats;
+mod rows;
 mod select;
+mod several;
 mod sniff;
 mod source;
 mod split_folders;
@@ -58,10 +61,12 @@ pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 #[doc(hidden)]
 pub use formats::{CsvExpectation, ParquetType, SavedCsv, SavedRow, SheetRequest};
 pub use formats::{Worksheet, read_worksheet, shows_percentage_or_date, workbook_as_csv};
-pub(crate) use implied::SHOWN_CHOICES;
+pub(crate) use implied::{PREFILL, SHOWN_CHOICES};
 #[doc(hidden)]
 pub use name::folded as fold_column_name;
 pub use options::{ImageCheck, OpenOptions};
+#[doc(hidden)]
+pub use rows::SourceRow;
 pub use select::select_files;
 pub(crate) use stored::Page;
 pub use stored::StoredImage;
@@ -80,6 +85,10 @@ pub struct Dataset {
     path: PathBuf,
     records: Vec<Record>,
     files: Vec<FileRows>,
+    /// The rows in those files, usable or not.
+    row_count: u64,
+    /// The column whose questions a fixed template replaces.
+    replaced_column: Option<String>,
     skipped_rows: Vec<SkippedRow>,
     skipped: Vec<Skipped>,
     by_kind: BTreeMap<&'static str, u64>,
@@ -108,6 +117,8 @@ struct FileRows {
     /// Number of its first row.
     first: u64,
     path: PathBuf,
+    /// Its format, if it is a table.
+    table: Option<kinds::Kind>,
     /// Rows of the file, each with its line, ascending; none of a file without lines.
     lines: Vec<(u64, u64)>,
 }
@@ -119,6 +130,8 @@ impl Dataset {
             path: path.to_path_buf(),
             records: Vec::new(),
             files: Vec::new(),
+            row_count: 0,
+            replaced_column: None,
             skipped_rows: Vec::new(),
             skipped: Vec::new(),
             by_kind: BTreeMap::new(),
@@ -209,6 +222,12 @@ impl Dataset {
     /// The columns of its files, used or ignored.
     pub fn columns(&self) -> &[ColumnUse] {
         &self.columns
+    }
+
+    /// The column whose questions a fixed template replaces by others.
+    #[doc(hidden)]
+    pub fn replaced_column(&self) -> Option<&str> {
+        self.replaced_column.as_deref()
     }
 
     /// Where it was read from.

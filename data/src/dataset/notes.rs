@@ -1,5 +1,6 @@
 //! Notes for the user about how rows were interpreted, counted over a data set.
 
+use super::PREFILL;
 use crate::decode::Loss;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
@@ -12,6 +13,12 @@ pub(super) enum Note {
     Rendered,
     /// With the column.
     Replaced(String),
+    /// The same in data without labels, where it is usually meant, and gets no line.
+    ReplacedUnlabelled(String),
+    /// With the column.
+    Shadowed(String),
+    Continued,
+    AssistantLeftOut,
     /// With the columns.
     Added(String),
     /// With the columns, and the lines of a template that shows them.
@@ -44,6 +51,16 @@ impl Note {
                 "--question (data.template) replaces the questions in column `{column}`, so the labels must answer \
                  it; to evaluate a run on the file's own questions: quorum eval RUN_DIR --set \
                  'data.template={{question}}'"
+            ),
+            Self::ReplacedUnlabelled(_) => String::new(),
+            Self::Shadowed(column) => format!(
+                "column `{column}` differs from the question and is ignored; to use it, set data.question_column = \
+                 \"{column}\""
+            ),
+            Self::Continued => "the prompt ends inside the assistant's turn, which the model continues".into(),
+            Self::AssistantLeftOut => format!(
+                "the assistant's text in the prompt looks finished, so it is dropped from the prompt; the model \
+                 continues any text in a column `{PREFILL}`"
             ),
             Self::Added(columns) => format!("the prompt includes {columns}; data.template sets another layout"),
             Self::HiddenChoices(columns, lines) => {
@@ -92,6 +109,15 @@ impl Notes {
     }
 
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(note, rows)| format!("{}: {}", count(*rows, "row"), note.text()))
+        let shown = self.0.iter().filter(|(note, _)| !matches!(note, Note::ReplacedUnlabelled(_)));
+        shown.map(|(note, rows)| format!("{}: {}", count(*rows, "row"), note.text()))
+    }
+
+    /// The column whose questions a fixed template replaces.
+    pub fn find_replaced_column(&self) -> Option<String> {
+        self.0.keys().find_map(|note| match note {
+            Note::Replaced(column) | Note::ReplacedUnlabelled(column) => Some(column.clone()),
+            _ => None,
+        })
     }
 }

@@ -5,7 +5,7 @@ use super::answers::Labels;
 use super::build::Built;
 use super::documents::place_pages;
 use super::images::{Checked, LoadedFile, Loader};
-use super::kinds::Input;
+use super::kinds::{Input, Kind};
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
 use super::source::{self, Source};
@@ -18,6 +18,7 @@ use crate::prompt::{ImagePlacement, place_images};
 use crate::record::Record;
 use crate::template::Template;
 use quorum_core::answer::options::after_letter;
+use quorum_core::config::sources;
 use quorum_core::parallel::each;
 use quorum_core::text::count;
 use std::collections::HashSet;
@@ -38,13 +39,25 @@ struct Gathered {
 impl Dataset {
     /// Reads a `.parquet`, `.jsonl`, `.json`, `.csv`, `.tsv`, `.xlsx`, `.arrow` or `.tar` file; a directory of such
     /// files (by name; rows count on), else of images and documents; or one split of a directory, `DIR#SPLIT`.
+    /// A list of these, such as `["a.jsonl", "b#train"]`, is read as one data set.
     ///
     /// # Errors
     /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
+        let places = path.to_str().map(sources::split).unwrap_or_default();
+        if places.len() > 1 {
+            return Self::open_several(path, &places, options);
+        }
         if !options.schema.is_empty() {
             return Self::open_cells(path, options);
         }
+        let mut data = Self::open_one(path, options)?;
+        data.keep_useful_sets();
+        Ok(data)
+    }
+
+    /// As [`Self::open`], for one place and no schema.
+    pub(super) fn open_one(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
         PageSelection::parse(&options.pages).map_err(|reason| DataError::Pages { reason })?;
         let progress = Progress::new("reading", path);
@@ -66,6 +79,8 @@ impl Dataset {
             return Err(DataError::NoRecords { path: path.to_path_buf(), rows, first });
         }
         letters::assign(&mut data.records, labels, options, &mut notes);
+        data.row_count = rows;
+        data.replaced_column = notes.find_replaced_column();
         data.notes.extend(notes.lines().chain(data.split_named_class()));
         let repeats = repeats::count(&data.records);
         if repeats > 0 {
@@ -137,7 +152,8 @@ impl Gathered {
     fn add(&mut self, file: &Input, outcomes: Vec<Outcome>) {
         let first = self.rows;
         let lines = outcomes.iter().filter_map(|o| Some((o.number, o.line?))).collect();
-        self.data.files.push(FileRows { first, path: file.path.clone(), lines });
+        let table = Some(file.kind).filter(|kind| *kind != Kind::Image);
+        self.data.files.push(FileRows { first, path: file.path.clone(), table, lines });
         self.data.records.reserve(outcomes.len());
         for Outcome { number, built, .. } in outcomes {
             let row = first + number;
@@ -177,7 +193,7 @@ fn add_options_past_z(mut built: Built, options: &OpenOptions) -> Result<Built, 
     Ok(built)
 }
 
-fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
+pub(super) fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
     items.retain(|item| !to.contains(item));
     to.extend(items);
 }

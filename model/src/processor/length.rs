@@ -36,10 +36,19 @@ impl Processor {
         text: &str,
         images: &[(u32, u32)],
     ) -> Result<PromptLength, ModelError> {
+        self.measure_turns(super::Turns { system, text, prefill: None }, images)
+    }
+
+    /// The same for [`Processor::encode_turns`].
+    ///
+    /// # Errors
+    /// As for [`Self::prompt_length`].
+    #[doc(hidden)]
+    pub fn measure_turns(&self, turns: super::Turns, images: &[(u32, u32)]) -> Result<PromptLength, ModelError> {
         if self.is_contrastive() {
             return self.length_of_image_alone(images);
         }
-        let messages = self.conversation(system, text, images.len())?;
+        let messages = self.conversation(turns, images.len())?;
         if let Some(image_tokens) = self.own_tokens.map(|tokens| tokens * images.len()) {
             return Ok(PromptLength {
                 tokens: self.conversation_ids(&messages)?.len() + image_tokens,

@@ -453,6 +453,9 @@ pub struct PromptSpec {
     /// The row's own system message, which takes the place of `template.system`.
     #[prost(string, optional, tag = "4")]
     pub system: ::core::option::Option<::prost::alloc::string::String>,
+    /// The beginning of the assistant's turn, which the model continues.
+    #[prost(string, optional, tag = "5")]
+    pub prefill: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SampleSpec {
@@ -593,6 +596,12 @@ pub struct GroupMsg {
     /// Forbidden tokens that the model would often have written in this worker's first responses.
     #[prost(uint32, repeated, tag = "12")]
     pub blocked_tokens: ::prost::alloc::vec::Vec<u32>,
+    /// Written by the coordinator: a JSON object with the mean of each named part of the user's reward.
+    #[prost(string, tag = "13")]
+    pub reward_parts_json: ::prost::alloc::string::String,
+    /// Written by the coordinator: how many of a reward program's rewards were lowered for lack of an answer.
+    #[prost(uint32, tag = "14")]
+    pub rewards_lowered: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitRequest {

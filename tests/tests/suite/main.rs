@@ -5,6 +5,7 @@ mod adapt;
 mod answer;
 mod bad_input;
 mod bundled;
+mod carry_over;
 mod certs;
 mod command_name;
 mod compare;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(300);
 /// A command with one of these needs a GPU, a download or another program, or uses the result of one that does.
-const ELSEWHERE: [&str; 9] =
-    ["cuda", "vllm", "s3://", "7b", "gguf", "word-problems", "/shared/", "quorum doctor", "--set run.mirror"];
+const ELSEWHERE: [&str; 10] =
+    ["cuda", "vllm", "s3://", "7b", "gguf", "word-problems", "/shared/", "quorum doctor", "--set run.mirror", "wandb"];
 const PORTS: &str = "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0";
 const SHORT: &str = "run.steps=3;rollout.prompts_per_step=2;rollout.max_new_tokens=8;eval.max_new_tokens=8;\
                      eval.questions=4;eval.samples=2";
@@ -75,7 +75,9 @@ fn belongings(home: &Path, page: &str) {
         ("labels.jsonl", labels),
         ("table.toml", table),
         ("self-training.toml", toml),
-        ("reward.py", String::from_iter(blocks(page, "python").take(1))),
+        ("score.py", String::from_iter(blocks(page, "python").take(1))),
+        ("reward.py", String::from_iter(blocks(page, "python").skip(1).take(1))),
+        ("experiment.yaml", String::from_iter(blocks(page, "yaml"))),
     ] {
         fs::write(home.join(name), text).unwrap();
     }
@@ -143,7 +145,8 @@ fn try_page(path: &Path) -> (Vec<String>, usize) {
     let home = tempfile::tempdir().unwrap();
     let mut lines = commands(&page);
     // A fresh Debian has no Python.
-    lines.retain(|line| !line.contains("python3") || Command::new("python3").arg("--version").output().is_ok());
+    let needs_python = |line: &str| line.contains("python3") || line.contains(".py:");
+    lines.retain(|line| !needs_python(line) || Command::new("python3").arg("--version").output().is_ok());
     let count = lines.len();
     let home = home.path();
     for run in ["runs/other", "runs/mine"] {

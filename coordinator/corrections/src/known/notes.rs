@@ -74,7 +74,7 @@ pub fn answers_again(config: &RunConfig, why: &str) -> Option<String> {
 pub fn unused(inputs: &RunInputs) -> Vec<String> {
     let config = &inputs.config;
     let data = inputs.train();
-    if config.rollout.reward.rule().needs_labels || config.objective.kind.needs_responses() {
+    if config.rewards_by_labels() || config.objective.kind.needs_responses() {
         return Vec::new();
     }
     let is_known =

@@ -42,6 +42,25 @@ pub struct Graded {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub f1: Option<ListScores>,
+    /// With the greedy response: the question's test set, if there are several.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<String>,
+    /// With the greedy response of a run that trains, as far as `checkpoint.texts_mb` has room.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub texts: Option<Box<Texts>>,
+}
+
+/// What a person needs to read in order to follow a grade.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Texts {
+    pub question: String,
+    pub label: String,
+    pub response: String,
+    /// By their hashes.
+    pub images: Vec<String>,
 }
 
 /// The F1 of each sample's list, and that of their vote.
@@ -135,6 +154,8 @@ impl Graded {
             fields: Vec::new(),
             valid: None,
             f1: None,
+            set: None,
+            texts: None,
         }
     }
 }

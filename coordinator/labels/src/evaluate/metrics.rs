@@ -26,15 +26,30 @@ pub struct EvalMetrics {
     /// With a schema: each field's greedy accuracy. The other metrics are then means over each image's fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldAccuracy>,
+    /// With several test sets: each one's greedy accuracy. The other metrics cover all of their questions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sets: Vec<FieldAccuracy>,
 }
 
+/// The greedy accuracy on one field, or on one test set.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FieldAccuracy {
     pub name: String,
-    /// Images that have a label for it.
+    /// Rows that have a label for it.
     pub n: u64,
     pub greedy: f64,
     pub greedy_interval: [f64; 2],
+}
+
+impl FieldAccuracy {
+    pub(super) fn from_scores(name: &str, scores: &[f64]) -> Self {
+        Self {
+            name: name.to_owned(),
+            n: scores.len() as u64,
+            greedy: average(scores),
+            greedy_interval: interval(scores, SCORE),
+        }
+    }
 }
 
 impl EvalMetrics {

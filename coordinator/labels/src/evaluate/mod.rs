@@ -5,7 +5,7 @@ mod metrics;
 
 pub use crate::deprecated::evaluate::*;
 pub(crate) use graded::evaluation_rule;
-pub use graded::{FieldGrade, Graded, ListScores};
+pub use graded::{FieldGrade, Graded, ListScores, Texts};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
 
 use crate::interval::{SCORE, interval};
@@ -96,7 +96,20 @@ impl QuestionResults {
                 "pass": f1.samples.iter().copied().fold(0.0, f64::max),
             });
         }
-        with_aliases(line)
+        let mut line = with_aliases(line);
+        let whole = self.result(TaskKind::EvalGreedy);
+        if let Some(set) = whole.and_then(|graded| graded.set.as_deref()) {
+            line["set"] = set.into();
+        }
+        // The line of a row's first field has the texts of all.
+        if let Some(texts) =
+            whole.and_then(|graded| graded.texts.as_ref()).filter(|_| self.parts().first() == Some(&field))
+        {
+            line["question"] = texts.question.as_str().into();
+            line["label"] = texts.label.as_str().into();
+            line["response"] = texts.response.as_str().into();
+        }
+        line
     }
 }
 
@@ -165,7 +178,18 @@ impl Evaluation {
             truncated: average(&truncated),
             valid: (!valid.is_empty()).then(|| average(&valid)),
             fields: self.accuracy_by_field(),
+            sets: self.accuracy_by_set(),
         }
+    }
+
+    fn accuracy_by_set(&self) -> Vec<FieldAccuracy> {
+        let mut scores: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+        for graded in self.questions.values().filter_map(|question| question.result(TaskKind::EvalGreedy)) {
+            if let Some(set) = &graded.set {
+                scores.entry(set).or_default().push(graded.share());
+            }
+        }
+        scores.iter().map(|(set, scores)| FieldAccuracy::from_scores(set, scores)).collect()
     }
 
     fn accuracy_by_field(&self) -> Vec<FieldAccuracy> {
@@ -176,12 +200,7 @@ impl Evaluation {
                 continue;
             }
             let scores = Vec::from_iter(greedy().filter_map(|graded| graded.part(Some(name))).map(Graded::share));
-            fields.push(FieldAccuracy {
-                name: name.clone(),
-                n: scores.len() as u64,
-                greedy: average(&scores),
-                greedy_interval: interval(&scores, SCORE),
-            });
+            fields.push(FieldAccuracy::from_scores(name, &scores));
         }
         fields
     }
@@ -245,6 +264,26 @@ pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u3
         newest["gain"] = serde_json::json!(gains);
     }
     metrics
+}
+
+/// The trained step with the highest greedy accuracy.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
+pub struct BestStep {
+    pub step: u64,
+    pub greedy: f64,
+}
+
+impl BestStep {
+    /// The best of these steps that was evaluated, or the newest of the best.
+    pub fn find(
+        evaluations: &BTreeMap<u64, Evaluation>,
+        questions: u32,
+        steps: impl IntoIterator<Item = u64>,
+    ) -> Option<Self> {
+        let rate = |step| Some(Self { step, greedy: evaluations.get(&step)?.metrics(questions)?.greedy });
+        steps.into_iter().filter_map(rate).max_by(|a, b| a.greedy.total_cmp(&b.greedy).then(a.step.cmp(&b.step)))
+    }
 }
 
 #[cfg(test)]

@@ -90,6 +90,7 @@ impl RunInputs {
             row: n,
             text: row.question.clone(),
             system: row.system.clone(),
+            prefill: row.prefill.clone(),
             images: row.images.iter().map(name_blob).collect(),
         };
         let group = v1::GroupMsg::try_from(&group).map_err(NoSuchTask::new)?;

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub struct ReplayRow {
     question: String,
     system: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    prefill: Option<String>,
     /// By their hashes.
     images: Vec<String>,
     response: String,
@@ -28,6 +30,7 @@ impl ReplayRow {
         Some(Self {
             question: record.question.clone(),
             system: record.system.clone(),
+            prefill: record.prefill.clone(),
             images: record.images.iter().map(ImageBytes::hash).collect(),
             response: reply.text,
             is_cut: reply.is_cut,

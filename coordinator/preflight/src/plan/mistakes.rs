@@ -19,10 +19,13 @@ const SAMPLED: u64 = 4 << 30;
 
 /// Checks configuration, files and addresses, and fills `plan.mistakes` and `plan.notes`.
 pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> LoadedInputs {
-    let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
+    let Examined { config, recipe, mistakes, notes, .. } = config::examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
     plan.notes.extend(recipe.map(config::preset_message));
+    plan.notes.extend(notes);
     let config = prepare::with_resolved_paths(config, request);
+    plan.notes.extend(prepare::notes::describe_reward_functions(&config));
+    plan.mistakes.extend(prepare::user_files::check_reward_files(&config).err());
     let absent = lacking(&config);
     let name = config.model.path.clone();
     let (config, reached) = match hub::fetched(config.clone(), Part::Shapes) {
@@ -61,6 +64,9 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> L
     }
     if reached && !found.config.data.train.is_empty() {
         data(&mut found, plan);
+    }
+    if let Some(train) = &found.train {
+        plan.mistakes.extend(prepare::prompts::check_template(request, &found.config, train).err());
     }
     check_environment(&found.config, setting, plan);
     if crate::prepare::is_biased(&found.config) {

@@ -5,11 +5,12 @@ use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
 use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
+use quorum_core::reward::RewardSource;
 use quorum_corrections::data::{open, open_within_memory};
-use quorum_data::Dataset;
+use quorum_data::{DataError, Dataset, Fault};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_model::Checkpoint;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 /// Skips rows that the model cannot take. Fails if none remain.
@@ -108,25 +109,24 @@ pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>),
 pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.train";
     schema::check(config)?;
-    // Answers are for the evaluation: training data may have none.
-    let column = &config.data.answer_column;
-    let answer_column = if column.ends_with("none") { column.clone() } else { format!("{column}|none") };
-    let mut questions = DataSection { answer_column, ..config.data.clone() };
+    let mut questions = DataSection { answer_column: optional_answer_column(config), ..config.data.clone() };
     if !config.objective.kind.needs_responses() {
         questions.response_column = "none".to_owned();
     }
-    let mut train = open(&config.data.train, &questions).map_err(|e| PrepareError::data(key, e))?;
-    if config.rollout.reward.rule().needs_labels {
-        let labels = Path::new(&config.data.train_labels);
-        let n = train.attach_labels(labels).map_err(|e| PrepareError::data("data.train_labels", e))?;
-        if n < train.len() {
-            return Err(PrepareError::Unfit(format!(
-                "data.train_labels {}: {n} of {} rows have a label; reward {:?} needs all",
-                labels.display(),
-                train.len(),
-                config.rollout.reward.rule().name
-            )));
+    let mut train = open(&config.data.train, &questions).map_err(|e| PrepareError::data(key, e));
+    let has_bad_values = |train: &Dataset| train.skipped_by_kind().contains_key(Fault::BAD_VALUE);
+    if config.rollout.reward == RewardSource::Function && train.as_ref().map_or(true, has_bad_values) {
+        // A function's ground truth may be a structure that Quorum cannot read as a label.
+        questions.answer_column = "none".to_owned();
+        if let Ok(unlabelled) = open(&config.data.train, &questions)
+            && train.as_ref().map_or(true, |train| train.len() < unlabelled.len())
+        {
+            train = Ok(unlabelled);
         }
+    }
+    let mut train = train?;
+    if config.rewards_by_labels() {
+        attach_reward_labels(config, &mut train)?;
     }
     if config.objective.kind.needs_responses() && train.schema().is_some() {
         train.find_labels().map_err(|e| PrepareError::data(key, e))?;
@@ -140,6 +140,46 @@ pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
         )));
     }
     Ok(train)
+}
+
+/// `data.answer_column` for training data, which may have no answers.
+pub(super) fn optional_answer_column(config: &RunConfig) -> String {
+    let column = &config.data.answer_column;
+    if column.ends_with("none") { column.clone() } else { format!("{column}|none") }
+}
+
+/// Adds the labels of `data.train_labels` to the data's own. Fails if the reward needs one that is missing.
+fn attach_reward_labels(config: &RunConfig, train: &mut Dataset) -> Result<(), PrepareError> {
+    let file = &config.data.train_labels;
+    if !file.is_empty() {
+        train.attach_labels(Path::new(file)).map_err(|e| PrepareError::data("data.train_labels", e))?;
+    }
+    let labelled = train.records().iter().filter(|record| record.answer.is_some()).count();
+    let rule = config.rollout.reward.rule();
+    if labelled == train.len() || !rule.needs_labels {
+        return Ok(());
+    }
+    let share = format!("{labelled} of {} rows have a label; reward {:?} needs all", train.len(), rule.name);
+    Err(PrepareError::Unfit(if file.is_empty() {
+        format!(
+            "data.train: {share}. Name their column with data.answer_column, or their file with data.train_labels; \
+             for GRPO without labels, use --recipe mm_upt"
+        )
+    } else {
+        format!("data.train_labels {file}: {share}")
+    }))
+}
+
+/// The labels of `data.train_labels` by row, for a run that only reports its accuracy on them. They stay out of the
+/// records, so that nothing that is trained on can depend on them.
+pub(super) fn read_audit_labels(config: &RunConfig, train: &Dataset) -> Result<HashMap<u64, String>, DataError> {
+    let data = &config.data;
+    if data.train_labels.is_empty() || config.rewards_by_labels() || !data.behaviours().audits {
+        return Ok(HashMap::new());
+    }
+    let mut labelled = train.clone();
+    labelled.attach_labels(Path::new(&data.train_labels))?;
+    Ok(labelled.records().iter().filter_map(|record| Some((record.row, record.answer.clone()?))).collect())
 }
 
 /// With a schema, skips the images that have a label for none of its fields. Fails if none remain.

@@ -33,7 +33,7 @@ pub fn unevaluated(c: &RunConfig) -> Option<String> {
 }
 
 /// Caps prompts per step at the number of usable questions and gradient batches at the number of prompts, and
-/// converts epochs to steps. Returns a note for each change.
+/// converts epochs and the warm-up's share to steps. Returns notes on the changes.
 pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     let mut notes = Vec::new();
     if questions == 0 {
@@ -67,6 +67,10 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
             if epochs == 1.0 { "" } else { "s" },
             count(questions, "row")
         ));
+    }
+    let warmup_ratio = std::mem::take(&mut c.optim.warmup_ratio);
+    if c.optim.warmup_steps == 0 {
+        c.optim.warmup_steps = (warmup_ratio * c.run.steps as f64) as u64;
     }
     (c, notes)
 }
@@ -126,6 +130,16 @@ mod tests {
         assert_eq!(fitted(config(2, 4, 7, 0.0), 512), (2, 2, 7, 1));
         let none = fit(RunConfig::default(), 0);
         assert_eq!(none, (RunConfig::default(), Vec::new()));
+    }
+
+    #[test]
+    fn a_share_of_warm_up_becomes_steps() {
+        let mut c = RunConfig::default();
+        c.optim.warmup_ratio = 0.1;
+        let optim = fit(c.clone(), 2101).0.optim;
+        assert_eq!((optim.warmup_steps, optim.warmup_ratio), (6, 0.0));
+        c.optim.warmup_steps = 3;
+        assert_eq!(fit(c, 2101).0.optim.warmup_steps, 3);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::thought::fit_thought;
 use super::tiles::fit_tiles;
 use super::unusual::{Known, describe_choices, describe_data, unusual};
 use quorum_core::config::{self, RunConfig};
+use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
 use quorum_labels::choices::caption_tokens;
 use quorum_labels::inputs::{Frozen, Model, RunInputs};
@@ -89,8 +90,25 @@ pub(super) fn open_inputs(
     let toml = config::to_toml(&config)?;
     let mut inputs = RunInputs::new(config, toml, train, test, model);
     inputs.sample_only = sample_only;
+    if trains {
+        input_notes.extend(attach_row_details(&mut inputs)?);
+    }
     choices::check(&inputs)?;
     Ok(OpenedInputs { inputs, hashes, input_notes, unusual_settings, row_system })
+}
+
+/// Adds the labels that are only charted, and the columns that reward functions get.
+/// Training does not depend on those labels, so a fault in them is only a warning.
+fn attach_row_details(inputs: &mut RunInputs) -> Result<Option<String>, PrepareError> {
+    if inputs.config.rollout.reward == RewardSource::Function {
+        let rows = inputs.train().read_source_rows(&data::optional_answer_column(&inputs.config));
+        inputs.source_rows = rows.map_err(|error| PrepareError::data("data.train", error))?;
+    }
+    match data::read_audit_labels(&inputs.config, inputs.train()) {
+        Ok(labels) => inputs.audit_labels = labels,
+        Err(error) => return Ok(Some(format!("warning: data.train_labels is not charted: {error}"))),
+    }
+    Ok(None)
 }
 
 /// Whether the run trains, or tries out the settings of one that will.

@@ -3,7 +3,7 @@
 use quorum_core::config::RunConfig;
 use quorum_data::decode::DecodeError;
 use quorum_data::{Dataset, Limits, Record};
-use quorum_model::{ModelError, Processor, PromptLength};
+use quorum_model::{ModelError, Processor, PromptLength, Turns};
 
 /// What a record's prompt is followed by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +21,12 @@ impl Followed {
     pub fn for_training(config: &RunConfig) -> Self {
         if config.objective.kind.samples() { Self::Sampled } else { Self::Given }
     }
+}
+
+/// A record's prompt, with `text` as the user's turn.
+#[doc(hidden)]
+pub fn make_turns<'a>(record: &'a Record, text: &'a str) -> Turns<'a> {
+    Turns { system: record.system.as_deref(), text, prefill: record.prefill.as_deref() }
 }
 
 /// Measures prompts under one configuration and model.
@@ -65,16 +71,13 @@ impl<'a> Ruler<'a> {
         let size = |image: &quorum_data::ImageBytes| image.dimensions(&self.limits);
         let sizes = record.images.iter().map(size).collect::<Result<Vec<_>, _>>()?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let mut prompt = self.processor.prompt_length_with_system(record.system.as_deref(), &text, &sizes)?;
+        let mut prompt = self.processor.measure_turns(make_turns(record, &text), &sizes)?;
         // Training also uses paraphrases, so take the longest.
         let paraphrases = &self.config.data.paraphrases;
         let augmentations = if followed == Followed::Evaluated { 0..0 } else { 1..1 + paraphrases.len() as u32 };
         for augmentation in augmentations {
-            let other = self.processor.prompt_length_with_system(
-                record.system.as_deref(),
-                &quorum_data::paraphrase(&text, augmentation, paraphrases),
-                &sizes,
-            )?;
+            let text = quorum_data::paraphrase(&text, augmentation, paraphrases);
+            let other = self.processor.measure_turns(make_turns(record, &text), &sizes)?;
             prompt = if other.tokens > prompt.tokens { other } else { prompt };
         }
         let response = match (followed, &record.response) {

@@ -15,7 +15,8 @@ pub mod label_limit;
 pub mod labelled_run;
 pub mod lengths;
 mod model;
-mod notes;
+pub(crate) mod notes;
+pub(crate) mod prompts;
 mod request;
 pub mod resume;
 mod sample;
@@ -25,6 +26,7 @@ mod teacher_run;
 mod thought;
 pub(crate) mod tiles;
 pub mod unusual;
+pub(crate) mod user_files;
 
 pub use data::{open_unlabelled, rows_file, test_data, training_data, unlabelled_data, usable_training_data};
 pub use model::Hashes;

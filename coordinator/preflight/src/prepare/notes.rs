@@ -3,7 +3,8 @@
 use super::fit::unevaluated;
 use super::request::RunRequest;
 use super::unusual;
-use quorum_core::config::{self, RunConfig};
+use quorum_core::config::{self, GroundTruth, RunConfig};
+use quorum_core::reward::RewardFunction;
 use quorum_labels::inputs::RunInputs;
 
 /// The recipes that also change how answers are read and images are shown.
@@ -39,6 +40,8 @@ pub(super) fn collect_notes(
     if let Some(recipe) = examined.method {
         notes.extend(describe_implied_settings(recipe, config));
     }
+    notes.extend(examined.notes);
+    notes.extend(describe_reward_functions(config));
     notes.extend(input_notes);
     notes.extend(unevaluated(config));
     if preset_fits {
@@ -48,6 +51,18 @@ pub(super) fn collect_notes(
         notes.extend(unusual_settings);
     }
     notes
+}
+
+/// Says which functions give the rewards, and whether they see labels.
+pub(crate) fn describe_reward_functions(config: &RunConfig) -> Option<String> {
+    let names = RewardFunction::list(config).into_iter().map(|function| function.name);
+    let names = names.reduce(|all, name| format!("{all}, {name}"))?;
+    let truth = match config.rollout.ground_truth {
+        GroundTruth::Label => "the ground truth is the row's label, where it has one",
+        GroundTruth::Majority => "the ground truth is the group's majority, so no label is used",
+        GroundTruth::None => "there is no ground truth",
+    };
+    Some(format!("rewards come from {names}; {truth} (rollout.ground_truth)"))
 }
 
 /// A note on the extra settings that a recipe for short answers implies, unless they were overridden.

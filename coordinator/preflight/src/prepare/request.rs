@@ -4,8 +4,9 @@ use super::PrepareError;
 use super::file_of;
 use super::known::find_reviewed_run;
 use super::resume;
-use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig};
+use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig, sources};
 use quorum_core::fusion::voter::endpoint;
+use quorum_core::reward::RewardFunction;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir};
 use std::net::ToSocketAddrs;
@@ -23,6 +24,9 @@ pub struct RunRequest {
     pub set: Vec<String>,
     pub resume: Option<PathBuf>,
     pub insecure: bool,
+    /// Whether the template is the text of `--question`, which is meant to replace the data's questions.
+    #[doc(hidden)]
+    pub has_fixed_question: bool,
 }
 
 /// Loads the resumed run's configuration, or the defaults and the file, then applies `--set`.
@@ -106,9 +110,9 @@ fn find_unused_dir(parent: &Path, mut time: SystemTime, seed: u64) -> PathBuf {
 
 /// Lets the run be resumed from another working directory.
 fn make_paths_absolute(config: &mut RunConfig) {
-    make_absolute(&mut config.data.train);
-    make_absolute(&mut config.data.train_labels);
-    make_absolute(&mut config.data.test);
+    sources::edit(&mut config.data.train, make_absolute);
+    sources::edit(&mut config.data.train_labels, make_absolute);
+    sources::edit(&mut config.data.test, make_absolute);
     make_absolute(&mut config.data.image_root);
     if !hub::is_model_name(&config.model.path) {
         make_absolute(&mut config.model.path);
@@ -116,6 +120,12 @@ fn make_paths_absolute(config: &mut RunConfig) {
     make_absolute(&mut config.teacher.run);
     make_absolute(&mut config.forgetting.questions);
 
+    for spec in &mut config.rollout.reward_functions {
+        if let Ok(mut function) = spec.parse::<RewardFunction>() {
+            make_absolute(&mut function.file);
+            *spec = function.to_string();
+        }
+    }
     for voter in &mut config.teacher.voters {
         if endpoint(voter).is_none() && !hub::is_model_name(file_of(voter)) {
             make_absolute(voter);

@@ -6,7 +6,7 @@ use super::inputs::{OpenedInputs, is_about_training, open_inputs};
 use super::model::Hashes;
 use super::notes::collect_notes;
 use super::request::RunRequest;
-use super::{known, resume, teacher_run};
+use super::{known, prompts, resume, teacher_run, user_files};
 use quorum_core::config::{self, RunConfig};
 use quorum_labels::evaluate::metrics_by_version;
 use quorum_labels::inputs::RunInputs;
@@ -81,9 +81,13 @@ pub async fn prepare_checked(
     }
     let is_resumed = stored.is_some();
     let trains = sample_only.is_none();
+    user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings, row_system } =
         open_inputs(config, is_resumed, sample_only)?;
+    if trains && !is_resumed {
+        prompts::check_template(request, &inputs.config, inputs.train()).map_err(PrepareError::Unfit)?;
+    }
     check(&inputs)?;
     let mut notes = if is_resumed {
         Vec::new()
@@ -94,6 +98,9 @@ pub async fn prepare_checked(
     };
     let known_labels = if trains && !is_resumed { known::attach(&mut inputs)? } else { known::Attached::default() };
     notes.extend(known_labels.notes);
+    if trains && !is_resumed {
+        notes.extend(prompts::describe_first_prompt(&inputs));
+    }
 
     let path = Path::new(&inputs.config.run.dir);
     let dir = if is_resumed { RunDir::open(path)? } else { RunDir::create(path)? };
@@ -122,6 +129,7 @@ pub async fn prepare_checked(
     }
     notes.extend(mended(&history));
     if trains && is_resumed {
+        notes.extend(user_files::describe_changes(&history, &inputs.config));
         notes.extend(known::resume(&mut inputs, dir.path(), &history)?);
     }
 
@@ -140,6 +148,7 @@ fn make_metadata(
     row_system: Option<String>,
 ) -> Result<Vec<Write>, PrepareError> {
     let mut writes = make_first_writes(run_id, inputs, hashes)?;
+    writes.extend(user_files::record(request, &inputs.config));
     if let Some(value) = row_system {
         writes.push(Write::Meta { key: "row_system", value });
     }
@@ -168,6 +177,7 @@ fn align_files_with_ledger(
 ) -> Result<(), PrepareError> {
     dir.rewrite_metrics(&history.steps)?;
     let evaluations = metrics_by_version(&recovery.evaluations, inputs.questions());
+    dir.rewrite_evaluation_metrics(&evaluations)?;
     if let Err(error) = tensorboard::begin(dir.path(), &history.steps, &evaluations) {
         tracing::warn!("the TensorBoard file cannot be written: {error}");
     }

@@ -3,6 +3,7 @@
 use super::actor::Actor;
 use super::command::RunEnd;
 use super::error::RunError;
+use quorum_labels::evaluate::BestStep;
 use quorum_store::ledger::{CheckpointRow, Write};
 use quorum_store::rundir::Keep;
 
@@ -25,7 +26,8 @@ impl Actor {
     /// The write that prunes old response texts: once there is a new checkpoint, no replay starts before the previous
     /// one.
     pub(super) fn prune_texts(&self) -> Option<Write> {
-        let keep = self.inputs.config.checkpoint.texts_mb.saturating_mul(1_000_000);
+        let config = &self.inputs.config;
+        let keep = config.checkpoint.texts_mb.saturating_mul(1_000_000) - config.evaluation_text_bytes();
         self.checkpoints.first().map(|second| Write::Prune { below: second.steps, keep })
     }
 
@@ -59,10 +61,8 @@ impl Actor {
 
     /// The step count of the checkpoint with the best greedy accuracy on the held-out questions; ties go to the newest.
     fn best_checkpoint(&self) -> Option<u64> {
-        let questions = self.state.terms().questions;
-        let rated =
-            self.there().filter_map(|c| Some((self.evaluations.get(&c.steps)?.metrics(questions)?.greedy, c.steps)));
-        rated.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1))).map(|(_, steps)| steps)
+        let saved = self.there().map(|checkpoint| checkpoint.steps);
+        BestStep::find(&self.evaluations, self.state.terms().questions, saved).map(|best| best.step)
     }
 
     /// Checkpoints that are not pruned, newest first.

@@ -12,6 +12,7 @@ use quorum_core::task::TaskKind;
 use quorum_labels::check::Checked;
 use quorum_labels::evaluate::Graded;
 use quorum_labels::reward::is_dropped;
+use quorum_labels::reward_program::RewardDetails;
 use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Admission, Grant, Phase, Refusal, Task, TopUp};
 use quorum_store::ledger::Write;
@@ -225,7 +226,21 @@ impl Actor {
 /// # Errors
 /// The group cannot be encoded.
 pub(crate) fn group_row(group: &Group, worker: &str, instruction_set: &str) -> Result<Write, RunError> {
+    rewarded_group_row(group, worker, instruction_set, &RewardDetails::default())
+}
+
+/// The same, with what the user's reward code has said about the group.
+pub(crate) fn rewarded_group_row(
+    group: &Group,
+    worker: &str,
+    instruction_set: &str,
+    details: &RewardDetails,
+) -> Result<Write, RunError> {
     let mut body = v1::GroupMsg::try_from(group)?;
+    if !details.parts.is_empty() {
+        body.reward_parts_json = serde_json::to_string(&details.parts)?;
+    }
+    body.rewards_lowered = details.lowered;
     body.worker = worker.to_owned();
     body.instruction_set = instruction_set.to_owned();
     Ok(Write::Group {

@@ -36,5 +36,5 @@ pub use actor::state_of;
 pub use actor::{Parts, start, terms_of};
 pub(crate) use command::MemberPage;
 pub use command::{Batch, Committing, Delivery, Handle, Head, Joined, RunEnd, status_of};
-pub(crate) use leases::{group_row, reply_of};
+pub(crate) use leases::{reply_of, rewarded_group_row};
 pub use members::SERVED;

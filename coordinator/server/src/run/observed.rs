@@ -195,6 +195,7 @@ impl Observed {
         for (key, gauge) in [
             ("anchor_kept_ratio", &metric::VOTE_ANCHOR_KEPT_RATIO),
             ("blind_agreement_ratio", &metric::VOTE_BLIND_AGREEMENT_RATIO),
+            ("pseudo_label_accuracy", &metric::VOTE_LABEL_ACCURACY_RATIO),
         ] {
             if let Some(share) = metrics.get(key).and_then(serde_json::Value::as_f64) {
                 gauge.with(["train"]).set(share);

@@ -13,6 +13,9 @@ use crate::weights::{Published, stored};
 use prost::Message;
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;
+use quorum_labels::audit;
+use quorum_labels::evaluate::metrics_by_version;
+use quorum_labels::reward_program::measure_user_rewards;
 use quorum_proto::v1;
 use quorum_scheduler::{CommitOutcome, Phase, PublishOutcome, Refusal, Task};
 use quorum_store::ledger::{CheckpointRow, Damaged, Write};
@@ -183,7 +186,10 @@ impl Actor {
 
     fn checkpoint_due(&self, step: u64) -> bool {
         let is_last = step + 1 == self.state.terms().steps || self.interrupted_at.is_some();
-        is_last || (step + 1).is_multiple_of(self.inputs.config.checkpoint.every)
+        let settings = &self.inputs.config.checkpoint;
+        // Whether a step is the best is known only after it has been saved.
+        let may_be_best = settings.keep_best && self.state.terms().evaluates(step + 1);
+        is_last || may_be_best || (step + 1).is_multiple_of(settings.every)
     }
 
     /// The commit point of a step.
@@ -242,9 +248,15 @@ impl Actor {
     async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {
         let step = request.step;
         let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Corrupt { step })?;
+        let mut measured = measure_user_rewards(&groups, &self.inputs.config);
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
-        let beside = (unseen.share(), self.anchor_retention(step).await?);
-        let record = self.observed.tally.record(&self.epoch, &self.inputs, &groups, beside, request);
+        measured.extend(audit::measure_accuracy(&self.inputs, &groups));
+        measured.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
+        let anchors = self.anchor_retention(step).await?;
+        if let Some(ratio) = anchors.share() {
+            measured.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
+        }
+        let record = self.observed.tally.record(&self.epoch, &self.inputs, &groups, measured, request);
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);
         if self.inputs.config.imitates() {
@@ -295,7 +307,9 @@ impl Actor {
     pub(super) fn announce_evaluation(&mut self, version: u64) {
         let Some(evaluation) = self.evaluations.get(&version) else { return };
         let Some(metrics) = evaluation.metrics(self.state.terms().questions) else { return };
-        if let Err(e) = self.dir.write_evaluation(version, self.state.terms().steps, evaluation) {
+        let all = metrics_by_version(&self.evaluations, self.state.terms().questions);
+        let written = self.dir.write_evaluation(version, self.state.terms().steps, evaluation);
+        if let Err(e) = written.and_then(|()| self.dir.rewrite_evaluation_metrics(&all)) {
             tracing::warn!("{e}");
         }
         self.observed.evaluated(version, metrics, &self.dir);

@@ -5,7 +5,6 @@ use super::command::Committing;
 use super::counts::count_rewarded;
 use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
-use quorum_core::anchor::Retention;
 use quorum_core::group::Group;
 use quorum_core::vote::VoteRecord;
 use quorum_labels::inputs::RunInputs;
@@ -67,13 +66,13 @@ pub(super) struct StepRecord {
 }
 
 impl Tally {
-    /// Builds the record of the open step, as committed now with these groups.
+    /// Builds the record of the open step, as committed now with these groups and further `measured` metrics.
     pub(super) fn record(
         &mut self,
         epoch: &Epoch,
         inputs: &RunInputs,
         groups: &[Group],
-        (blind_agreement, anchors): (Option<f64>, Retention),
+        measured: Vec<(String, f64)>,
         request: &Committing,
     ) -> StepRecord {
         if inputs.supervised() {
@@ -99,10 +98,7 @@ impl Tally {
             // The learner counts the replayed rows too, which teach nothing about the task.
             *used = (*used - f64::from(inputs.config.replay_rows())).max(0.0);
         }
-        values.extend(blind_agreement.map(|same| ("blind_agreement_ratio".into(), same)));
-        if let Some(ratio) = anchors.share() {
-            values.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
-        }
+        values.extend(measured);
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
         let metrics =
             step_metrics::line(step, version, digest, groups, Responses::from_config(&inputs.config), blank, &values);

@@ -4,12 +4,13 @@
 use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
-use crate::run::{Delivery, RunEnd, group_row, reply_of, status_of};
+use crate::run::{Delivery, RunEnd, reply_of, rewarded_group_row, status_of};
 use futures::future::join_all;
 use quorum_core::{Group, TaskKind};
 use quorum_labels::check::{self, Checked};
 use quorum_labels::evaluate::Graded;
 use quorum_labels::pool;
+use quorum_labels::reward_program::RewardDetails;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::SUBMISSIONS;
@@ -24,6 +25,7 @@ pub(super) struct RolloutService {
     pub shared: Shared,
     pub names: Names,
     pub blocked_warning: Arc<Once>,
+    pub lowered_warning: Arc<Once>,
 }
 
 /// Why a submission is rejected.
@@ -41,6 +43,10 @@ impl Unfit {
         Self::Group(why.to_string())
     }
 }
+
+const LOWERED: &str = "warning: rewards of rollout.reward_command were lowered, because a response without an answer \
+                       that Quorum can extract never gets more than 0; the metric rewards_lowered counts them in each \
+                       step. To keep them, extract answers with vote.extract_command, or use --reward FILE.py:FUNCTION";
 
 /// Maximum length of the image features; no decoder has a larger hidden size.
 const MOST_FEATURES: usize = 1 << 15;
@@ -79,7 +85,13 @@ impl RolloutService {
     }
 
     /// Validates a sampled group and computes its rewards.
-    async fn sampled(&self, caller: &v1::Caller, task: Task, lease: u64, mut group: Group) -> Result<Checked, Unfit> {
+    async fn sampled(
+        &self,
+        caller: &v1::Caller,
+        task: Task,
+        lease: u64,
+        mut group: Group,
+    ) -> Result<(Checked, RewardDetails), Unfit> {
         let inputs = &self.shared.material;
         // The state machine checks the version: a stale group is not a malformed one.
         let mut answers = check::read(inputs, task, group.version, &group).map_err(Unfit::group)?;
@@ -94,10 +106,14 @@ impl RolloutService {
             (group, answers) = check::voted(inputs, task, group, extracted);
         }
         let mut checked = check::settle(inputs, task, group, answers).map_err(Unfit::group)?;
+        let mut details = RewardDetails::default();
         if let (Checked::Train(group), Some(reward_program)) = (&mut checked, reward_program.filter(|_| asks)) {
-            group.rewards = reward_program.rewards(group, question).await.map_err(Unfit::Program)?;
+            details = reward_program.reward(inputs, group).await.map_err(Unfit::Program)?;
         }
-        Ok(checked)
+        if details.lowered > 0 {
+            self.lowered_warning.call_once(|| quorum_cluster::logging::notify(LOWERED));
+        }
+        Ok((checked, details))
     }
 
     /// Converts a submission's sampled or scored group into the form that is recorded.
@@ -112,8 +128,11 @@ impl RolloutService {
         let features = std::mem::take(&mut message.features);
         let group = Group::try_from(message).map_err(Unfit::group)?;
         let version = group.version;
-        let mut checked = match inputs.candidates(task).map_err(Unfit::group)? {
-            Some(candidates) => check::scored(inputs, task, &candidates, group, &scores).map_err(Unfit::group)?,
+        let (mut checked, details) = match inputs.candidates(task).map_err(Unfit::group)? {
+            Some(candidates) => {
+                let checked = check::scored(inputs, task, &candidates, group, &scores).map_err(Unfit::group)?;
+                (checked, RewardDetails::default())
+            }
             None => self.sampled(caller, task, submission.lease_id, group).await?,
         };
         if let Checked::Taught(TeacherAnswer { features: stored, .. }, _)
@@ -127,7 +146,7 @@ impl RolloutService {
         let row = match &checked {
             Checked::Train(group) => {
                 let set = self.shared.run.instruction_set(&caller.caller_id);
-                let row = group_row(group, &caller.caller_id, &set).map_err(Unfit::group)?;
+                let row = rewarded_group_row(group, &caller.caller_id, &set, &details).map_err(Unfit::group)?;
                 Some(Box::new(row))
             }
             Checked::Eval(_) | Checked::Taught(..) => None,

@@ -102,7 +102,12 @@ pub fn serve(
         .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
         .add_service(guarded!(
             RolloutServer,
-            RolloutService { shared: shared.clone(), names, blocked_warning: Arc::new(Once::new()) },
+            RolloutService {
+                shared: shared.clone(),
+                names,
+                blocked_warning: Arc::new(Once::new()),
+                lowered_warning: Arc::new(Once::new())
+            },
             limit
         ))
         .add_service(guarded!(LearnerServer, LearnerService(shared.clone()), limit));

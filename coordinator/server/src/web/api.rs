@@ -85,6 +85,11 @@ pub(super) async fn voters(State(source): State<Arc<Source>>, query: Result<Quer
     source.read(move |source| weighed(source, &page)).await.map(Json)
 }
 
+pub(super) async fn evaluation(State(source): State<Arc<Source>>, step: Result<Path<u64>, PathRejection>) -> Served {
+    let Path(step) = step.map_err(misplaced)?;
+    source.read(move |source| super::validation::list_responses(source, step)).await.map(Json)
+}
+
 /// Serves an image by content hash, with the media type detected from its first bytes.
 pub(super) async fn image(
     State(source): State<Arc<Source>>,

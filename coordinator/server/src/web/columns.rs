@@ -3,7 +3,7 @@
 use quorum_core::health::Point;
 use quorum_core::health::fields::FieldShares;
 use quorum_store::ledger::StepRow;
-use quorum_store::record::step_metrics::{AGREEMENT_BY_FIELD, METRICS, TIMINGS, field_of};
+use quorum_store::record::step_metrics::{FAMILIES, METRICS, TIMINGS};
 use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -66,7 +66,7 @@ impl Columns {
 
     /// Valid column names: those that this Quorum version writes, and any others found in a step.
     pub fn names(&self) -> BTreeSet<&str> {
-        let own = METRICS.into_iter().chain(TIMINGS).chain(["step", "version", AGREEMENT_BY_FIELD]);
+        let own = METRICS.into_iter().chain(TIMINGS).chain(FAMILIES).chain(["step", "version"]);
         own.chain(self.columns.keys().map(String::as_str)).collect()
     }
 
@@ -78,8 +78,8 @@ impl Columns {
         let mut columns = Map::new();
         columns.insert("step".into(), steps.iter().map(|s| Value::from(s + 1)).collect());
         for (name, column) in &self.columns {
-            let is_field_asked = field_of(name).is_some() && names.contains(&AGREEMENT_BY_FIELD);
-            if !names.is_empty() && !names.contains(&name.as_str()) && !is_field_asked {
+            let is_family_asked = name.split_once('/').is_some_and(|(family, _)| names.contains(&family));
+            if !names.is_empty() && !names.contains(&name.as_str()) && !is_family_asked {
                 continue;
             }
             let value = |i: usize| column.get(i).copied().flatten().map_or(Value::Null, short);

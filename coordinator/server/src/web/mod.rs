@@ -14,6 +14,7 @@ mod source;
 mod teacher;
 #[cfg(test)]
 mod tests;
+mod validation;
 mod visits;
 mod voters;
 
@@ -68,6 +69,7 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
         .route("/app.js", file!("app.js", "text/javascript; charset=utf-8"))
         .route("/groups.js", file!("groups.js", "text/javascript; charset=utf-8"))
         .route("/voters.js", file!("voters.js", "text/javascript; charset=utf-8"))
+        .route("/validation.js", file!("validation.js", "text/javascript; charset=utf-8"))
         .route("/charts.js", file!("charts.js", "text/javascript; charset=utf-8"))
         .route("/uplot.js", file!("vendor/uPlot.iife.min.js", "text/javascript; charset=utf-8"))
         .route("/uplot.css", file!("vendor/uPlot.min.css", "text/css; charset=utf-8"))
@@ -83,6 +85,7 @@ fn routes(source: Arc<Source>) -> Router {
         .route("/groups", get(api::list))
         .route("/groups/{step}/{slot}", get(api::detail))
         .route("/voters", get(api::voters))
+        .route("/evaluations/{step}", get(api::evaluation))
         .route("/prompts/{row}", get(api::prompt));
     let data_routes = if source.is_live() { source.snapshots.share(data_routes) } else { data_routes };
     data_routes.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)

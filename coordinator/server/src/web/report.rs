@@ -47,6 +47,11 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
         images.insert(hash.to_owned(), format!("data:{kind};base64,{}", STANDARD.encode(&*bytes)).into());
     }
     let mut answers = Map::new();
+    let evaluated = overview["evaluations"].as_object().into_iter().flatten().filter_map(|(step, _)| step.parse().ok());
+    let evaluated = BTreeSet::<u64>::from_iter(evaluated);
+    for &step in evaluated.first().into_iter().chain(evaluated.last()) {
+        answers.insert(format!("evaluations/{step}"), super::validation::list_responses(source, step)?);
+    }
     answers.insert("run".into(), overview);
     answers.insert("steps".into(), steps);
     answers.insert("groups".into(), list);
@@ -108,6 +113,7 @@ fn page(data: &Value) -> String {
         ("charts.js", include_str!("../../../web/charts.js")),
         ("groups.js", include_str!("../../../web/groups.js")),
         ("voters.js", include_str!("../../../web/voters.js")),
+        ("validation.js", include_str!("../../../web/validation.js")),
         ("app.js", include_str!("../../../web/app.js")),
     ];
     for (name, text) in files {

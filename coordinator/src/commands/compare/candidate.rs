@@ -30,7 +30,7 @@ impl Candidate {
         let checkpoints = history.checkpoints();
         let wants_pseudo_labels = options.pseudo_labels || checkpoints.is_empty();
         if options.step.is_some() || !wants_pseudo_labels {
-            let (row, _) = checkpoint::choose(&options.run_dir, &checkpoints, options.step)?;
+            let (row, _) = checkpoint::choose(&options.run_dir, history, options.step)?;
             return Ok(Self::Checkpoint(Weights::new(&row, checkpoint::recorded_digest(history, &row))));
         }
 

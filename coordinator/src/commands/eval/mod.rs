@@ -32,8 +32,8 @@ pub struct EvalOptions {
     /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Step of the checkpoint. Default: the newest.
-    #[arg(long, value_name = "N", requires = "run_dir")]
+    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step, requires = "run_dir")]
     pub step: Option<u64>,
     /// Rollout workers to start on this machine. Default: 1. With 0, it waits for workers that you start yourself.
     #[arg(long, value_name = "N")]

@@ -7,9 +7,10 @@ mod table;
 
 pub use bare_data::BareData;
 
-use crate::options::RunOptions;
+use crate::options::{RunOptions, bare_overrides};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
+use std::ffi::OsString;
 use std::path::Path;
 use table::{GROUPS, MAIN_EXAMPLES, TASKS, Usage, is_common, split_names};
 
@@ -50,7 +51,16 @@ fn format_example(example: &str) -> String {
 
 /// Parses the command line like [`Parser::parse`].
 pub fn parse_or_exit<Cli: Parser>() -> Cli {
-    Cli::try_parse().unwrap_or_else(|error| slips::explain_slip(error).exit())
+    Cli::try_parse_from(read_command_line()).unwrap_or_else(|error| slips::explain_slip(error).exit())
+}
+
+/// This process's arguments, with a flag before each bare `KEY=VALUE`.
+pub(super) fn read_command_line() -> Vec<OsString> {
+    let line = Vec::from_iter(std::env::args_os());
+    // Describing all commands takes time, which most command lines need not spend.
+    let is_setting = |word: &OsString| word.as_encoded_bytes().contains(&b'=');
+    let may_be_bare = line.windows(2).any(|pair| is_setting(&pair[1]) && pair[0] != "--set");
+    if may_be_bare { bare_overrides::add_flags(&super::Cli::command(), line) } else { line }
 }
 
 /// Gives the top-level help several headings of commands, which clap lacks.

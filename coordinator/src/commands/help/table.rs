@@ -3,12 +3,13 @@
 const INPUTS: &str = "model data test question short-answers choices pages split-pages";
 const VOTERS: &str = "voter voter-weight known-labels";
 const SETTINGS: &str = "recipe preset config set";
+const REWARD: &str = "reward";
 const SAMPLING: &str = "workers device int8";
 const LEARNER: &str = "learner-device ranks group-seconds colocate";
 const SERVERS: &str = "engine-url engine engine-launch engine-dir engine-nccl";
 const REMOTE: &str = "host insecure";
 const LIFETIME: &str = "stay answers-only";
-const MONITORING: &str = "progress trace otlp exec-on-step";
+const MONITORING: &str = "progress report-to trace otlp exec-on-step";
 /// Used by every sub-command.
 const ALWAYS: &str = "log";
 
@@ -75,7 +76,7 @@ pub fn find_label_help(option: &str) -> Option<&'static str> {
 /// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Model and data", &[INPUTS, "schema locale", VOTERS]),
-    ("Configuration", &[SETTINGS]),
+    ("Configuration", &[SETTINGS, REWARD]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
     ("Other machines", &[REMOTE]),
@@ -122,6 +123,7 @@ const COMMANDS: &[Usage] = &[
             "schema locale",
             VOTERS,
             SETTINGS,
+            REWARD,
             SAMPLING,
             LEARNER,
             SERVERS,
@@ -137,7 +139,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "resume",
         shown: &["set run-dir workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
-        unlisted: &[INPUTS, VOTERS, SETTINGS, "resume int8 schema locale"],
+        unlisted: &[INPUTS, VOTERS, SETTINGS, REWARD, "resume int8 schema locale"],
         example: "resume runs/mine",
     },
     Usage {
@@ -154,8 +156,8 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "plan",
-        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        unlisted: &["out resume answers-only engine-launch", REMOTE],
+        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, REWARD, SAMPLING, LEARNER, "engine-url"],
+        unlisted: &["out resume answers-only engine-launch report-to", REMOTE],
         example: "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     },
     Usage {
@@ -242,7 +244,7 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "ledger rescore",
-        shown: &["data short-answers set"],
+        shown: &["data short-answers set", REWARD],
         unlisted: &[],
         example: "ledger runs/mine rescore --set vote.band_low=0.6",
     },
@@ -268,7 +270,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "extend",
         shown: &["set workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
-        unlisted: &[INPUTS, SETTINGS, "run-dir continue int8"],
+        unlisted: &[INPUTS, SETTINGS, REWARD, "run-dir continue int8"],
         example: "extend runs/mine --steps 400 --workers 1",
     },
     Usage { path: "samples", shown: &[], unlisted: &[], example: "samples tutorial" },
@@ -278,7 +280,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "chaos",
         shown: &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        unlisted: &[VOTERS, "schema locale out resume answers-only engine-url"],
+        unlisted: &[VOTERS, REWARD, "schema locale out resume answers-only engine-url"],
         example: "chaos --workers 2 --set run.steps=20 --kills 10",
     },
     Usage { path: "certs", shown: &["host"], unlisted: &[], example: "certs certs --host coordinator.example" },
@@ -286,8 +288,8 @@ const COMMANDS: &[Usage] = &[
     Usage { path: "report", shown: &["data"], unlisted: &[], example: "report runs/mine --to report.html" },
     Usage {
         path: "config",
-        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS],
-        unlisted: &["out ranks resume answers-only int8", REMOTE],
+        shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, REWARD],
+        unlisted: &["out ranks resume answers-only int8 report-to", REMOTE],
         example: "config --explain rollout.group_size",
     },
     Usage {

@@ -113,7 +113,8 @@ fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, 
     config.rollout.anchor_share = 0.0;
     // Skip the augmentation ramp, since most of the real run uses full strength.
     config.view.ramp_steps = 0;
-    if config.rollout.reward.rule().needs_labels {
+    // The probe's rows have neither labels nor other columns.
+    if config.rollout.reward.rule().needs_labels || config.rollout.reward == RewardSource::Function {
         config.rollout.reward = RewardSource::Majority;
     }
     if real.imitates() && real.teacher.samples > 0 {

@@ -5,6 +5,7 @@ mod ending;
 mod final_report;
 mod memory;
 mod setup;
+mod trackers;
 
 use crate::general::replay;
 use crate::options::RunOptions;
@@ -22,9 +23,12 @@ use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_core::config::RunConfig;
 use quorum_core::shell;
+use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
-use quorum_preflight::prepare::{BIASED, Prepared, configuration, is_biased, prepare, prepare_checked, schema};
+use quorum_preflight::prepare::{
+    BIASED, PrepareError, Prepared, configuration, is_biased, prepare, prepare_checked, schema,
+};
 use quorum_server::authority::Authority;
 use quorum_server::run::RunEnd;
 use quorum_server::service::{Sockets, bind};
@@ -40,6 +44,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use trackers::{finish_trackers, start_trackers};
 
 pub(super) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
     advice::check_known_labels(&options)?;
@@ -74,13 +79,16 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
 
     let mut prepared = match request.resume {
         Some(_) => prepare(&request, config).await?,
-        None => prepare_checked(None, &request, config, |inputs| memory::check(options, inputs)).await?,
+        None => prepare_checked(None, &request, config, |inputs| check_new_run(options, inputs)).await?,
     };
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
         advice::suggest_better_recipe(options, &request, &prepared.material);
     }
 
+    if !is_complete(&prepared) {
+        layout::warn_of_dropped_hook(prepared.dir.path(), options);
+    }
     layout::save(&prepared.dir, options)?;
     plan_stages(options, &prepared.material);
     let missing = MissingAnswers::find(options, &prepared);
@@ -105,6 +113,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
             logging::notify(warning);
         }
         write_and_print_report(&prepared.material, &prepared.dir, options, None).await?;
+        // They may have missed steps, or be new.
+        finish_trackers(start_trackers(&prepared), &RunEnd::Complete).await?;
         let run = shell::path(prepared.dir.path());
         logging::notify(&format!("this run is finished; to train for longer: quorum extend {run} --steps N"));
         return Ok(ExitCode::SUCCESS);
@@ -128,6 +138,7 @@ async fn train(
         Some(bucket) => Some(start_mirror(bucket, &prepared).await?),
         None => None,
     };
+    let trackers = start_trackers(&prepared);
     let (ledger, active_run) = start_run(options, traces, prepared, sockets, progress.clone(), mirror.clone())?;
     let watchdog = start_watchdog(&active_run.handle, &inputs.config, &format_resume_command(&dir, options))?;
 
@@ -139,6 +150,7 @@ async fn train(
     if options.stay && ending.is_finished() {
         progress.close();
         write_and_print_report(&inputs, &dir, options, Some(active_run.handle.clone())).await?;
+        finish_trackers(trackers, &ending.end).await?;
         // Keep serving the dashboard until a stop signal arrives.
         StopSignals::watch()?.next().await;
         active_run.end(&RunEnd::Stopped).await;
@@ -156,9 +168,15 @@ async fn train(
     server.farewell().await;
     server.stop().await;
     dir.remove(ENDPOINTS);
+    finish_trackers(trackers, &ending.end).await?;
     drop(ledger);
     reported?;
     announce_end(ending.end, ending.stop_cause, &dir, options)
+}
+
+fn check_new_run(options: &RunOptions, inputs: &RunInputs) -> Result<(), PrepareError> {
+    memory::check(options, inputs)?;
+    quorum_labels::reward_functions::check(inputs).map_err(PrepareError::Unfit)
 }
 
 fn check_settings(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {

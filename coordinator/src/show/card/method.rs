@@ -1,6 +1,7 @@
 //! The card's account of how the model was trained.
 
-use quorum_core::config::{ObjectiveKind, RunConfig};
+use quorum_core::config::{GroundTruth, ObjectiveKind, RunConfig};
+use quorum_core::reward::RewardSource;
 
 /// Describes the training method in one paragraph.
 /// `pool_steps` says which of the pool's steps applied, if that is known.
@@ -34,7 +35,7 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
             "Self-training: the model answered each question {} times, and was fine-tuned to give the best of these \
              responses, judged {}.",
             config.teacher.samples,
-            config.rollout.reward.rule().paid
+            describe_reward(config)
         );
     }
     if config.objective.distils() {
@@ -54,15 +55,28 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
             "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst \
              were compared, rewarded {}.",
             config.rollout.group_size,
-            config.rollout.reward.rule().paid
+            describe_reward(config)
         );
     }
     format!(
         "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each \
          question, rewarded {}.",
         config.rollout.group_size,
-        config.rollout.reward.rule().paid
+        describe_reward(config)
     )
+}
+
+fn describe_reward(config: &RunConfig) -> String {
+    let rule = config.rollout.reward.rule();
+    let truth = match config.rollout.ground_truth {
+        _ if config.rollout.reward != RewardSource::Function => "",
+        GroundTruth::Label => ", which were given the training data's **labels**, where it had any",
+        GroundTruth::Majority => {
+            ", whose ground truth was the group's own majority answer **in the place of any label**"
+        }
+        GroundTruth::None => ", which were given the rows' columns and no other ground truth",
+    };
+    format!("{}{truth}", rule.paid)
 }
 
 /// Describes training on scored or pooled pseudo-labels.

@@ -41,6 +41,9 @@ fn shorten_paths(config: &mut RunConfig) {
     ] {
         *path = display_name(path);
     }
+    for function in &mut config.rollout.reward_functions {
+        *function = display_name(function);
+    }
     for voter in &mut config.teacher.voters {
         *voter = quorum_core::fusion::voter::name(voter);
     }

@@ -9,6 +9,12 @@ pub(crate) fn quote(text: &str) -> String {
 
 /// A path's display name: the repository name if it is in the hub cache, else its last component.
 pub(super) fn display_name(path: &str) -> String {
+    let mut names = path.to_owned();
+    quorum_core::config::sources::edit(&mut names, |place| *place = name_place(place));
+    names
+}
+
+fn name_place(path: &str) -> String {
     if let Some(repository) = quorum_hub::named(path) {
         return repository;
     }

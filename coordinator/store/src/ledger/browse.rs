@@ -76,6 +76,19 @@ impl Browser {
         })
     }
 
+    /// The first results of an evaluation that have their texts, each as its row and its JSON.
+    ///
+    /// # Errors
+    /// As for `steps`.
+    #[doc(hidden)]
+    pub fn evaluated_texts(&self, version: u64, limit: usize) -> Result<Vec<(u64, String)>, LedgerError> {
+        let sql = "SELECT row, outcome FROM evals WHERE version = ?1 AND instr(outcome, '\"texts\":') > 0 ORDER BY slot \
+                   LIMIT ?2";
+        self.rows(sql, params![int(version), int(limit as u64)], |r| {
+            Ok((r.get::<_, i64>(0)?.unsigned_abs(), r.get(1)?))
+        })
+    }
+
     /// One group with its tokens.
     ///
     /// # Errors

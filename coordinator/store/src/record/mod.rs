@@ -10,6 +10,8 @@ pub mod skipped;
 pub mod step_metrics;
 pub mod tensorboard;
 pub mod text;
+#[doc(hidden)]
+pub mod trackers;
 pub mod voters;
 
 pub use crate::deprecated::record::*;

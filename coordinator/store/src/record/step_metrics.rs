@@ -8,10 +8,11 @@ pub use crate::deprecated::step_metrics::*;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::vote::Outcome;
+use quorum_labels::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 47] = [
+pub const METRICS: [&str; 50] = [
     "agreement_mean",
     "anchor_groups",
     "anchor_kept_ratio",
@@ -44,10 +45,13 @@ pub const METRICS: [&str; 47] = [
     "mismatch_kl",
     "nonfinite",
     "policy_loss",
+    "pseudo_label_accuracy",
     "ratio_max",
     "ratio_mean",
+    "response_accuracy",
     "response_length_mean",
     "reward_mean",
+    "rewards_lowered",
     "rollback_to",
     "samples",
     "tokens",
@@ -82,6 +86,10 @@ pub const TIMINGS: [&str; 16] = [
 
 /// With a schema, metrics.jsonl has the mean agreement on each field as `agreement_by_field/NAME`.
 pub const AGREEMENT_BY_FIELD: &str = "agreement_by_field";
+
+/// The prefixes of the metrics whose names depend on the run.
+#[doc(hidden)]
+pub const FAMILIES: [&str; 2] = [AGREEMENT_BY_FIELD, REWARD_BY_PART];
 
 /// The field whose agreement a metric is.
 pub fn field_of(metric: &str) -> Option<&str> {
@@ -342,7 +350,7 @@ mod tests {
         let page: Vec<&str> = page.split(',').map(|name| name.trim().trim_matches('\'')).collect();
         assert!(page.len() > 10, "{page:?}");
         for name in own.keys().map(String::as_str).chain(page) {
-            assert!(METRICS.contains(&name) || TIMINGS.contains(&name) || name == AGREEMENT_BY_FIELD, "{name}");
+            assert!(METRICS.contains(&name) || TIMINGS.contains(&name) || FAMILIES.contains(&name), "{name}");
         }
         for name in parts_of_step(0.0, None, None, 0.0).map(|(name, _)| name) {
             assert!(TIMINGS.contains(&name), "{name}");

@@ -191,6 +191,28 @@ impl RunDir {
         self.write("timing.jsonl", &lines(|s| &s.timings))
     }
 
+    /// Writes evaluations.jsonl, with one line of numbers for each step that was evaluated, if any is or was.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    #[doc(hidden)]
+    pub fn rewrite_evaluation_metrics(
+        &self,
+        by_step: &std::collections::BTreeMap<u64, serde_json::Value>,
+    ) -> Result<(), RunDirError> {
+        let name = "evaluations.jsonl";
+        if by_step.is_empty() && !self.path.join(name).exists() {
+            return Ok(());
+        }
+        let mut lines = String::new();
+        for (step, metrics) in by_step {
+            let mut line = serde_json::Map::from_iter([("step".to_owned(), (*step).into())]);
+            line.extend(crate::record::tensorboard::flatten_evaluation(metrics));
+            lines += &format!("{}\n", serde_json::Value::from(line));
+        }
+        self.write(name, &lines)
+    }
+
     /// Per-question outcomes of an evaluation: eval-before.jsonl, eval-after.jsonl, or eval-N.jsonl between.
     ///
     /// # Errors

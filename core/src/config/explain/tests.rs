@@ -27,7 +27,7 @@ fn choices_are_read_and_places_are_not_digested() {
     for key in sections().iter().flat_map(|s| &s.keys) {
         for (choice, _) in &key.choices {
             let mut needed = vec!["preset=digits-grpo", "data.train_labels=x", "data.template={question}{a}"];
-            needed.extend(["rollout.reward_command=x", "view.count=2"]);
+            needed.extend(["rollout.reward_command=x", "rollout.reward_functions=['a.py']", "view.count=2"]);
             needed.extend((choice == "imitation").then_some("teacher.samples=4"));
             needed.extend((choice == "clear_view").then_some("objective.kind=dpo"));
             let set = needed.into_iter().map(str::to_owned).chain([format!("{}={choice}", key.name)]);
@@ -99,7 +99,7 @@ fn names_elsewhere_lead_to_keys() {
         assert!(key(a.key).is_some(), "{a:?}");
     }
     let reference = reference();
-    for name in ["n", "num_generations", "kl_coef", "clip_ratio_high", "micro_batch_size", "max_completion_length"] {
+    for name in ["worker.rollout.n", "num_generations", "algorithm.kl_coef", "max_completion_length"] {
         assert!(reference.contains(&format!("| `{name}` |")), "{name}");
     }
 }

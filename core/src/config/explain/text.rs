@@ -1,7 +1,7 @@
 //! The explanations as text: one key or section, a commented configuration file, the reference document.
 
 use super::super::aliases::{ALIASES, alias};
-use super::super::{ConfigError, RunConfig, to_toml};
+use super::super::{ConfigError, RunConfig, foreign, to_toml};
 use super::{Key, Section, sections};
 use crate::text::hanging;
 use std::fmt::Write;
@@ -29,6 +29,9 @@ pub fn explain(name: &str, width: usize) -> Result<String, ConfigError> {
         .map(|(a, k)| format!("{} is {}'s name{}.\n{}", a.name, a.system, remark(": ", a.remark), one(k)))
         .collect();
     found.extend(keys().filter(|k| tail(k) == leaf).map(one));
+    if let Some(why) = foreign::explain_unmapped(name).filter(|_| alias(name).next().is_none()) {
+        return Ok(hanging("", &format!("{name}: {why}."), 0, width));
+    }
     if !found.is_empty() {
         return Ok(found.join("\n"));
     }
@@ -122,12 +125,14 @@ pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError
 pub fn reference() -> String {
     let mut out = String::from(
         "# Configuration keys\n\n<!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. \
-         -->\n\nLater sources override earlier ones: the defaults, `--preset`, `--config FILE.toml`, `--recipe`, \
+         -->\n\nLater sources override earlier ones: the defaults, `--preset`, `--config FILE`, `--recipe`, \
          `--short-answers`, the environment variable `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, \
          and `--set KEY=VALUE`. `quorum config` prints the result, and `quorum config --explain KEY` describes one key \
          with its allowed values.\n\nDefaults follow the MM-UPT paper, or its code where the paper is silent. The \
          exceptions are nucleus sampling, which is off, and `data.min_pixels`, `data.max_pixels` and \
-         `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`.\n\nKeys that are part of \
+         `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`. Quorum also drops a group \
+         that is tied (`vote.tie`) or has few answers (`vote.min_answered`, `vote.min_votes`), while MM-UPT's code \
+         drops none.\n\nKeys that are part of \
          the run's *digest* cannot change on resume.\n",
     );
     for section in sections() {
@@ -145,7 +150,11 @@ pub fn reference() -> String {
             let _ = writeln!(out, "| `{leaf}` | `{}` | {digest} | {} |", cell(&shown(key)), cell(&text.join("<br>")));
         }
     }
-    out.push_str("\n## Names in other frameworks\n| name | framework | Quorum key | note |\n|---|---|---|---|\n");
+    out.push_str(
+        "\n## Names in other frameworks\n[`--config` translates](other-trainers.md) the keys of EasyR1, MM-UPT and verl. \
+         `quorum config --explain KEY` knows the keys that are missing here, too.\n\n| name | framework | Quorum key | \
+         note |\n|---|---|---|---|\n",
+    );
     for a in ALIASES {
         let _ = writeln!(out, "| `{}` | {} | `{}` | {} |", a.name, a.system, a.key, cell(a.remark));
     }

@@ -41,12 +41,13 @@ pub enum AnswerForm {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataSection {
-    /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, or `DIR#SPLIT`.
-    /// No labels are needed. On resume the path may change, but not the content.
+    /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, `DIR#SPLIT`, or a list
+    /// of these. No labels are needed. On resume the path may change, but not the content.
     pub train: String,
-    /// Labels of the training questions, for audits. Training sees them only with `rollout.reward = "ground_truth"`.
+    /// Labels of the training questions, if the data itself has none. They are charted against the pseudo-labels.
+    /// Training sees them only if `rollout.reward` is "ground_truth", or a "function" that gets the label.
     pub train_labels: String,
-    /// Labelled questions for evaluation (`--test`). Empty = no evaluation.
+    /// Labelled questions for evaluation (`--test`), or a list of such sets. Empty = no evaluation.
     pub test: String,
     /// Layout of a published data set, which supplies defaults for the keys below.
     pub preset: String,
@@ -65,7 +66,7 @@ pub struct DataSection {
     pub image_placement: ImagePlacement,
     /// Prompt template (`--question`). `{question}`, `{COLUMN}` and `{a|b|none}` are filled in, a list becomes lines
     /// `(A) …`, and lines with only empty columns are omitted. So is a line with `{?COLUMN}` that the question already
-    /// has.
+    /// has. It may also be Jinja around `{{ content }}`, or the name of a file with either.
     pub template: String,
     /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your
     /// final answer within \boxed{}." The format it asks for must match `vote.extract`.
@@ -113,7 +114,7 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files, choices and responses are read, from 1 to 7.
+    /// Version of the rules by which files, choices and responses are read, from 1 to 8.
     /// A run keeps the version that it began with.
     pub rules: u32,
 }

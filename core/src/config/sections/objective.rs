@@ -234,6 +234,9 @@ pub struct OptimSection {
     pub schedule: Schedule,
     /// Steps over which the rate rises linearly from 0; 0 = none.
     pub warmup_steps: u64,
+    /// The warm-up as a share of the run, if `optim.warmup_steps` is 0. A run's resolved configuration has the
+    /// resulting steps, and 0 here.
+    pub warmup_ratio: f64,
     /// Decay of the mean of gradients, in [0, 1).
     pub beta1: f32,
     /// Decay of the mean of squared gradients, in [0, 1).
@@ -254,6 +257,7 @@ impl Default for OptimSection {
             learning_rate: 1e-6,
             schedule: Schedule::Constant,
             warmup_steps: 0,
+            warmup_ratio: 0.0,
             beta1: 0.9,
             beta2: 0.999,
             epsilon: 1e-8,

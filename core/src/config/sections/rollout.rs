@@ -5,6 +5,19 @@ use serde::{Deserialize, Serialize};
 /// Largest `rollout.max_lag`.
 pub const MOST_LAG: u32 = 8;
 
+/// What a reward function gets as the ground truth.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroundTruth {
+    /// The row's label.
+    #[default]
+    Label,
+    /// The group's majority answer, so that no label is used. A group without one is dropped.
+    Majority,
+    /// Python's `None`, for functions that need no ground truth.
+    None,
+}
+
 /// `[rollout]`: prompts and samples of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -37,10 +50,17 @@ pub struct RolloutSection {
     pub max_prompt_tokens: u32,
     /// Where rewards come from.
     pub reward: crate::reward::RewardSource,
+    /// Python functions for `rollout.reward = "function"` (`--reward`), each as `FILE.py:FUNCTION` or
+    /// `FILE.py:FUNCTION=WEIGHT`. The reward is their weighted sum. On resume the files may move.
+    pub reward_functions: Vec<String>,
+    /// Keyword arguments for those functions, as a JSON object.
+    pub reward_kwargs: String,
+    /// What those functions get as the ground truth.
+    pub ground_truth: GroundTruth,
     /// Shell command for `rollout.reward = "command"`.
     /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/recipes.md).
     pub reward_command: String,
-    /// Seconds allowed for each reply of that command. After twice as long the run stops, and can be resumed.
+    /// Seconds allowed for the rewards of one group. After twice as long the run stops, and can be resumed.
     pub reward_seconds: f64,
     /// How to treat a response truncated at `max_new_tokens`.
     pub truncated: crate::vote::Truncated,
@@ -74,6 +94,9 @@ impl Default for RolloutSection {
             max_new_tokens: 2048,
             max_prompt_tokens: 2048,
             reward: crate::reward::RewardSource::Majority,
+            reward_functions: Vec::new(),
+            reward_kwargs: String::new(),
+            ground_truth: GroundTruth::Label,
             reward_command: String::new(),
             reward_seconds: 30.0,
             truncated: crate::vote::Truncated::AsVoted,

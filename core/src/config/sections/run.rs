@@ -20,11 +20,27 @@ pub struct RunSection {
     pub dir: String,
     /// Copy every checkpoint, with the ledger and evaluations, to this `s3://BUCKET/PREFIX`.
     pub mirror: String,
+    /// Experiment trackers to log to (`--report-to`): "wandb", "mlflow" or both.
+    pub report_to: Vec<String>,
+    /// The trackers' project or experiment. Empty = the one that their environment names, or else "quorum".
+    pub project: String,
+    /// The run's name in the trackers. Empty = that of its directory.
+    pub name: String,
 }
 
 impl Default for RunSection {
     fn default() -> Self {
-        Self { seed: 1, steps: 0, epochs: 15.0, extended_from: Vec::new(), dir: String::new(), mirror: String::new() }
+        Self {
+            seed: 1,
+            steps: 0,
+            epochs: 15.0,
+            extended_from: Vec::new(),
+            dir: String::new(),
+            mirror: String::new(),
+            report_to: Vec::new(),
+            project: String::new(),
+            name: String::new(),
+        }
     }
 }
 
@@ -56,7 +72,7 @@ pub enum Thinking {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TemplateSection {
-    /// System prompt. Empty = the template's default.
+    /// System prompt, or the name of a file that has it. Empty = the template's default.
     pub system: String,
     /// `enable_thinking` of Qwen3's templates: whether the model reasons inside `<think>` before it answers.
     pub thinking: Thinking,
@@ -72,11 +88,11 @@ pub struct CheckpointSection {
     pub keep: u32,
     /// Also keep the checkpoint of every N-th step, a multiple of `checkpoint.every`; 0 = off.
     pub keep_every: u64,
-    /// Also keep the checkpoint with the best held-out greedy accuracy (the newest on a tie).
-    /// Only evaluated steps count (`eval.every`), so it needs `data.test`.
+    /// Save every evaluated step (`eval.every`), and keep the one with the best held-out greedy accuracy, or the newest
+    /// of those. It needs `data.test`. `--step best` chooses it.
     pub keep_best: bool,
     /// Megabytes of responses to keep in the ledger for inspection; the oldest are dropped first.
-    /// Votes, rewards and anything needed to resume are always kept.
+    /// Evaluations get a quarter of it. Votes, rewards and anything needed to resume are always kept.
     pub texts_mb: u64,
 }
 

@@ -4,10 +4,6 @@ use super::Need;
 use crate::config::{AnswerForm, RunConfig, preset_names};
 
 pub(super) fn check_data(config: &RunConfig, need: &mut Need) {
-    need(
-        !config.rollout.reward.rule().needs_labels || !config.data.train_labels.is_empty(),
-        "rollout.reward = \"ground_truth\" needs data.train_labels; for GRPO without labels, use --recipe mm_upt",
-    );
     let presets = preset_names();
     need(
         config.data.preset.is_empty() || presets.contains(&config.data.preset.as_str()),

@@ -4,6 +4,7 @@ mod cluster;
 mod data;
 mod objective;
 mod pool;
+mod reward;
 mod rollout;
 mod run;
 mod teacher;
@@ -18,6 +19,8 @@ type Need<'a> = dyn FnMut(bool, &str) + 'a;
 const CHECKS: &[fn(&RunConfig, &mut Need)] = &[
     run::check_run,
     rollout::check_rollout,
+    reward::check_command,
+    reward::check_functions,
     rollout::check_vote,
     rollout::check_augmentation,
     teacher::check_teacher,

@@ -100,6 +100,7 @@ pub(super) fn check_optimiser(config: &RunConfig, need: &mut Need) {
         (0.0..1.0).contains(&config.optim.beta1) && (0.0..1.0).contains(&config.optim.beta2),
         "optim.beta1 and optim.beta2 must be in [0, 1)",
     );
+    need((0.0..=1.0).contains(&config.optim.warmup_ratio), "optim.warmup_ratio must be between 0 and 1");
     need(config.optim.gradient_batches > 0, "optim.gradient_batches must be at least 1");
 }
 

@@ -2,7 +2,6 @@
 
 use super::Need;
 use crate::config::{MOST_LAG, ObjectiveKind, RunConfig};
-use crate::reward::RewardSource;
 use crate::rules;
 
 pub(super) fn check_rollout(config: &RunConfig, need: &mut Need) {
@@ -25,10 +24,6 @@ pub(super) fn check_rollout(config: &RunConfig, need: &mut Need) {
         "rollout.top_p must be in (0, 1]; 1 switches it off",
     );
     need(config.rollout.max_new_tokens > 0, "rollout.max_new_tokens must be at least 1");
-    need(
-        config.rollout.reward != RewardSource::Command || !config.rollout.reward_command.trim().is_empty(),
-        "rollout.reward = \"command\" needs rollout.reward_command, the program that computes rewards",
-    );
     need(
         config.rollout.overlong_buffer <= config.rollout.max_new_tokens,
         "rollout.overlong_buffer must not exceed rollout.max_new_tokens; 0 switches it off",
@@ -66,7 +61,7 @@ pub(super) fn check_vote(config: &RunConfig, need: &mut Need) {
         config.vote.min_votes <= config.rollout.group_size || !config.objective.kind.samples(),
         "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
-    need(rules::data::is_known(config.data.rules), "data.rules must be from 1 to 7");
+    need(rules::data::is_known(config.data.rules), "data.rules must be from 1 to 8");
     need(rules::vote::is_known(config.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&config.vote.min_answered),

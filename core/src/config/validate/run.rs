@@ -13,6 +13,15 @@ pub(super) fn check_run(config: &RunConfig, need: &mut Need) {
         (0.0..=1e6).contains(&config.run.epochs),
         "run.epochs must be between 0 and 1,000,000; 0 leaves the length to run.steps",
     );
+    for tracker in &config.run.report_to {
+        need(
+            ["wandb", "mlflow"].contains(&tracker.as_str()),
+            &format!(
+                "run.report_to (--report-to) takes wandb and mlflow, not `{tracker}`; every run writes TensorBoard's \
+                 files, and --exec-on-step reaches other trackers"
+            ),
+        );
+    }
     let lengths = config.run.extended_from.iter().chain([&config.run.steps]);
     need(
         config.run.extended_from.first() != Some(&0) && lengths.is_sorted_by(|a, b| a < b),

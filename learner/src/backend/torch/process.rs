@@ -3,14 +3,13 @@
 use super::channel::{Channel, Failure};
 use crate::collective::{CollectiveError, Interrupt, Timeout};
 use crate::error::LearnerError;
-use quorum_cluster::process::{Child, ask, dies_with_us, poll_for};
+use quorum_cluster::process::{Child, ask, dies_with_us, poll_for, python};
 use quorum_engine::{Device, Devices};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::os::unix::process::ExitStatusExt;
-use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,21 +20,12 @@ const INSTALL_HINT: &str = "in Quorum's source directory, run: python3 -m pip in
 /// Generous, because importing torch from a network file system and opening a GPU are slow.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// The Python of the virtual environment that this program is installed in, or else the one on the PATH. The
-/// environment of `uv tool install` is never on the PATH.
-fn find_python() -> PathBuf {
-    let executable = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
-    let is_in_environment = executable.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
-    if is_in_environment { executable.with_file_name("python3") } else { "python3".into() }
-}
-
 fn build_command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
     if devices.count() > 1 || devices.first() == Device::CandleCpu {
         return Err(LearnerError::torch(format!("it cannot use {devices}; give each rank one device, cpu or cuda:N")));
     }
-    let mut command = Command::new(find_python());
-    // Keep the working directory off Python's path, where a user's file could pass for a package.
-    command.args(["-m", "quorum_torch", verb, PROTOCOL, &devices.to_string()]).env("PYTHONSAFEPATH", "1");
+    let mut command = python();
+    command.args(["-m", "quorum_torch", verb, PROTOCOL, &devices.to_string()]);
     Ok(command)
 }
 

@@ -8,7 +8,7 @@ mod tests;
 pub use crate::deprecated::unusual::*;
 
 use super::sample::some;
-use quorum_core::config::{self, AnswerForm, DataSection, ObjectiveKind, RunConfig};
+use quorum_core::config::{self, AnswerForm, DataSection, GroundTruth, ObjectiveKind, RunConfig};
 use quorum_core::objective::Correction;
 use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
@@ -39,7 +39,8 @@ pub struct Known<'a> {
 pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     let mut found = Vec::new();
     if !c.objective.kind.needs_responses() {
-        found.extend(answer_form(c, known).filter(|_| c.objective.kind.uses_rewards()));
+        let format = two_formats(c, known.train).or_else(|| answer_form(c, known));
+        found.extend(format.filter(|_| c.objective.kind.uses_rewards()));
         found.extend(response_limit(c, known));
         found.extend(learning_rate(c, known.parameters));
         found.extend(pictures::turned(c, known.train));
@@ -94,6 +95,18 @@ fn ungated(c: &RunConfig) -> Option<String> {
         (
             margins && reward != RewardSource::Margin,
             "vote.margin_share and vote.margin_lead have no effect: they are for rollout.reward = \"margin\"",
+        ),
+        (
+            !c.rollout.reward_functions.is_empty() && reward != RewardSource::Function,
+            "rollout.reward_functions has no effect: it is for rollout.reward = \"function\"",
+        ),
+        (
+            c.rollout.ground_truth != GroundTruth::Label && reward != RewardSource::Function,
+            "rollout.ground_truth has no effect: it is for reward functions (--reward)",
+        ),
+        (
+            c.rollout.refill > 0 && c.objective.skip_flat_groups,
+            "rollout.refill does not replace flat groups; DAPO's dynamic sampling has no counterpart, so the batch shrinks",
         ),
         (
             below > 0.0 && below <= vote.band_low && c.gates(),
@@ -249,6 +262,21 @@ fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
          augmented images too"
             .into()
     })
+}
+
+/// Checks that `data.suffix` asks for no other format than the system prompt or the questions do.
+fn two_formats(c: &RunConfig, train: &Dataset) -> Option<String> {
+    let find_mark = |text: &str| ["\\boxed", "<answer>", "####"].into_iter().find(|mark| text.contains(mark));
+    let own = find_mark(&quorum_data::prompt("", &c.data.suffix))?;
+    let other_in = |text: &str| find_mark(text).filter(|_| !text.contains(own));
+    let in_rows = some(train, SAMPLE).filter_map(|r| other_in(&r.question).or_else(|| other_in(r.system.as_deref()?)));
+    let in_rows = Vec::from_iter(in_rows);
+    let in_most_rows = in_rows.first().copied().filter(|_| 2 * in_rows.len() > train.len().min(SAMPLE));
+    let other = other_in(&c.template.system).or(in_most_rows)?;
+    let extraction = if other == "####" && !c.vote.extract.phrase { " and vote.extract.phrase = true" } else { "" };
+    Some(format!(
+        "the prompt asks for two formats, {other} and, in data.suffix, {own}: set data.suffix = \"\"{extraction}"
+    ))
 }
 
 /// Checks that the prompts request the answer format that is extracted.

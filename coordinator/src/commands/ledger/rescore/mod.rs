@@ -68,9 +68,9 @@ pub(super) fn load_rule(run_dir: &Path, set: &[String], options: &RescoreOptions
     }
     let rule = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &set)?;
     ensure!(
-        rule.rollout.reward != RewardSource::Command,
-        "rollout.reward_command is not run again: `show` and `export` give its recorded rewards, and `rescore \
-         --reward NAME` tries another reward"
+        !matches!(rule.rollout.reward, RewardSource::Command | RewardSource::Function),
+        "a reward function or rollout.reward_command is not run again: `show` and `export` give its recorded rewards, \
+         and `rescore --reward NAME` tries another reward"
     );
     Ok(rule)
 }

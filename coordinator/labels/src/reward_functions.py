@@ -1,0 +1,362 @@
+"""Calls the user's reward functions for Quorum: reads one group a line, and replies with one line of rewards.
+
+A function may have the signature that EasyR1, verl or TRL gives it. Its parameters' names tell which.
+The settings are JSON in the variable QUORUM_REWARD.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import functools
+import importlib.util
+import inspect
+import json
+import math
+import os
+import re
+import sys
+import traceback
+from dataclasses import dataclass
+from pathlib import Path
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+Json = dict[str, Any]
+
+# The keys under which a dictionary of parts has the reward itself.
+TOTAL_KEYS = ("overall", "score", "reward")
+# The names by which a function may ask for the ground truth.
+TRUTH_NAMES = ("ground_truth", "ground_truths", "solution", "solutions", "answer", "answers")
+# The names of a first parameter that takes a response's text, or with an `s` all texts of the group.
+TEXT_NAMES = ("response", "predict", "predict_str", "prediction", "completion", "text", "output")
+# Each part becomes a curve.
+MOST_PARTS = 32
+
+
+class RewardError(Exception):
+    """A fault of the user's function. Its message continues "the reward function …"."""
+
+
+@dataclass
+class Group:
+    """One request of the coordinator."""
+
+    request: Json
+    steps: int
+
+    @property
+    def texts(self) -> list[str]:
+        return [response["text"] for response in self.request["responses"]]
+
+    def copy_row(self) -> Json:
+        """The row's columns and ground truth. Each call gets its own copy, since a function may change them."""
+        row: Json = copy.deepcopy(self.request["columns"])
+        truth = self.request["ground_truth"]
+        for name in TRUTH_NAMES:
+            if truth is not None and row.get(name) is None:
+                row[name] = copy.deepcopy(truth)
+        row["ground_truth"] = copy.deepcopy(truth)
+        return row
+
+    def describe_for_verl(self) -> Json:
+        row = self.copy_row()
+        extra_info = row.get("extra_info") or copy.deepcopy(self.request["columns"])
+        return {**row, "data_source": row.get("data_source"), "extra_info": extra_info}
+
+
+class Function:
+    """One function of the user's, and the way in which it is called."""
+
+    def __init__(self, spec: Json, kwargs: Json) -> None:
+        self.name: str = spec["name"]
+        self.weight: float = spec["weight"]
+        self.title = f"{Path(spec['file']).name}:{self.name}"
+        module = import_file(spec["file"])
+        function = getattr(module, self.name, None)
+        if not callable(function):
+            names = [name for name, value in vars(module).items() if inspect.isfunction(value)]
+            raise RewardError(f"{self.title} does not exist; that file has: {', '.join(names) or 'no functions'}")
+        self.function = function
+
+        parameters = inspect.signature(function).parameters.values()
+        self.takes_any_keyword = any(p.kind is p.VAR_KEYWORD for p in parameters)
+        self.parameters = {p.name: p for p in parameters if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL)}
+        self.kwargs = self.select(kwargs)
+        self.style = self.find_style(module)
+        self.logged: dict[str, list[float]] = {}
+
+    def find_style(self, module: ModuleType) -> str:
+        names = list(self.parameters)
+        if "completions" in names or "prompts" in names or (not names and self.takes_any_keyword):
+            return "trl"
+        if "solution_strs" in names:
+            return "verl batch"
+        if "solution_str" in names or names[:1] == ["data_source"]:
+            return "verl"
+        if not names:
+            raise RewardError(f"{self.title} takes no arguments; give it a signature of EasyR1, verl or TRL")
+
+        first = self.parameters[names[0]]
+        annotation = inspect.formatannotation(first.annotation).strip("'").lower()
+        second = self.parameters[names[1]] if len(names) > 1 else None
+        takes_truth = second is not None and (second.name in TRUTH_NAMES or self.is_required(second.name))
+        if takes_truth or first.name.removesuffix("s") in TEXT_NAMES or annotation in ("str", "list[str]"):
+            return "texts" if first.name.endswith("s") or annotation.startswith("list") else "text"
+        looks_single = first.name == "reward_input" or annotation.startswith("dict")
+        reward_type = getattr(module, "REWARD_TYPE", "sequential" if looks_single else "batch")
+        return "easyr1" if reward_type == "sequential" else "easyr1 batch"
+
+    def is_required(self, name: str) -> bool:
+        return self.parameters[name].default is inspect.Parameter.empty and name not in self.kwargs
+
+    def select(self, values: Json) -> Json:
+        """Those of the values that the function takes by name."""
+        return {name: value for name, value in values.items() if self.takes_any_keyword or name in self.parameters}
+
+    def needs_truth(self, columns: Json) -> bool:
+        if self.style == "trl":
+            return any(name in TRUTH_NAMES and name not in columns for name in self.parameters)
+        if self.style in ("text", "texts"):
+            return any(self.is_required(name) or name in TRUTH_NAMES for name in list(self.parameters)[1:2])
+        return True
+
+    def list_calls(self, group: Group) -> list[tuple[list[Any], Json]]:
+        """The positional and named arguments of each call. One call alone scores the whole group."""
+        texts = group.texts
+        if self.style == "trl":
+            return [([], self.make_trl_arguments(group))]
+        if self.style == "verl":
+            return [([], self.make_verl_arguments(group, text)) for text in texts]
+        if self.style == "verl batch":
+            rows = [group.describe_for_verl() for _ in texts]
+            names = ("data_source", "ground_truth", "extra_info")
+            return [([], {"solution_strs": texts, **{f"{name}s": [row[name] for row in rows] for name in names}})]
+        if self.style in ("text", "texts"):
+            return self.list_text_calls(group)
+
+        inputs = [
+            {**group.copy_row(), "response": response["text"], "response_length": response["tokens"]}
+            for response in group.request["responses"]
+        ]
+        return [([one], {}) for one in inputs] if self.style == "easyr1" else [([inputs], {})]
+
+    def list_text_calls(self, group: Group) -> list[tuple[list[Any], Json]]:
+        """Older versions of EasyR1, and MM-UPT, pass the text and then the ground truth."""
+        names = list(self.parameters)
+        rows = [group.copy_row() for _ in group.texts]
+        if self.needs_truth({}):
+            rows = [{names[1]: row["ground_truth"], **row} for row in rows]
+        rows = [{name: row[name] for name in names[1:] if name in row} for row in rows]
+        if self.style == "text":
+            return [([text], row) for text, row in zip(group.texts, rows)]
+        return [([group.texts], {name: [row[name] for row in rows] for name in rows[0]})]
+
+    def make_verl_arguments(self, group: Group, text: str) -> Json:
+        row = group.describe_for_verl()
+        usual = ("data_source", "ground_truth", "extra_info")
+        named = {name: value for name, value in row.items() if name in usual or name in self.parameters}
+        return {**named, "solution_str": text}
+
+    def make_trl_arguments(self, group: Group) -> Json:
+        request = group.request
+        rows = [group.copy_row() for _ in group.texts]
+        prompt = request["columns"].get("prompt")
+        if prompt is None:
+            prompt = request["question"].replace("<image>", "")
+            if reads_messages(self.function):
+                system = [{"role": "system", "content": request["system"]}] if request["system"] else []
+                prompt = [*system, {"role": "user", "content": prompt}]
+        completions: list[Any] = group.texts
+        if isinstance(prompt, list):
+            completions = [[{"role": "assistant", "content": text}] for text in completions]
+        return {
+            **{name: [row[name] for row in rows] for name in rows[0]},
+            **{name: [None] * len(rows) for name in self.parameters if name in TRUTH_NAMES and name not in rows[0]},
+            "prompts": [copy.deepcopy(prompt) for _ in rows],
+            "completions": completions,
+            "completion_ids": request["token_ids"],
+            "trainer_state": SimpleNamespace(global_step=request["step"] - 1, max_steps=group.steps),
+            "log_metric": lambda name, value: self.logged.setdefault(name, []).append(float(value)),
+            "log_extra": lambda *_: None,
+        }
+
+    def bind(self, positional: list[Any], named: Json) -> Json:
+        """The named arguments of one call, if it has all that the function needs."""
+        arguments = {**self.select(named), **self.kwargs}
+        for name in list(self.parameters)[len(positional) :]:
+            if name not in arguments and self.is_required(name):
+                raise RewardError(
+                    f"{self.title} takes `{name}`, which is no column of the data; add that column, or give it a "
+                    "value in rollout.reward_kwargs"
+                )
+        return arguments
+
+    def call(self, positional: list[Any], named: Json) -> Any:
+        arguments = self.bind(positional, named)
+        try:
+            result = self.function(*positional, **arguments)
+            return get_loop().run_until_complete(result) if inspect.isawaitable(result) else result
+        except (Exception, SystemExit) as error:
+            raise RewardError(f"{self.title} raised {describe_exception(error)}") from error
+
+    def score(self, group: Group) -> tuple[list[float | None], dict[str, list[float]]]:
+        """Each response's reward, and the values of each named part."""
+        self.logged = {}
+        results = [self.call(positional, named) for positional, named in self.list_calls(group)]
+        if self.style not in ("verl", "easyr1", "text"):
+            results = self.unpack(results[0], len(group.texts))
+        parts = self.logged
+        for result in results:
+            for name, value in result.items() if isinstance(result, dict) else ():
+                number = to_number(value)
+                if name != find_total_key(result) and number is not None:
+                    parts.setdefault(str(name), []).append(number)
+        return [self.read_reward(result) for result in results], parts
+
+    def unpack(self, result: Any, count: int) -> list[Any]:
+        if isinstance(result, (str, dict)) or not hasattr(result, "__len__") or len(result) != count:
+            raise RewardError(f"{self.title} returned {result!r:.100}, and not a list with {count} rewards")
+        return list(result)
+
+    def read_reward(self, result: Any) -> float | None:
+        # In TRL, None says that the function does not apply to this row.
+        if result is None and self.style == "trl":
+            return None
+        reward = to_number(result.get(find_total_key(result)) if isinstance(result, dict) else result)
+        if reward is None:
+            raise RewardError(
+                f"{self.title} returned {result!r:.100}; a reward is a finite number, or a dictionary with one under "
+                '"overall" or "score"'
+            )
+        return reward
+
+
+@functools.cache
+def import_file(file: str) -> ModuleType:
+    # At the end of the path, so that a file named math.py does not hide the standard library's.
+    sys.path.extend([str(Path(file).parent), os.getcwd()])
+    name = f"quorum_reward_{len(sys.modules)}"
+    spec = importlib.util.spec_from_file_location(name, file)
+    if spec is None or spec.loader is None or not Path(file).is_file():
+        raise RewardError(f"cannot be found: there is no file {file}")
+    module = importlib.util.module_from_spec(spec)
+    sys.modules[name] = module
+    try:
+        spec.loader.exec_module(module)
+    except (Exception, SystemExit) as error:
+        advice = f"; install it for {sys.executable}" if isinstance(error, ModuleNotFoundError) else ""
+        raise RewardError(f"cannot be imported from {file}: {describe_exception(error)}{advice}") from error
+    return module
+
+
+@functools.cache
+def get_loop() -> asyncio.AbstractEventLoop:
+    """One loop for all calls, since a client that the user's module holds is tied to it."""
+    return asyncio.new_event_loop()
+
+
+def reads_messages(function: Any) -> bool:
+    """Whether a function for TRL expects conversations. TRL tells by the column `prompt`, which this data lacks."""
+    function = getattr(function, "func", function)
+    try:
+        source = inspect.getsource(inspect.getmodule(function) or function)
+    except (OSError, TypeError):
+        return False
+    return re.search(r"""[\[(]["']content["']""", source) is not None
+
+
+def describe_exception(error: BaseException) -> str:
+    frames = traceback.extract_tb(error.__traceback__)
+    own = [frame for frame in frames if not frame.filename.startswith(("<", sys.prefix, sys.base_prefix))]
+    place = f" at {Path(own[-1].filename).name}, line {own[-1].lineno}" if own else ""
+    message = " ".join(str(error).split())
+    return f"{type(error).__name__}{place}: {message:.300}"
+
+
+def find_total_key(result: Json) -> str | None:
+    return next((key for key in TOTAL_KEYS if key in result), None)
+
+
+def to_number(value: Any) -> float | None:
+    """Takes booleans and the scalars of NumPy and PyTorch too. None for anything that is no finite number."""
+    try:
+        number = math.nan if isinstance(value, (str, bytes)) else float(value)
+    except (TypeError, ValueError, OverflowError):
+        return None
+    return number if math.isfinite(number) else None
+
+
+def score_group(functions: list[Function], group: Group) -> Json:
+    """The weighted sum of the functions. With several of them, each is a part too, and prefixes its own parts."""
+    totals = [0.0] * len(group.texts)
+    parts: dict[str, list[float]] = {}
+    names = [function.name for function in functions]
+    for function in functions:
+        rewards, own_parts = function.score(group)
+        totals = [total + function.weight * (reward or 0.0) for total, reward in zip(totals, rewards)]
+        if len(functions) == 1:
+            parts = own_parts
+            continue
+        title = function.name if names.count(function.name) == 1 else function.title.replace(".py:", ".")
+        parts[title] = [reward for reward in rewards if reward is not None]
+        parts.update({f"{title}/{name}": values for name, values in own_parts.items()})
+
+    means = {name[:80]: to_number(sum(values) / len(values)) for name, values in parts.items() if values}
+    finite = [(name, mean) for name, mean in means.items() if mean is not None]
+    return {"rewards": totals, "parts": dict(finite[:MOST_PARTS])}
+
+
+def load_functions(settings: Json) -> list[Function]:
+    functions = [Function(spec, settings["kwargs"]) for spec in settings["functions"]]
+    for name in settings["kwargs"]:
+        if not any(name in function.kwargs for function in functions):
+            raise RewardError(f"has no parameter `{name}`; remove it from rollout.reward_kwargs")
+    return functions
+
+
+def check(settings: Json) -> bool:
+    """Checks the functions against a row's columns without calling them. Returns whether any takes a ground truth."""
+    columns = settings["check"]
+    response = {"text": "", "tokens": 0}
+    request = {"columns": columns, "ground_truth": "", "question": "", "system": None, "step": 1, "token_ids": [[]]}
+    group = Group({**request, "responses": [response]}, settings["steps"])
+    functions = load_functions(settings)
+    for function in functions:
+        function.bind(*function.list_calls(group)[0])
+    return any(function.needs_truth(columns) for function in functions)
+
+
+def main() -> None:
+    settings = json.loads(os.environ.pop("QUORUM_REWARD"))
+    # The user's code may print or read as it likes, so the protocol moves to other descriptors.
+    requests = os.fdopen(os.dup(0), encoding="utf-8")
+    replies = os.fdopen(os.dup(1), "w", encoding="utf-8")
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    os.dup2(2, 1)
+    sys.stdout = sys.stderr
+    sys.dont_write_bytecode = True
+
+    if "check" in settings:
+        try:
+            print(json.dumps(check(settings)), file=replies, flush=True)
+        except RewardError as error:
+            print(f"\nerror: {error}", file=sys.stderr, flush=True)
+            os._exit(1)
+        # A thread that the user's module has started must not keep this process alive.
+        os._exit(0)
+
+    functions: list[Function] = []
+    for line in requests:
+        try:
+            functions = functions or load_functions(settings)
+            reply = score_group(functions, Group(json.loads(line), settings["steps"]))
+        except RewardError as error:
+            traceback.print_exc()
+            reply = {"function_error": str(error)}
+        print(json.dumps(reply), file=replies, flush=True)
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,129 @@
+//! `rollout.reward = "function"`: starts the Python program that calls the user's functions, and gives it a group's
+//! row and ground truth. `reward_functions.py` knows the signatures of EasyR1, verl and TRL.
+
+use crate::inputs::RunInputs;
+use crate::program_client::{ProgramClient, Wording};
+use quorum_cluster::process::{ask, python};
+use quorum_core::Group;
+use quorum_core::answer::Label;
+use quorum_core::config::{GroundTruth, RunConfig};
+use quorum_core::reward::RewardFunction;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const PROGRAM: &str = include_str!("reward_functions.py");
+/// Where the functions' output and tracebacks go, in RUN_DIR/logs.
+const LOG: &str = "reward.log";
+/// The columns in which functions look for the ground truth, beside `data.answer_column`.
+const LABEL_COLUMNS: &str = "answer answers solution ground_truth label labels target gt reward_model.ground_truth \
+                             extra_info.answer extra_info.solution extra_info.ground_truth";
+
+/// The settings go into the environment, where other users cannot read them as they can a command line.
+fn make_command(settings: &Value) -> Command {
+    let mut command = python();
+    command.args(["-c", PROGRAM]).env("QUORUM_REWARD", settings.to_string());
+    command
+}
+
+fn make_settings(config: &RunConfig) -> Value {
+    let kwargs = serde_json::from_str(&config.rollout.reward_kwargs).unwrap_or_else(|_| json!({}));
+    json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps})
+}
+
+pub(super) fn connect(config: &RunConfig, logs: &Path) -> ProgramClient {
+    let settings = make_settings(config);
+    let remedy = format!("logs/{LOG} has its output; fix it and resume");
+    let wording = Wording { name: "the reward function".to_owned(), remedy };
+    let launch = Box::new(move || make_command(&settings));
+    ProgramClient::from_launch(launch, wording, config.rollout.reward_seconds, logs, LOG)
+}
+
+/// Imports the functions, and checks that the data has what they ask for. Does nothing in a run without any.
+///
+/// # Errors
+/// What is wrong, and the fix.
+pub fn check(inputs: &RunInputs) -> Result<(), String> {
+    let config = &inputs.config;
+    let records = inputs.train().records();
+    let Some(first) = records.first().filter(|_| !RewardFunction::list(config).is_empty()) else { return Ok(()) };
+    let mut settings = make_settings(config);
+    settings["check"] = read_columns(inputs, first.row);
+
+    let timeout = Duration::from_secs_f64(2.0 * config.rollout.reward_seconds);
+    let needs_truth = ask(&mut make_command(&settings), timeout).map_err(|why| match why {
+        _ if why.contains("(os error 2)") => "--reward needs Python, and python3 is not on PATH".to_owned(),
+        _ if why.contains("did not finish") => format!("importing the reward function: {why} (rollout.reward_seconds)"),
+        _ => format!("the reward function {why}"),
+    })?;
+    if needs_truth.trim() != "true" || !config.gives_function(GroundTruth::Label) {
+        return Ok(());
+    }
+    match records.iter().find(|record| find_label(inputs, record.row, &read_columns(inputs, record.row)).is_null()) {
+        None => Ok(()),
+        Some(record) => Err(format!(
+            "data.train {}, and the reward function takes a ground truth. To give it the group's majority, which needs \
+             no labels, add --set rollout.ground_truth=majority; to give it none, --set rollout.ground_truth=none; or \
+             name the labels with data.answer_column or data.train_labels",
+            inputs.train().describe_row(record.row, "no label")
+        )),
+    }
+}
+
+/// Adds the row's columns and the ground truth to a group's request.
+/// Returns false if the group is dropped, because it has no majority to serve as the ground truth.
+pub(super) fn complete_request(request: &mut Value, inputs: &RunInputs, group: &Group) -> bool {
+    let config = &inputs.config;
+    let mut columns = read_columns(inputs, group.prompt);
+    let truth = match (config.rollout.ground_truth, group.vote.winner()) {
+        (GroundTruth::Label, _) => find_label(inputs, group.prompt, &columns),
+        (GroundTruth::Majority, Some(winner)) => winner.example.as_str().into(),
+        (GroundTruth::Majority, None) => return false,
+        (GroundTruth::None, _) => Value::Null,
+    };
+
+    // A function may read its ground truth from a column, and must not find another one there.
+    let own_column = inputs.source_rows.get(&group.prompt).and_then(|row| row.answer_column.as_deref());
+    if config.gives_function(GroundTruth::Majority) || has_separate_labels(config) {
+        for name in LABEL_COLUMNS.split_whitespace().chain(own_column) {
+            if let Some(cell) = columns.pointer_mut(&to_pointer(name)) {
+                *cell = truth.clone();
+            }
+        }
+    }
+    request["columns"] = columns;
+    request["ground_truth"] = truth;
+    request["system"] = json!(inputs.prompt_record(group.prompt).and_then(|record| record.system.as_deref()));
+    request["token_ids"] = json!(Vec::from_iter(group.completions.iter().map(|response| &response.tokens)));
+    true
+}
+
+fn has_separate_labels(config: &RunConfig) -> bool {
+    let data = &config.data;
+    config.gives_function(GroundTruth::Label) && !data.train_labels.is_empty() && data.train_labels != data.train
+}
+
+fn read_columns(inputs: &RunInputs, row: u64) -> Value {
+    let columns = inputs.source_rows.get(&row).and_then(|row| serde_json::from_str(&row.columns).ok());
+    columns.unwrap_or_else(|| json!({}))
+}
+
+/// The label as the data has it, markup included, since a function was written for that. Null if there is none.
+fn find_label(inputs: &RunInputs, row: u64, columns: &Value) -> Value {
+    let column = inputs.source_rows.get(&row).and_then(|row| row.answer_column.as_deref());
+    let cell = column.and_then(|name| columns.get(name).or_else(|| columns.pointer(&to_pointer(name))));
+    if let Some(cell) = cell.filter(|cell| !cell.is_null() && !has_separate_labels(&inputs.config)) {
+        return cell.clone();
+    }
+    let answers = inputs.training_record(row).and_then(|record| record.answer.as_deref()).map(Label::answers);
+    match answers.as_deref() {
+        Some([one]) => json!(one),
+        several => json!(several),
+    }
+}
+
+/// `a.b[0]` as the JSON pointer `/a/b/0`.
+fn to_pointer(column: &str) -> String {
+    format!("/{}", column.replace(['.', '['], "/").replace(']', ""))
+}

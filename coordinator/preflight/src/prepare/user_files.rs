@@ -1,0 +1,73 @@
+//! The user's files of reward functions and prompts, which a run depends on without holding them.
+//! They are only hashed here, and never imported.
+
+use super::request::RunRequest;
+use quorum_core::config::{self, RunConfig};
+use quorum_core::reward::RewardFunction;
+use quorum_store::ledger::{History, Write};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+/// The ledger's key for the files as they were when the run began.
+const KEY: &str = "user_files";
+
+#[derive(Default, Serialize, Deserialize)]
+struct UserFiles {
+    /// In the order of `rollout.reward_functions`, whose files may move.
+    reward_hashes: Vec<Option<String>>,
+    prompts: Vec<PromptFile>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PromptFile {
+    path: PathBuf,
+    hash: Option<String>,
+}
+
+fn hash_file(path: impl AsRef<Path>) -> Option<String> {
+    Some(blake3::hash(&std::fs::read(path).ok()?).to_hex().to_string())
+}
+
+/// Refuses a reward function whose file is missing.
+pub(crate) fn check_reward_files(config: &RunConfig) -> Result<(), String> {
+    match RewardFunction::list(config).iter().find(|function| !Path::new(&function.file).is_file()) {
+        Some(missing) => Err(format!("rollout.reward_functions (--reward): there is no file {}", missing.file)),
+        None => Ok(()),
+    }
+}
+
+/// What a new run's ledger records of these files, if it has any.
+pub(super) fn record(request: &RunRequest, config: &RunConfig) -> Option<Write> {
+    let prompt_paths = config::examine(request.config.as_deref(), &request.set).prompt_files;
+    let files = UserFiles {
+        reward_hashes: RewardFunction::list(config).iter().map(|function| hash_file(&function.file)).collect(),
+        prompts: prompt_paths.into_iter().map(|path| PromptFile { hash: hash_file(&path), path }).collect(),
+    };
+    if files.reward_hashes.is_empty() && files.prompts.is_empty() {
+        return None;
+    }
+    Some(Write::Meta { key: KEY, value: serde_json::to_string(&files).ok()? })
+}
+
+/// A warning for each file that has changed since the run began. A faulty function must be repairable, so none is fatal.
+pub(super) fn describe_changes(history: &History, config: &RunConfig) -> Vec<String> {
+    let stored: UserFiles = history.meta.get(KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    let mut warnings = Vec::new();
+    for (function, hash) in RewardFunction::list(config).iter().zip(stored.reward_hashes) {
+        if hash_file(&function.file) != hash {
+            warnings.push(format!(
+                "warning: {} has changed since the run began; recorded groups keep their rewards, and new ones get the \
+                 new function's",
+                function.file
+            ));
+        }
+    }
+    warnings.dedup();
+    for file in stored.prompts {
+        if hash_file(&file.path).is_some_and(|now| Some(now) != file.hash) {
+            let path = file.path.display();
+            warnings.push(format!("warning: {path} has changed since the run began, which keeps its original prompt"));
+        }
+    }
+    warnings
+}

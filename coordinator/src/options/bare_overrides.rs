@@ -1,0 +1,65 @@
+//! Takes the `KEY=VALUE` arguments of a launch script for EasyR1 or verl, by giving them their flags.
+
+use clap::Command;
+use quorum_core::config::BARE_OVERRIDES;
+use std::ffi::OsString;
+use std::path::Path;
+
+/// The commands that take such arguments. In others, such as `ask`, an argument may be any text.
+const COMMANDS: [&str; 5] = ["train", "plan", "config", "probe", "data"];
+
+/// Turns `config=FILE` into `--config=FILE`, and `a.b=c` into `--set=a.b=c`. `cli` tells which flags take values.
+pub(crate) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut line = line.into_iter();
+    let mut words = Vec::from_iter(line.next());
+    let mut command = None;
+    let mut is_value = false;
+    let mut is_marked = false;
+    for word in line {
+        let text = word.to_str().filter(|_| !is_value).unwrap_or_default();
+        is_value = text.strip_prefix("--").is_some_and(|flag| takes_value(cli, flag));
+        command = command.or_else(|| cli.find_subcommand(text).map(Command::get_name));
+        if !command.is_none_or(|name| COMMANDS.contains(&name)) || !is_override(text) {
+            words.push(word);
+        } else if text.starts_with("config=") {
+            words.push(format!("--{text}").into());
+        } else {
+            if !std::mem::replace(&mut is_marked, true) {
+                words.push(format!("--set={BARE_OVERRIDES}").into());
+            }
+            words.push(format!("--set={text}").into());
+        }
+    }
+    words
+}
+
+fn takes_value(command: &Command, flag: &str) -> bool {
+    command.get_arguments().any(|arg| arg.get_long() == Some(flag) && arg.get_action().takes_values())
+        || command.get_subcommands().any(|inner| takes_value(inner, flag))
+}
+
+fn is_override(word: &str) -> bool {
+    let Some((key, _)) = word.trim_start_matches('+').split_once('=') else { return false };
+    let is_name = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    (key == "config" || key.contains('.')) && key.split('.').all(is_name) && !Path::new(word).exists()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::Cli;
+    use clap::CommandFactory;
+
+    #[test]
+    fn only_bare_arguments_get_a_flag() {
+        let rewrite = |line: &str| {
+            let words = add_flags(&Cli::command(), line.split(' ').map(OsString::from));
+            words.join(" ".as_ref()).into_string().unwrap()
+        };
+        assert_eq!(
+            rewrite("quorum train config=a.yaml --set run.seed=2 --int8 +a.b=c d.e=f year=2026/d.csv"),
+            "quorum train --config=a.yaml --set run.seed=2 --int8 --set=overrides=bare --set=+a.b=c --set=d.e=f year=2026/d.csv"
+        );
+        assert_eq!(rewrite("quorum ask x.y=3?"), "quorum ask x.y=3?");
+    }
+}

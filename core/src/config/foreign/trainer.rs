@@ -1,0 +1,116 @@
+//! The trainers whose settings are translated: how each is recognised, and what it does unless told otherwise.
+
+use super::tree::Tree;
+use crate::config::aliases::{ALIASES, Alias, BOTH, EASY_R1, MM_UPT, VERL};
+
+/// Their defaults, where these differ from Quorum's or a conversion needs them.
+const EASY_R1_DEFAULTS: &str = "
+data: {max_prompt_length: 512, max_response_length: 512, rollout_batch_size: 512, min_pixels: 262144, max_pixels: 4194304}
+algorithm: {adv_estimator: grpo, kl_coef: 0.001, kl_penalty: kl, use_kl_loss: false}
+worker.actor: {global_batch_size: 256, micro_batch_size_per_device_for_update: 4, loss_avg_mode: token}
+worker.actor.model: {enable_gradient_checkpointing: true, lora.alpha: 64}
+worker.actor.fsdp.mp_param_dtype: bf16
+worker.rollout.temperature: 1.0
+trainer.total_epochs: 15
+";
+const VERL_DEFAULTS: &str = "
+data: {max_prompt_length: 512, max_response_length: 512, train_batch_size: 1024}
+actor_rollout_ref.model: {enable_gradient_checkpointing: true, lora_alpha: 16}
+actor_rollout_ref.actor: {ppo_mini_batch_size: 256, ppo_max_token_len_per_gpu: 16384, loss_agg_mode: token-mean}
+actor_rollout_ref.actor.clip_ratio: 0.2
+actor_rollout_ref.actor.kl_loss_coef: 0.001
+actor_rollout_ref.rollout.temperature: 1.0
+trainer.total_epochs: 30
+";
+
+/// The top-level sections of EasyR1, of verl, and of both, that Quorum does not have.
+const EASY_R1_SECTIONS: [&str; 1] = ["worker"];
+const VERL_SECTIONS: [&str; 11] = [
+    "actor_rollout_ref",
+    "critic",
+    "reward_model",
+    "reward_manager",
+    "custom_reward_function",
+    "ray_kwargs",
+    "ray_init",
+    "global_profiler",
+    "transfer_queue",
+    "hydra",
+    "defaults",
+];
+const SHARED_SECTIONS: [&str; 2] = ["algorithm", "trainer"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trainer {
+    EasyR1,
+    /// A fork of EasyR1 that rewards the majority.
+    MmUpt,
+    Verl,
+}
+
+/// Whether this is a top-level section that only other trainers have.
+pub(in crate::config) fn is_foreign_section(name: &str) -> bool {
+    EASY_R1_SECTIONS.iter().chain(&VERL_SECTIONS).chain(&SHARED_SECTIONS).any(|section| *section == name)
+}
+
+impl Trainer {
+    /// Recognises the trainer by its keys. Keys that both have leave it at EasyR1.
+    pub fn recognize(settings: &Tree) -> Result<Self, String> {
+        let find_key_of = |system: &str, sections: &[&str]| {
+            settings.paths().find(|path| {
+                let is_listed = ALIASES.iter().any(|alias| alias.name == *path && alias.system == system);
+                is_listed || sections.contains(&path.split('.').next().unwrap_or_default())
+            })
+        };
+        match (find_key_of(EASY_R1, &EASY_R1_SECTIONS), find_key_of(VERL, &VERL_SECTIONS)) {
+            (Some(first), Some(second)) => {
+                Err(format!("`{first}` is EasyR1's key and `{second}` is verl's; use the keys of one of them"))
+            }
+            (None, Some(_)) => Ok(Self::Verl),
+            _ if settings.has("worker.reward.n") => Ok(Self::MmUpt),
+            _ => Ok(Self::EasyR1),
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::EasyR1 => EASY_R1,
+            Self::MmUpt => MM_UPT,
+            Self::Verl => VERL,
+        }
+    }
+
+    pub fn has(self, alias: &Alias) -> bool {
+        [BOTH, self.name()].contains(&alias.system) || (self == Self::MmUpt && alias.system == EASY_R1)
+    }
+
+    pub fn defaults(self) -> Tree {
+        Tree::parse(if self == Self::Verl { VERL_DEFAULTS } else { EASY_R1_DEFAULTS }).unwrap_or_default()
+    }
+
+    /// What its code does without a key of its own, as Quorum's settings.
+    pub fn habits(self) -> &'static str {
+        match self {
+            Self::EasyR1 => "data.suffix = ''\ncheckpoint.keep_best = true",
+            Self::MmUpt => "data.suffix = ''\nvote = { tie = 'first', min_answered = 0.0, min_votes = 1 }",
+            // Its prompts ask for the answer after `####` or `Answer:` as often as in a box.
+            Self::Verl => "data.preset = 'verl'\ntrain.precision = 'bf16'\nvote.extract.phrase = true",
+        }
+    }
+
+    /// Where Quorum trains differently whatever the settings are.
+    pub fn differences(self) -> Vec<String> {
+        let mut differences = vec![
+            format!("an epoch includes the rows that fill no whole step, which {} leaves out", self.name()),
+            "the hardware is chosen with --device and --workers".to_owned(),
+        ];
+        if self == Self::MmUpt {
+            differences.push(
+                "responses without an answer do not vote, and a tie goes to the first answer in sorted order; in \
+                 MM-UPT's code they vote, and the answer sampled first wins"
+                    .to_owned(),
+            );
+        }
+        differences
+    }
+}
