@@ -125,7 +125,7 @@
         g.teacher && g.teacher.reason ? pseudoLabel(g.teacher) : null,
         ...(g.fields ? g.fields.flatMap(fieldVote) : g.teacher && g.teacher.scores && g.teacher.imitated ? [] : [h('h3', null, 'Vote'), votes(g)]),
         g.teacher && !g.teacher.reason ? taught(g.teacher) : null,
-        g.label === null || g.label === undefined ? null : h('p', { class: 'quiet' }, 'Label: ' + g.label + ' (not seen by training unless rollout.reward says so)'),
+        g.label === null || g.label === undefined ? null : h('p', { class: 'quiet' }, 'Label: ' + g.label + ' (a label-free run never trains on it)'),
         h('h3', null, Q.samples ? 'Responses' : 'Response'),
         Q.samples ? null : h('p', { class: 'question' }, g.responses.find((r) => r.text !== null)?.text ?? ''),
         kept ? null : h('p', { class: 'quiet' }, 'The texts of this step are no longer in the ledger; answers and rewards are.'),

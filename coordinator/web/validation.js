@@ -24,7 +24,7 @@
     const step = choice.value;
     const { responses } = await Q.api('evaluations/' + step);
     if (step !== choice.value) return;
-    note.textContent = responses.length ? 'The run’s eval-*.jsonl files have all responses that were kept.' : 'No responses were kept (checkpoint.texts_mb).';
+    note.textContent = responses.length ? 'The first responses of this step. The run’s eval-*.jsonl files have as many as checkpoint.texts_mb has room for.' : 'No responses were kept (checkpoint.texts_mb).';
     const headings = ['Row', 'Question', 'Greedy response', 'Answer', 'Label', 'Grade'].map((text) => h('th', null, text));
     table.replaceChildren(h('thead', null, h('tr', null, ...headings)), h('tbody', null, ...responses.map(row)));
   }

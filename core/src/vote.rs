@@ -246,7 +246,19 @@ impl VoteRecord {
 
 /// Extracts each completion's answer according to `rule`. With `Truncated::Punish`, a truncated response has none.
 pub fn answers(completions: &[Completion], rule: &VoteRule, truncated: Truncated) -> Vec<Option<String>> {
-    counted(completions, completions.iter().map(|c| rule.answer(&c.text)).collect(), truncated)
+    answers_after(None, completions, rule, truncated)
+}
+
+/// As [`answers`], for responses that continue `prefill`. It may have opened their answer, as `\boxed{` does.
+#[doc(hidden)]
+pub fn answers_after(
+    prefill: Option<&str>,
+    completions: &[Completion],
+    rule: &VoteRule,
+    truncated: Truncated,
+) -> Vec<Option<String>> {
+    let extract = |text: &str| rule.answer(text).or_else(|| rule.answer(&format!("{}{text}", prefill?)));
+    counted(completions, completions.iter().map(|c| extract(&c.text)).collect(), truncated)
 }
 
 /// Returns the extracted `answers`, with those of truncated responses set to `None` under `Truncated::Punish`.

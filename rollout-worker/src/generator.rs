@@ -368,7 +368,8 @@ impl Generator {
         completions.sort_by_key(|c| c.sample);
 
         let truncated = kind.truncated(&self.config);
-        let answers = vote::answers(&completions, &self.config.vote, truncated);
+        let prefill = grant.prompt.as_ref().and_then(|prompt| prompt.prefill.as_deref());
+        let answers = vote::answers_after(prefill, &completions, &self.config.vote, truncated);
         let vote = vote::vote(&answers, &self.config.vote);
         let prompt = grant.prompt.as_ref().map_or(0, |p| p.row);
         Ok(Group {

@@ -47,6 +47,21 @@ def verl_batch(data_sources, solution_strs, ground_truths, extra_infos):
 async def trl(completions, answer, extra_info, **kwargs):
     return [rate(text, truth, info["bonus"]) for text, truth, info in zip(completions, answer, extra_info)]
 
+def hide(function):
+    return lambda *args, **kwargs: function(*args, **kwargs)
+
+@hide
+def decorated(solution_str, ground_truth, extra_info, problem=None):
+    assert problem is None
+    return rate(solution_str, ground_truth, extra_info["bonus"])
+
+class Swift:
+    def __call__(self, completions, answer, extra_info, **kwargs):
+        return [rate(text, truth, info["bonus"]) for text, truth, info in zip(completions, answer, extra_info)]
+
+def read_judge(reply):
+    return reply["choices"][0]["message"]["content"]
+
 def length(completions, scale, **kwargs):
     return [scale * len(text) for text in completions]
 """
@@ -92,7 +107,9 @@ def call_directly(responses):
     return [rate(text, row["answer"], row["extra_info"]["bonus"]) for text, row in zip(responses["text"], rows)]
 
 
-@pytest.mark.parametrize("function", ["easyr1", "easyr1_batch", "mm_upt", "verl", "verl_batch", "trl"])
+@pytest.mark.parametrize(
+    "function", ["easyr1", "easyr1_batch", "mm_upt", "verl", "verl_batch", "decorated", "trl", "Swift"]
+)
 def test_rewards_equal_those_of_a_direct_call(function):
     said = train("--reward", f"score.py:{function}")
     assert "label" in said and "debugging" not in said
@@ -115,11 +132,13 @@ def test_functions_are_weighted_and_their_parts_get_curves():
 def test_with_the_majority_as_ground_truth_labels_do_not_matter():
     Path("seen.py").write_text(
         "def score(completions, ground_truth, answer, **kwargs):\n"
-        "    assert answer == ground_truth and '####' not in str(kwargs)\n"
-        "    return [float(truth in text) + len(text) / 64 for text, truth in zip(completions, ground_truth)]\n"
+        "    assert answer == ground_truth and 'secret' not in str([answer, kwargs])\n"
+        "    truths = [truth.removeprefix('#### ') for truth in ground_truth]\n"
+        "    return [float(truth in text) + len(text) / 64 for text, truth in zip(completions, truths)]\n"
     )
     flags = ["--reward", "seen.py:score", "rollout.ground_truth=majority", "vote.extract.whole=true"]
     flags += ["vote.tie=first", "vote.min_votes=1", "vote.min_answered=0"]
+    write_rows([{**row, "answer": "#### secret", "extra_info": {"gt": "secret"}} for row in ROWS])
     assert "majority" in train(*flags, out="labelled")
     assert read_metrics("labelled")["grad_norm"].max() > 0
 
@@ -155,6 +174,13 @@ def test_a_faulty_function_stops_the_run_which_resumes_once_it_is_fixed(fault, m
     assert "faulty.py has changed since the run began" in quorum("resume", "run")
     train(*flags, out="undisturbed")
     assert read_weights("run") == read_weights("undisturbed")
+
+
+def test_a_resume_notices_changed_columns():
+    train("--reward", "score.py:verl")
+    assert "have changed" not in quorum("resume", "run")
+    write_rows([{**row, "extra_info": {"bonus": 9}} for row in ROWS])
+    assert "that the reward function gets have changed" in quorum("resume", "run")
 
 
 def test_mistakes_are_refused_before_the_run_and_only_training_imports_the_file():

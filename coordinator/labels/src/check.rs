@@ -72,7 +72,12 @@ pub fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Resu
     let record = inputs.record(task)?;
     check_shape(inputs, task, version, record.row, group)?;
     let rule = &inputs.config.vote;
-    let answers = vote::answers(&group.completions, rule, task.purpose.truncated(&inputs.config));
+    let answers = vote::answers_after(
+        record.prefill.as_deref(),
+        &group.completions,
+        rule,
+        task.purpose.truncated(&inputs.config),
+    );
     let recount = vote::vote(&answers, rule);
     if recount != group.vote {
         let describe = |vote: &VoteRecord| format!("{:?} {:?}", vote.outcome, vote.majority);

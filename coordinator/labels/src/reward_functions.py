@@ -28,6 +28,8 @@ Json = dict[str, Any]
 TOTAL_KEYS = ("overall", "score", "reward")
 # The names by which a function may ask for the ground truth.
 TRUTH_NAMES = ("ground_truth", "ground_truths", "solution", "solutions", "answer", "answers")
+# What verl passes beside the response.
+VERL_NAMES = ("data_source", "ground_truth", "extra_info")
 # The names of a first parameter that takes a response's text, or with an `s` all texts of the group.
 TEXT_NAMES = ("response", "predict", "predict_str", "prediction", "completion", "text", "output")
 # Each part becomes a curve.
@@ -77,9 +79,9 @@ class Function:
         if not callable(function):
             names = [name for name, value in vars(module).items() if inspect.isfunction(value)]
             raise RewardError(f"{self.title} does not exist; that file has: {', '.join(names) or 'no functions'}")
-        self.function = function
+        self.function = make_instance(function, self.title) if inspect.isclass(function) else function
 
-        parameters = inspect.signature(function).parameters.values()
+        parameters = inspect.signature(unwrap(self.function)).parameters.values()
         self.takes_any_keyword = any(p.kind is p.VAR_KEYWORD for p in parameters)
         self.parameters = {p.name: p for p in parameters if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL)}
         self.kwargs = self.select(kwargs)
@@ -88,7 +90,9 @@ class Function:
 
     def find_style(self, module: ModuleType) -> str:
         names = list(self.parameters)
-        if "completions" in names or "prompts" in names or (not names and self.takes_any_keyword):
+        if not names and self.takes_any_keyword:
+            return "verl" if "solution_str" in read_source(unwrap(self.function)) else "trl"
+        if "completions" in names or "prompts" in names:
             return "trl"
         if "solution_strs" in names:
             return "verl batch"
@@ -110,6 +114,10 @@ class Function:
     def is_required(self, name: str) -> bool:
         return self.parameters[name].default is inspect.Parameter.empty and name not in self.kwargs
 
+    def takes_column(self, name: str) -> bool:
+        """Whether a parameter gets the column of its name. A default, such as `score=1.0`, is not overruled."""
+        return name in self.parameters and (self.is_required(name) or name in (*TRUTH_NAMES, *VERL_NAMES))
+
     def select(self, values: Json) -> Json:
         """Those of the values that the function takes by name."""
         return {name: value for name, value in values.items() if self.takes_any_keyword or name in self.parameters}
@@ -130,8 +138,7 @@ class Function:
             return [([], self.make_verl_arguments(group, text)) for text in texts]
         if self.style == "verl batch":
             rows = [group.describe_for_verl() for _ in texts]
-            names = ("data_source", "ground_truth", "extra_info")
-            return [([], {"solution_strs": texts, **{f"{name}s": [row[name] for row in rows] for name in names}})]
+            return [([], {"solution_strs": texts, **{f"{name}s": [row[name] for row in rows] for name in VERL_NAMES}})]
         if self.style in ("text", "texts"):
             return self.list_text_calls(group)
 
@@ -147,15 +154,14 @@ class Function:
         rows = [group.copy_row() for _ in group.texts]
         if self.needs_truth({}):
             rows = [{names[1]: row["ground_truth"], **row} for row in rows]
-        rows = [{name: row[name] for name in names[1:] if name in row} for row in rows]
+        rows = [{name: row[name] for name in names[1:] if name in row and self.takes_column(name)} for row in rows]
         if self.style == "text":
             return [([text], row) for text, row in zip(group.texts, rows)]
         return [([group.texts], {name: [row[name] for row in rows] for name in rows[0]})]
 
     def make_verl_arguments(self, group: Group, text: str) -> Json:
         row = group.describe_for_verl()
-        usual = ("data_source", "ground_truth", "extra_info")
-        named = {name: value for name, value in row.items() if name in usual or name in self.parameters}
+        named = {name: value for name, value in row.items() if name in VERL_NAMES or self.takes_column(name)}
         return {**named, "solution_str": text}
 
     def make_trl_arguments(self, group: Group) -> Json:
@@ -259,11 +265,33 @@ def get_loop() -> asyncio.AbstractEventLoop:
 def reads_messages(function: Any) -> bool:
     """Whether a function for TRL expects conversations. TRL tells by the column `prompt`, which this data lacks."""
     function = getattr(function, "func", function)
+    source = read_source(inspect.getmodule(function) or function)
+    # A judge's reply has ["message"]["content"], which says nothing about the completions.
+    return re.search(r"""(?<!message["']\])[\[(]["']content["']""", source) is not None
+
+
+def read_source(code: Any) -> str:
     try:
-        source = inspect.getsource(inspect.getmodule(function) or function)
+        return inspect.getsource(code)
     except (OSError, TypeError):
-        return False
-    return re.search(r"""[\[(]["']content["']""", source) is not None
+        return ""
+
+
+def make_instance(reward_class: type, title: str) -> Any:
+    """ms-swift's rewards are classes whose instances are called."""
+    try:
+        return reward_class()
+    except Exception as error:
+        raise RewardError(f"{title} is a class: {describe_exception(error)}; name an instance of it") from error
+
+
+def unwrap(function: Any) -> Any:
+    """The function inside a decorator that hides its signature behind `*args, **kwargs`."""
+    inner = [cell.cell_contents for cell in getattr(function, "__closure__", None) or ()]
+    functions = [value for value in inner if inspect.isfunction(value) and value is not function]
+    parameters = inspect.signature(function).parameters.values()
+    is_opaque = all(p.kind in (p.VAR_KEYWORD, p.VAR_POSITIONAL) for p in parameters)
+    return unwrap(functions[0]) if is_opaque and len(functions) == 1 else function
 
 
 def describe_exception(error: BaseException) -> str:

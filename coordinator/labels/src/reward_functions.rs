@@ -17,8 +17,11 @@ const PROGRAM: &str = include_str!("reward_functions.py");
 /// Where the functions' output and tracebacks go, in RUN_DIR/logs.
 const LOG: &str = "reward.log";
 /// The columns in which functions look for the ground truth, beside `data.answer_column`.
-const LABEL_COLUMNS: &str = "answer answers solution ground_truth label labels target gt reward_model.ground_truth \
-                             extra_info.answer extra_info.solution extra_info.ground_truth";
+const LABEL_COLUMNS: &str = "answer answers solution solutions ground_truth label labels target gt gt_answer \
+                             gt_answers gold_answer correct_answer final_answer multiple_choice_answer answer_key \
+                             correct_option";
+/// Where a row may have those columns, as JSON pointers.
+const LABEL_PLACES: [&str; 3] = ["", "/extra_info", "/reward_model"];
 
 /// The settings go into the environment, where other users cannot read them as they can a command line.
 fn make_command(settings: &Value) -> Command {
@@ -49,7 +52,10 @@ pub fn check(inputs: &RunInputs) -> Result<(), String> {
     let records = inputs.train().records();
     let Some(first) = records.first().filter(|_| !RewardFunction::list(config).is_empty()) else { return Ok(()) };
     let mut settings = make_settings(config);
-    settings["check"] = read_columns(inputs, first.row);
+    // The names are enough, and a whole row could exceed the size of a variable.
+    let columns = read_columns(inputs, first.row);
+    let names = columns.as_object().into_iter().flatten().map(|(name, _)| (name.clone(), Value::Null));
+    settings["check"] = Value::Object(names.collect());
 
     let timeout = Duration::from_secs_f64(2.0 * config.rollout.reward_seconds);
     let needs_truth = ask(&mut make_command(&settings), timeout).map_err(|why| match why {
@@ -65,7 +71,8 @@ pub fn check(inputs: &RunInputs) -> Result<(), String> {
         Some(record) => Err(format!(
             "data.train {}, and the reward function takes a ground truth. To give it the group's majority, which needs \
              no labels, add --set rollout.ground_truth=majority; to give it none, --set rollout.ground_truth=none; or \
-             name the labels with data.answer_column or data.train_labels",
+             name the labels with data.train_labels or data.answer_column, which may be a path such as \
+             conversations[1].value",
             inputs.train().describe_row(record.row, "no label")
         )),
     }
@@ -78,17 +85,21 @@ pub(super) fn complete_request(request: &mut Value, inputs: &RunInputs, group: &
     let mut columns = read_columns(inputs, group.prompt);
     let truth = match (config.rollout.ground_truth, group.vote.winner()) {
         (GroundTruth::Label, _) => find_label(inputs, group.prompt, &columns),
-        (GroundTruth::Majority, Some(winner)) => winner.example.as_str().into(),
+        (GroundTruth::Majority, Some(winner)) => {
+            write_like(&find_label(inputs, group.prompt, &columns), &winner.example)
+        }
         (GroundTruth::Majority, None) => return false,
         (GroundTruth::None, _) => Value::Null,
     };
 
     // A function may read its ground truth from a column, and must not find another one there.
     let own_column = inputs.source_rows.get(&group.prompt).and_then(|row| row.answer_column.as_deref());
-    if config.gives_function(GroundTruth::Majority) || has_separate_labels(config) {
-        for name in LABEL_COLUMNS.split_whitespace().chain(own_column) {
-            if let Some(cell) = columns.pointer_mut(&to_pointer(name)) {
-                *cell = truth.clone();
+    if !config.gives_function(GroundTruth::Label) || has_separate_labels(config) {
+        let majority = group.vote.winner().filter(|_| config.gives_function(GroundTruth::Majority));
+        let in_place = |place| LABEL_COLUMNS.split_whitespace().map(move |name| format!("{place}/{name}"));
+        for pointer in LABEL_PLACES.into_iter().flat_map(in_place).chain(own_column.map(to_pointer)) {
+            if let Some(cell) = columns.pointer_mut(&pointer) {
+                *cell = majority.map_or_else(|| truth.clone(), |winner| write_like(cell, &winner.example));
             }
         }
     }
@@ -97,6 +108,24 @@ pub(super) fn complete_request(request: &mut Value, inputs: &RunInputs, group: &
     request["system"] = json!(inputs.prompt_record(group.prompt).and_then(|record| record.system.as_deref()));
     request["token_ids"] = json!(Vec::from_iter(group.completions.iter().map(|response| &response.tokens)));
     true
+}
+
+/// The majority's `answer` in the form of the `label` that it replaces, since a function was written for that form.
+/// Nothing of the label's content is kept.
+fn write_like(label: &Value, answer: &str) -> Value {
+    let parsed = || serde_json::from_str::<Value>(answer).ok();
+    match label {
+        Value::String(text) if text.contains("<answer>") => format!("<answer>{answer}</answer>").into(),
+        Value::String(text) if text.contains("####") => format!("#### {answer}").into(),
+        Value::String(text) if text.contains("\\boxed{") => format!("\\boxed{{{answer}}}").into(),
+        Value::Array(items) if items.iter().all(Value::is_string) => json!([answer]),
+        Value::Array(_) => parsed().filter(Value::is_array).unwrap_or_else(|| answer.into()),
+        Value::Number(_) => parsed().filter(Value::is_number).unwrap_or_else(|| answer.into()),
+        Value::Object(fields) if fields.len() == 1 => {
+            Value::Object(fields.iter().map(|(key, inner)| (key.clone(), write_like(inner, answer))).collect())
+        }
+        _ => answer.into(),
+    }
 }
 
 fn has_separate_labels(config: &RunConfig) -> bool {
@@ -126,4 +155,25 @@ fn find_label(inputs: &RunInputs, row: u64, columns: &Value) -> Value {
 /// `a.b[0]` as the JSON pointer `/a/b/0`.
 fn to_pointer(column: &str) -> String {
     format!("/{}", column.replace(['.', '['], "/").replace(']', ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_majority_takes_the_form_of_a_label_and_none_of_its_content() {
+        for (label, answer, expected) in [
+            (json!("Nine and nine. #### 18"), "17", json!("#### 17")),
+            (json!("<think>a</think><answer> 18 </answer>"), "17", json!("<answer>17</answer>")),
+            (json!("So \\boxed{18}."), "17", json!("\\boxed{17}")),
+            (json!({"target": ["18", "eighteen"]}), "17", json!({"target": ["17"]})),
+            (json!([10, 20]), "[1, 2]", json!([1, 2])),
+            (json!(18), "17", json!(17)),
+            (json!(18), "many", json!("many")),
+            (Value::Null, "17", json!("17")),
+        ] {
+            assert_eq!(write_like(&label, answer), expected);
+        }
+    }
 }

@@ -39,7 +39,7 @@ fn list_remarks(request: &RunRequest) -> Vec<String> {
     let examined = quorum_core::config::examine(request.config.as_deref(), &request.set);
     let mut remarks = examined.notes;
     if !examined.without_effect.is_empty() {
-        remarks.push(format!("no effect on the result: {}", examined.without_effect.join(", ")));
+        remarks.push(format!("no effect on the result, with these values: {}", examined.without_effect.join(", ")));
     }
     remarks
 }

@@ -62,6 +62,7 @@ pub(super) fn collect_facts(
         serving_warnings: Vec::new(),
         update_kept: None,
         row_system: meta("row_system"),
+        row_prefill: meta("row_prefill"),
         images: checkpoint.config.sees(),
         dtype: dtype.torch_name().to_owned(),
         quorum_version,

@@ -10,7 +10,7 @@ const COMMANDS: [&str; 5] = ["train", "plan", "config", "probe", "data"];
 
 /// Turns `config=FILE` into `--config=FILE`, and `a.b=c` into `--set=a.b=c`. `cli` tells which flags take values.
 pub(crate) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let mut line = line.into_iter();
+    let mut line = replace_hydra_flags(line).into_iter();
     let mut words = Vec::from_iter(line.next());
     let mut command = None;
     let mut is_value = false;
@@ -29,6 +29,24 @@ pub(crate) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>)
             }
             words.push(format!("--set={text}").into());
         }
+    }
+    words
+}
+
+/// Turns Hydra's `--config-path=DIR --config-name=NAME` into `config=DIR/NAME.yaml`. verl's own files are left out,
+/// because their defaults are built in.
+fn replace_hydra_flags(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut words = Vec::from_iter(line);
+    let mut take_value = |flag: &str| {
+        let at = words.iter().position(|word| word.to_str().is_some_and(|word| word.starts_with(flag)))?;
+        words.remove(at).to_str().map(|word| word[flag.len()..].to_owned())
+    };
+    let Some(name) = take_value("--config-name=") else { return words };
+    let dir = take_value("--config-path=").unwrap_or_default();
+    let name = name.trim_end_matches(".yaml");
+    let file = Path::new(&dir).join(format!("{name}.yaml"));
+    if file.is_file() || !["ppo_trainer", "ppo_megatron_trainer"].contains(&name) {
+        words.push(format!("config={}", file.display()).into());
     }
     words
 }
@@ -60,6 +78,8 @@ mod tests {
             rewrite("quorum train config=a.yaml --set run.seed=2 --int8 +a.b=c d.e=f year=2026/d.csv"),
             "quorum train --config=a.yaml --set run.seed=2 --int8 --set=overrides=bare --set=+a.b=c --set=d.e=f year=2026/d.csv"
         );
+        assert_eq!(rewrite("quorum train --config-path=c --config-name=ppo_trainer.yaml"), "quorum train");
+        assert_eq!(rewrite("quorum train --config-name=mine --config-path=c"), "quorum train --config=c/mine.yaml");
         assert_eq!(rewrite("quorum ask x.y=3?"), "quorum ask x.y=3?");
     }
 }

@@ -71,7 +71,8 @@ fn a_bar_in_a_pipe_is_lines_without_colour_and_logs_are_quiet() {
     let (_tmp, dir) = run_dir();
     let out = lonely_run(&dir, &["--progress", "bar"]).wait_with_output().unwrap();
     let (stdout, stderr) = texts(&out);
-    let lines: Vec<&str> = stderr.lines().collect();
+    let is_prompt = |line: &str| line.starts_with("the first prompt") || line.starts_with("  | ");
+    let lines: Vec<&str> = stderr.lines().filter(|line| !is_prompt(line)).collect();
     assert_eq!(stdout, "");
     assert!(!stderr.contains(['\x1b', '\r']), "{stderr:?}");
     assert!(lines[0].starts_with("run directory"), "{stderr}");

@@ -171,6 +171,7 @@ pub const ALIASES: &[Alias] = &[
     map("actor_rollout_ref.actor.optim.warmup_style", VERL, "optim.schedule", SCHEDULES),
     map("actor_rollout_ref.actor.optim.lr_decay_style", VERL, "optim.schedule", SCHEDULES),
     map("actor_rollout_ref.rollout.n", VERL, "rollout.group_size", Same),
+    map("actor_rollout_ref.rollout.response_length", VERL, "rollout.max_new_tokens", Combined),
     map("actor_rollout_ref.rollout.temperature", VERL, "rollout.temperature", Same),
     map("actor_rollout_ref.rollout.top_p", VERL, "rollout.top_p", Same),
     map("actor_rollout_ref.rollout.top_k", VERL, "rollout.top_k", ZeroIfUnset),
@@ -183,6 +184,10 @@ pub const ALIASES: &[Alias] = &[
     map("reward_model.reward_kwargs.overlong_buffer_cfg.enable", VERL, "rollout.overlong_buffer", Combined),
     map("reward_model.reward_kwargs.overlong_buffer_cfg.len", VERL, "rollout.overlong_buffer", Combined),
     map("reward_model.reward_kwargs.overlong_buffer_cfg.penalty_factor", VERL, "rollout.overlong_buffer", Combined)
+        .note("the factor is always 1"),
+    map("reward_model.overlong_buffer.enable", VERL, "rollout.overlong_buffer", Combined),
+    map("reward_model.overlong_buffer.len", VERL, "rollout.overlong_buffer", Combined),
+    map("reward_model.overlong_buffer.penalty_factor", VERL, "rollout.overlong_buffer", Combined)
         .note("the factor is always 1"),
     map("trainer.total_epochs", BOTH, "run.epochs", Combined),
     map("trainer.total_episodes", EASY_R1, "run.epochs", Combined),

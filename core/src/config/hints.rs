@@ -28,7 +28,8 @@ pub(super) fn suggest_key(path: &str, root: &Table) -> String {
 }
 
 fn describe_alias(known: &Alias) -> String {
-    let owner = if known.system.is_empty() { String::new() } else { format!("{}'s ", known.system) };
+    let owner =
+        if known.system.is_empty() { String::new() } else { format!("{}'s ", known.system.replace(", ", "'s and ")) };
     let remark = if known.remark.is_empty() { String::new() } else { format!(" ({})", known.remark) };
     format!("{owner}{} is `{}` here{remark}", known.name, known.key)
 }

@@ -7,7 +7,7 @@ use super::error::ConfigError;
 use super::merge::at;
 use super::overlay::Overlay;
 use crate::rules::DataRules;
-use minijinja::{Environment, UndefinedBehavior};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior};
 use regex::{Captures, Regex};
 use std::path::{Path, PathBuf};
 use toml::Value;
@@ -69,6 +69,7 @@ impl PromptReader {
         let text = self.read(&value).map_err(wrong)?;
 
         let keeps_suffix = overlays[index..].iter().any(|overlay| overlay.has("data", "suffix"));
+        let sets_phrase = overlays.iter().any(|overlay| at(&overlay.table, "vote.extract.phrase").is_some());
         let overlay = &mut overlays[index];
         let rendered = if is_jinja(&value, &text) {
             render_around_question(&text).map_err(wrong)?
@@ -87,6 +88,9 @@ impl PromptReader {
         overlay.set("data.template", template.replace(WHOLE, "{question}").replace(TRIMMED, "{question:trim}").into());
         if !keeps_suffix {
             overlay.set("data.suffix", suffix.into());
+        }
+        if asks_for_phrase(&rendered) && !sets_phrase {
+            overlay.set("vote.extract.phrase", true.into());
         }
         Ok(())
     }
@@ -111,6 +115,12 @@ impl PromptReader {
     }
 }
 
+/// Whether a prompt asks for the answer after a phrase, as DAPO's does, and not in a box or in tags.
+fn asks_for_phrase(prompt: &str) -> bool {
+    let has_any = |marks: [&str; 2]| marks.iter().any(|mark| prompt.contains(mark));
+    has_any(["Answer:", "####"]) && !has_any(["\\boxed", "<answer>"])
+}
+
 /// In Quorum's own templates `{{` is a brace, so Jinja is known by its file's name, a statement or a spaced variable.
 fn is_jinja(value: &str, text: &str) -> bool {
     let has_statement = Regex::new(r"(^|[^{])\{%").is_ok_and(|statement| statement.is_match(text));
@@ -132,8 +142,10 @@ fn render_around_question(source: &str) -> Result<String, String> {
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_fuel(Some(FUEL));
     let rendered = environment.render_str(&marked, ()).map_err(|error| {
+        let uses_row = error.kind() == ErrorKind::UndefinedError;
+        let reason = if uses_row { "it tests or changes the question, or names another variable".into() } else { error.to_string() };
         format!(
-            "this Jinja cannot be used ({error}). It may print the question as {{{{ content }}}} or {{{{ content | trim \
+            "this Jinja cannot be used ({reason}). It may print the question as {{{{ content }}}} or {{{{ content | trim \
              }}}}; for other columns, write a template such as \"{{hint}} {{question}}\""
         )
     })?;
@@ -171,6 +183,14 @@ mod tests {
         assert_eq!(prompt(&["data.template={{ content }}!", "data.suffix=?"]), ["{question}!", "?"]);
         assert_eq!(prompt(&["data.format_prompt=Be brief."]), ["{question}", " Be brief."]);
         assert_eq!(prompt(&["data.template={question} {{a}}"]), ["{question} {{a}}", "method"]);
+    }
+
+    #[test]
+    fn the_phrase_that_a_format_prompt_asks_for_is_read() {
+        let reads_phrase = |set: &[&str]| with(set).unwrap().vote.extract.phrase;
+        let asking = "data.template={{ content }} End with Answer: X";
+        assert!(reads_phrase(&[asking]) && !reads_phrase(&["vote.extract.phrase=false", asking]));
+        assert!(!reads_phrase(&[r"data.template={{ content }} End with Answer: \boxed{X}"]));
     }
 
     #[test]

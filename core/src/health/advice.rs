@@ -96,7 +96,7 @@ pub(super) fn no_signal(c: &RunConfig) -> Remedy {
         ),
         RewardSource::Function | RewardSource::Command => (
             &["rollout.reward"],
-            "read some responses with `quorum ledger RUN show 1 0`, and try your reward on them".to_owned(),
+            "read some responses with `quorum view`, and try your reward on them".to_owned(),
         ),
         RewardSource::Judge => (
             &["judge.prompt", "judge.max_new_tokens"],

@@ -51,12 +51,17 @@ impl Chosen {
         let columns = &options.columns;
         let question = implied::question_spec(&columns.question, available);
         let template = Template::parse(&options.template, |name| available.iter().any(|a| a.has(name)));
+        let answer = if options.rules().reads_labels_as_data {
+            first_present(&columns.answer, available, loose)
+        } else {
+            &columns.answer
+        };
         let images = all("image", &columns.image).unwrap_or_default();
         let mut find = |role, spec: &str| all(role, spec).and_then(|names| names.into_iter().next());
         let mut chosen = Self {
             images,
             question: if template.shows(QUESTION) { find("question", &question) } else { None },
-            answer: find("answer", &columns.answer),
+            answer: find("answer", answer),
             response: find("response", &columns.response),
             id: find("id", &columns.id),
             shown: template.columns().into_iter().map(|spec| (spec.clone(), find("template", &spec))).collect(),
@@ -185,6 +190,14 @@ pub(super) fn spelled(name: &str, available: &[Available], loose: bool) -> Optio
         .map(|a| a.name.clone())
 }
 
+/// The first alternative of `spec` that is there, or else all of it. Otherwise `list[1].value|none` would pass for one
+/// path into a list.
+fn first_present<'a>(spec: &'a str, available: &[Available], loose: bool) -> &'a str {
+    let is_one_column = available.iter().any(|a| a.name == spec);
+    let is_present = |name: &&str| *name == "none" || spelled(name, available, loose).is_some();
+    spec.split('|').map(str::trim).find(is_present).filter(|_| !is_one_column).unwrap_or(spec)
+}
+
 /// The columns of the first alternative of `spec` that is there.
 fn choose(
     role: &'static str,
@@ -244,6 +257,7 @@ impl Missing {
         let template = "change data.template, or double the braces of what is text: {{…}}";
         let near = self.near.as_deref().map(quoted);
         let hint = match (near, self.role) {
+            (_, "template") if self.expected.eq_ignore_ascii_case("`question`") => "write {question}".to_owned(),
             (Some(near), "template") => format!("did you mean `{near}`? {template}"),
             (None, "template") => template.to_string(),
             (Some(near), role) => format!("did you mean `{near}`? set data.{role}_column"),

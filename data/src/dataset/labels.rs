@@ -227,6 +227,16 @@ mod tests {
     }
 
     #[test]
+    fn an_optional_label_may_lie_inside_a_list() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("data.jsonl");
+        std::fs::write(&path, r#"{"question": "p", "turns": [{"value": "x"}, {"value": "7"}]}"#).unwrap();
+        let mut options = OpenOptions::default();
+        options.columns.answer = "turns[1].value|none".to_owned();
+        assert_eq!(Dataset::open(&path, &options).unwrap().records[0].answer.as_deref(), Some("7"));
+    }
+
+    #[test]
     fn a_repeated_id_is_never_matched_by_guess() {
         let data = "id,question\n0,p\n0,q\n";
         assert_eq!(attach(data, "id,question,answer\n0,q,2\n0,p,1\n", 8).unwrap(), ["1", "2"]);

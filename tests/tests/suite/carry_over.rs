@@ -117,6 +117,16 @@ fn the_sampler_and_the_learner_both_continue_an_unfinished_turn() {
 }
 
 #[test]
+fn an_answer_that_the_unfinished_turn_opens_is_read() {
+    use quorum_core::types::Completion;
+    use quorum_core::vote::{Truncated, VoteRule, answers_after};
+
+    let responses = [Completion { text: "18}.".to_owned(), ..Completion::blank(0) }];
+    let read = |prefill| answers_after(prefill, &responses, &VoteRule::default(), Truncated::Punish).remove(0);
+    assert_eq!([read(Some("So \\boxed{")), read(None)], [Some("18".to_owned()), None]);
+}
+
+#[test]
 fn labels_give_a_label_free_run_curves_of_accuracy_and_do_not_change_its_weights() {
     let scratch = tempfile::tempdir().unwrap();
     let wrong_labels = scratch.path().join("wrong.jsonl");

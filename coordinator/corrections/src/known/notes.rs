@@ -81,10 +81,7 @@ pub fn unused(inputs: &RunInputs) -> Vec<String> {
         |source: &str| config.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
     let audit = (!config.data.train_labels.is_empty() && !is_known(&config.data.train_labels)).then(|| {
         let file = shell::word(&config.data.train_labels);
-        format!(
-            "data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give \
-             --known-labels {file}"
-        )
+        format!("data.train_labels only measures the pseudo-labels; to train on its labels, give --known-labels {file}")
     });
     // A column that is filled in throughout is most likely a benchmark's.
     let filled = data.records().iter().filter(|record| record.answer.is_some()).count();

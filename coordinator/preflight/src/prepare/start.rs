@@ -129,7 +129,7 @@ pub async fn prepare_checked(
     }
     notes.extend(mended(&history));
     if trains && is_resumed {
-        notes.extend(user_files::describe_changes(&history, &inputs.config));
+        notes.extend(user_files::describe_changes(&history, &inputs));
         notes.extend(known::resume(&mut inputs, dir.path(), &history)?);
     }
 
@@ -148,7 +148,10 @@ fn make_metadata(
     row_system: Option<String>,
 ) -> Result<Vec<Write>, PrepareError> {
     let mut writes = make_first_writes(run_id, inputs, hashes)?;
-    writes.extend(user_files::record(request, &inputs.config));
+    writes.extend(user_files::record(request, inputs));
+    if let Some(value) = inputs.train().records().iter().find_map(|record| record.prefill.clone()) {
+        writes.push(Write::Meta { key: "row_prefill", value });
+    }
     if let Some(value) = row_system {
         writes.push(Write::Meta { key: "row_system", value });
     }

@@ -4,6 +4,7 @@
 use super::request::RunRequest;
 use quorum_core::config::{self, RunConfig};
 use quorum_core::reward::RewardFunction;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::ledger::{History, Write};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ const KEY: &str = "user_files";
 struct UserFiles {
     /// In the order of `rollout.reward_functions`, whose files may move.
     reward_hashes: Vec<Option<String>>,
+    /// Of the rows as reward functions get them. The data's own digest covers only the columns that Quorum reads.
+    columns_hash: String,
     prompts: Vec<PromptFile>,
 }
 
@@ -28,6 +31,14 @@ fn hash_file(path: impl AsRef<Path>) -> Option<String> {
     Some(blake3::hash(&std::fs::read(path).ok()?).to_hex().to_string())
 }
 
+fn hash_columns(inputs: &RunInputs) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for row in inputs.train().records().iter().filter_map(|record| inputs.source_rows.get(&record.row)) {
+        hasher.update(row.columns.as_bytes());
+    }
+    hasher.finalize().to_hex().to_string()
+}
+
 /// Refuses a reward function whose file is missing.
 pub(crate) fn check_reward_files(config: &RunConfig) -> Result<(), String> {
     match RewardFunction::list(config).iter().find(|function| !Path::new(&function.file).is_file()) {
@@ -37,10 +48,12 @@ pub(crate) fn check_reward_files(config: &RunConfig) -> Result<(), String> {
 }
 
 /// What a new run's ledger records of these files, if it has any.
-pub(super) fn record(request: &RunRequest, config: &RunConfig) -> Option<Write> {
+pub(super) fn record(request: &RunRequest, inputs: &RunInputs) -> Option<Write> {
+    let config = &inputs.config;
     let prompt_paths = config::examine(request.config.as_deref(), &request.set).prompt_files;
     let files = UserFiles {
         reward_hashes: RewardFunction::list(config).iter().map(|function| hash_file(&function.file)).collect(),
+        columns_hash: hash_columns(inputs),
         prompts: prompt_paths.into_iter().map(|path| PromptFile { hash: hash_file(&path), path }).collect(),
     };
     if files.reward_hashes.is_empty() && files.prompts.is_empty() {
@@ -50,7 +63,8 @@ pub(super) fn record(request: &RunRequest, config: &RunConfig) -> Option<Write> 
 }
 
 /// A warning for each file that has changed since the run began. A faulty function must be repairable, so none is fatal.
-pub(super) fn describe_changes(history: &History, config: &RunConfig) -> Vec<String> {
+pub(super) fn describe_changes(history: &History, inputs: &RunInputs) -> Vec<String> {
+    let config = &inputs.config;
     let stored: UserFiles = history.meta.get(KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let mut warnings = Vec::new();
     for (function, hash) in RewardFunction::list(config).iter().zip(stored.reward_hashes) {
@@ -63,6 +77,11 @@ pub(super) fn describe_changes(history: &History, config: &RunConfig) -> Vec<Str
         }
     }
     warnings.dedup();
+    if !inputs.source_rows.is_empty() && hash_columns(inputs) != stored.columns_hash {
+        warnings.push(
+            "warning: the columns or image paths that the reward function gets have changed since the run began".into(),
+        );
+    }
     for file in stored.prompts {
         if hash_file(&file.path).is_some_and(|now| Some(now) != file.hash) {
             let path = file.path.display();

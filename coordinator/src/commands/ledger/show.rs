@@ -57,6 +57,7 @@ fn write_question(out: &mut String, run: &RecordedRun, row: u64) {
     };
     write_lines(out, "system: ", record.system.as_deref().unwrap_or_default());
     write_lines(out, "", &record.question);
+    write_lines(out, "responses continue: ", record.prefill.as_deref().unwrap_or_default());
     if !record.images.is_empty() {
         let names = run.image_names(record).map(|names| format!(": {names}")).unwrap_or_default();
         line!(out, "({}{names})", count(record.images.len() as u64, "image"));

@@ -113,9 +113,15 @@ impl Cell<'_> {
 
     /// Validates settings and options before any run starts.
     pub fn check(&self, spec: &TableSpec) -> anyhow::Result<()> {
+        let mut has_synthetic_data = false;
         for stage in self.plan_stages(spec) {
-            resolve_config(spec, &stage.arguments)?;
+            let config = resolve_config(spec, &stage.arguments)?;
+            anyhow::ensure!(
+                !(has_synthetic_data && stage.is_training() && config.rollout.reward.rule().needs_labels),
+                "a stage needs labels, but it trains on synthesized questions, which data.train_labels does not cover"
+            );
             if !stage.is_training() {
+                has_synthetic_data = true;
                 SynthesizeOptions::augment_args(clap::Command::new("synthesize"))
                     .try_get_matches_from(stage.synthesize)?;
             }
@@ -245,9 +251,8 @@ mod tests {
 
     #[test]
     fn a_mistake_in_any_stage_is_found_beforehand() {
-        // The source data's labels do not apply to questions synthesized from it.
         for (from, to, expected) in
-            [("lmsi", "grpo", "data.train_labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
+            [("lmsi", "grpo", "needs labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
         {
             let spec = TableSpec::parse(&STAGED.replace(from, to)).unwrap();
             let error = format!("{:#}", cell(&spec).check(&spec).unwrap_err());

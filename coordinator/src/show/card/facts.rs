@@ -59,6 +59,8 @@ pub struct Facts {
     pub update_kept: Option<f64>,
     /// The first per-row system message in the data; empty if there is none.
     pub row_system: String,
+    /// The first beginning of an assistant's turn that the model continued; empty if there is none.
+    pub row_prefill: String,
     pub quorum_version: String,
     /// Why these steps had nothing to train on, if so.
     #[doc(hidden)]

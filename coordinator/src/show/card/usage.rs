@@ -19,6 +19,12 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         *out += "Rows of the data had their own system messages, which you must pass yourself; `system` is the first \
                  of them.\n\n";
     }
+    if !facts.row_prefill.is_empty() {
+        *out += "In training, the model continued an assistant's turn that the data had begun. To do the same, add that \
+                 turn and pass `continue_final_message=True` instead of `add_generation_prompt=True`. The first one \
+                 was:\n\n";
+        *out += &format!("{}\n", fenced("text", &facts.row_prefill));
+    }
     if !config.data.suffix.is_empty() {
         *out += "`suffix` was added to every question in training and evaluation; without it the results below do not \
                  hold.\n\n";

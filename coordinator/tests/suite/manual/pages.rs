@@ -88,7 +88,12 @@ fn fault(line: &str, inline: bool) -> Option<String> {
     if !before.split_whitespace().all(|word| word == "$" || word.contains('=') || word.ends_with('/')) {
         return None;
     }
-    let line = format!("quorum {arguments} ").replace(" N ", " 1 ");
+    let mut line = format!("quorum {arguments} ").replace(" N ", " 1 ");
+    if line.contains(" config=") {
+        // The program gives such arguments their flags before it parses them.
+        line =
+            line.replace(" config=", " --config=").replace(" data.", " --set data.").replace(" worker.", " --set w.");
+    }
     let fault = match parse(&line) {
         Ok(cli) => cli.ignored.warnings().first()?.clone(),
         Err(error) => match error.kind() {

@@ -77,8 +77,9 @@ fn explanations_fit_the_terminal() {
     for width in [60, 80] {
         let all: Vec<String> = sections().iter().map(|s| explain(&s.name, width).unwrap()).collect();
         let long: Vec<&str> = all.iter().flat_map(|t| t.lines()).filter(|l| l.chars().count() > width).collect();
-        // Only lines with a default or a setting to copy may overflow, because they are not wrapped.
-        assert!(long.iter().all(|l| l.contains("(default ") || l.contains("--set ")), "{long:#?}");
+        // Only lines with a default, a setting to copy or one long name may overflow, because they are not wrapped.
+        let is_one_name = |line: &str| !line.trim().trim_start_matches("elsewhere: ").contains(' ');
+        assert!(long.iter().all(|l| l.contains("(default ") || l.contains("--set ") || is_one_name(l)), "{long:#?}");
     }
 }
 

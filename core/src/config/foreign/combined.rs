@@ -80,11 +80,17 @@ fn convert_batches(job: &mut Translation) {
         if step % update == 0 {
             job.set(update_path, "optim.gradient_batches", step / update);
         } else {
-            job.refuse(update_path, &format!("{update} must divide {step_path} = {step}"));
+            let origin = if job.is_given(update_path) { "" } else { ", its default," };
+            job.refuse(update_path, &format!("{update}{origin} must divide {step_path} = {step}"));
         }
     }
 
     let length = job.find_count(&["data.max_response_length"]).map_or(0, |(_, length)| length);
+    if let Some((path, sampled)) = job.find_count(&["actor_rollout_ref.rollout.response_length"])
+        && sampled != length
+    {
+        job.refuse(path, &format!("it must equal data.max_response_length = {length}"));
+    }
     let responses = job.find_count(&[
         "worker.actor.micro_batch_size_per_device_for_update",
         "actor_rollout_ref.actor.ppo_micro_batch_size_per_gpu",
@@ -166,9 +172,8 @@ fn convert_kl_penalty(job: &mut Translation) {
     match other {
         Some(other) if in_loss && job.is_given(other.path) => job.refuse_word(&other, "low_var_kl"),
         None if in_loss => {}
-        _ => job.note(
-            "the KL penalty is low_var_kl and a part of the loss; your settings have another, or add it to the reward",
-        ),
+        _ if in_loss => job.note("the KL penalty is low_var_kl, and not the trainer's default estimator"),
+        _ => job.note("without use_kl_loss, the KL penalty would be in the reward; Quorum has low_var_kl in the loss"),
     }
 }
 
@@ -198,9 +203,12 @@ fn convert_adapters(job: &mut Translation) {
         return;
     };
     job.set(path, "train.lora.rank", rank);
-    let alphas =
-        ["worker.actor.model.lora.alpha", "actor_rollout_ref.model.lora.alpha", "actor_rollout_ref.model.lora_alpha"];
-    if let Some(alpha) = job.find(&alphas) {
+    // verl has a pair of keys for each of its backends.
+    let alphas: &[&str] = match path {
+        "actor_rollout_ref.model.lora_rank" => &["actor_rollout_ref.model.lora_alpha"],
+        _ => &["worker.actor.model.lora.alpha", "actor_rollout_ref.model.lora.alpha"],
+    };
+    if let Some(alpha) = job.find(alphas) {
         job.copy(&alpha, "train.lora.alpha");
     }
     let targets = job.find(&["worker.actor.model.lora.target_modules", "actor_rollout_ref.model.target_modules"]);
@@ -262,13 +270,18 @@ fn convert_majority(job: &mut Translation) {
 }
 
 fn convert_length_penalty(job: &mut Translation) {
-    if job.find_switch(&["reward_model.reward_kwargs.overlong_buffer_cfg.enable"]).is_none() {
+    let switches = ["reward_model.reward_kwargs.overlong_buffer_cfg.enable", "reward_model.overlong_buffer.enable"];
+    if job.find_switch(&switches).is_none() {
         return;
     }
-    if let Some(length) = job.find(&["reward_model.reward_kwargs.overlong_buffer_cfg.len"]) {
+    let lengths = ["reward_model.reward_kwargs.overlong_buffer_cfg.len", "reward_model.overlong_buffer.len"];
+    if let Some(length) = job.find(&lengths) {
         job.copy(&length, "rollout.overlong_buffer");
     }
-    let factor = job.find(&["reward_model.reward_kwargs.overlong_buffer_cfg.penalty_factor"]);
+    let factor = job.find(&[
+        "reward_model.reward_kwargs.overlong_buffer_cfg.penalty_factor",
+        "reward_model.overlong_buffer.penalty_factor",
+    ]);
     if let Some(factor) = factor.filter(|factor| factor.value.as_f64() != Some(1.0)) {
         job.refuse_word(&factor, "a factor of 1");
     }
@@ -296,8 +309,8 @@ fn convert_trackers(job: &mut Translation) {
     for name in list_words(&loggers.value) {
         match name.as_str() {
             "wandb" | "mlflow" => trackers.push(name),
-            // Every run has these.
-            "console" | "file" | "tensorboard" => {}
+            "console" | "file" => {}
+            "tensorboard" => job.note("trainer.logger: TensorBoard's files are in RUN_DIR/tensorboard"),
             _ => job.note(format!("trainer.logger: {name} has no counterpart in Quorum; --exec-on-step can log to it")),
         }
     }

@@ -58,6 +58,9 @@ pub(super) fn explain_unmapped(path: &str) -> Option<String> {
     if let Some(lacking) = Lacking::find(path) {
         return Some(format!("it has no counterpart in Quorum: {}", lacking.instead));
     }
+    if path.ends_with(".val_generations_to_log") || path.ends_with(".log_val_generations") {
+        return Some("Quorum keeps validation responses anyway, in eval-STEP.jsonl and the dashboard".to_owned());
+    }
     let section = path.split('.').next().unwrap_or_default();
     if has_no_effect(path) && (section == "data" || is_foreign_section(section)) {
         return Some("in EasyR1 and verl it has no effect on the result, and Quorum does not need it".to_owned());
@@ -99,7 +102,7 @@ impl Given {
                     given.overridden.set_text(path.trim(), text);
                     given.own_before.get_or_insert(given.own.len());
                 }
-                None => given.own.push(Overlay::setting(item, known)?),
+                None => given.own.push(Overlay::setting(&lift_null_limit(item), known)?),
             }
         }
         given.foreign.extend(&given.overridden);
@@ -125,6 +128,14 @@ impl Given {
         self.foreign = tree.filter(|path| is_foreign(path, known));
         self.own.push(own);
         Ok(())
+    }
+}
+
+/// Null lifts a limit on pixels, as 0 does here.
+fn lift_null_limit(item: &str) -> String {
+    match item.split_once('=') {
+        Some((key @ ("data.min_pixels" | "data.max_pixels"), "null" | "None")) => format!("{key}=0"),
+        _ => item.to_owned(),
     }
 }
 

@@ -15,7 +15,7 @@ trainer.total_epochs: 15
 ";
 const VERL_DEFAULTS: &str = "
 data: {max_prompt_length: 512, max_response_length: 512, train_batch_size: 1024}
-actor_rollout_ref.model: {enable_gradient_checkpointing: true, lora_alpha: 16}
+actor_rollout_ref.model: {enable_gradient_checkpointing: true, lora_alpha: 16, lora.alpha: 32}
 actor_rollout_ref.actor: {ppo_mini_batch_size: 256, ppo_max_token_len_per_gpu: 16384, loss_agg_mode: token-mean}
 actor_rollout_ref.actor.clip_ratio: 0.2
 actor_rollout_ref.actor.kl_loss_coef: 0.001

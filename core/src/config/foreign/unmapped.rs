@@ -25,7 +25,7 @@ const NO_EFFECT: &str = "
     actor_rollout_ref.actor.shuffle actor_rollout_ref.actor.data_loader_seed actor_rollout_ref.actor.router_replay.*
     actor_rollout_ref.actor.optim.optimizer_impl actor_rollout_ref.actor.optim.total_training_steps
     *.override_optimizer_config.*offload* *.override_optimizer_config.overlap_* *.override_optimizer_config.use_precision_*
-    *.rollout.mode *.rollout.prompt_length *.rollout.response_length *.rollout.cudagraph_* *.rollout.free_cache_engine
+    *.rollout.mode *.rollout.prompt_length *.rollout.cudagraph_* *.rollout.free_cache_engine
     *.rollout.logprobs_mode *.rollout.scheduling_policy *.rollout.load_format *.rollout.multi_stage_wake_up
     *.rollout.engine_kwargs* *.rollout.multi_turn.* *.rollout.calculate_log_probs *.rollout.agent.*
     *.rollout.checkpoint_engine.* *.rollout.trace.* *.rollout.skip_* *.rollout.enable_rollout_routing_replay
@@ -100,10 +100,12 @@ const LACKING: &[Lacking] = &[
     refuse("data.custom_cls.path data.sampler.class_path data.datagen.path", "", "write the data to a file"),
     refuse("data.apply_chat_template_kwargs*", "", "only enable_thinking reaches the chat template"),
     refuse(
-        "data.tokenizer *.tokenizer_path *.hf_config_path *.model.override_config* *_chat_template *.external_lib",
+        "data.tokenizer *.actor.model.tokenizer_path *_ref.model.tokenizer_path *.hf_config_path \
+         *.model.override_config* *.custom_chat_template *.override_chat_template *.external_lib",
         "",
         "change the files in the model's folder",
     ),
+    refuse("*.ref.model.path", "", "the reference of the KL penalty is the start model"),
     refuse("*.lora_adapter_path", "", "merge the adapter into the model first"),
     refuse("trainer.val_only", "false", "use `quorum eval`"),
     refuse("trainer.load_checkpoint_path", "", "use `quorum resume`, or give an exported model as --model"),

@@ -155,7 +155,7 @@ fn training_takes_up_a_spreadsheet_and_says_so_but_never_sees_labels_for_audits(
         plain
     );
     let log = project.read("audited.log");
-    assert!(log.contains("only for audits") && log.contains("does not use the review"), "{log}");
+    assert!(log.contains("only measures the pseudo-labels") && log.contains("does not use the review"), "{log}");
 
     let reviewed = format!("{ADAPT} --known-labels plain");
     let weights = project.train("reviewed", &reviewed);

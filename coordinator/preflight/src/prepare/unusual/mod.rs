@@ -13,6 +13,7 @@ use quorum_core::objective::Correction;
 use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
 use quorum_model::Processor;
+use std::collections::HashSet;
 use std::path::Path;
 
 /// Records looked at, evenly spaced over the data.
@@ -50,7 +51,12 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found.extend(blind_teacher(c, known));
     found.extend(nothing_to_blank(c, known));
     found.extend(never_clear(c));
+    found.extend(overruled_system(c, known.train));
+    if c.checkpoint.keep_best && c.data.test.is_empty() {
+        found.push("checkpoint.keep_best has no effect without --test".to_owned());
+    }
     if let Some(test) = known.test {
+        found.extend(unasked_set(c, test));
         found.extend(origin::differs(known.train, test));
         found.extend(label_form(c, test));
     }
@@ -114,6 +120,26 @@ fn ungated(c: &RunConfig) -> Option<String> {
         ),
     ];
     idle.into_iter().find_map(|(is, line)| is.then(|| line.to_owned()))
+}
+
+/// A system prompt that rows replace with their own.
+fn overruled_system(c: &RunConfig, train: &Dataset) -> Option<String> {
+    let rows = train.records().iter().filter(|record| record.system.is_some()).count();
+    (rows > 0 && !c.template.system.is_empty()).then(|| {
+        format!("template.system is not used for the {rows} of {} rows that have a system message", train.len())
+    })
+}
+
+/// A test set that lies wholly beyond the limit on questions.
+fn unasked_set(c: &RunConfig, test: &Dataset) -> Option<String> {
+    let (asked, rest) = test.records().split_at_checked(c.eval.questions as usize).filter(|_| c.eval.questions > 0)?;
+    let asked_sets = HashSet::<_>::from_iter(asked.iter().map(|record| &record.set));
+    let set = rest.iter().find(|record| !asked_sets.contains(&record.set))?.set.as_ref()?;
+    Some(format!(
+        "warning: the test set {set} is not evaluated, because eval.questions = {} takes the first rows of all sets \
+         together; set it to 0",
+        c.eval.questions
+    ))
 }
 
 /// Anchors in groups too small for a clear majority.

@@ -121,7 +121,8 @@ impl Rescorer<'_> {
         let is_readable = self.extracts_again || !lacks_choices;
         match &entry.responses {
             Some(responses) if is_readable && !rule.by_program() => {
-                let answers = vote::answers(responses, rule, self.rule.rollout.truncated);
+                let prefill = self.run.inputs.prompt_record(entry.row).and_then(|record| record.prefill.as_deref());
+                let answers = vote::answers_after(prefill, responses, rule, self.rule.rollout.truncated);
                 vote::vote_with(&answers, rule, grader)
             }
             _ => entry.vote.recounted(rule),
