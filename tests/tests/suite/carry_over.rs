@@ -87,6 +87,8 @@ trainer: {max_steps: 5, val_freq: -1}
 #[test]
 fn a_template_that_drops_the_questions_by_mistake_is_refused() {
     let home = make_home();
+    fs::copy(repository().join("tests/fixtures/images/img_84x56.png"), home.path().join("a.png")).unwrap();
+    write_lines(&home.path().join("more.jsonl"), [json!({"problem": "What is it?", "image": "a.png"})]);
     let mut command = quorum_in(home.path(), "train --model model --data more.jsonl --out run");
     let message = refusal(command.args(["--set", "data.template=Think step by step."]));
     assert!(message.contains("data.template lacks {question}"), "{message}");
@@ -170,7 +172,7 @@ fn the_best_step_is_saved_named_and_exported_and_its_responses_are_kept() {
     let dir = scratch.path().join("run");
     // Such a learning rate ruins the model, so an early step is the best.
     let own = ["run.steps=6", "eval.every=1", "eval.questions=32", "checkpoint.every=100", "checkpoint.keep_best=true"];
-    let sets = tiny(&[&own[..], &["optim.learning_rate=0.03", "rollout.reward=random"]].concat());
+    let sets = tiny(&[&own[..], &["optim.learning_rate=0.006", "rollout.reward=random"]].concat());
     let log = finish(&dir, &mut small(&dir, 1, &sets));
 
     let evaluations = read_lines(&dir.join("evaluations.jsonl"));
