@@ -8,6 +8,8 @@ pub mod certificate;
 mod deprecated;
 pub mod disk;
 pub mod foreign;
+#[doc(hidden)]
+pub mod gpus;
 pub mod host;
 pub mod http;
 pub mod listen;

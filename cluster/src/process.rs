@@ -50,6 +50,7 @@ impl Child {
     }
 
     fn start(command: &mut Command, leads_group: bool) -> io::Result<Self> {
+        crate::gpus::pass_to_child(command);
         let mut child = command.spawn()?;
         let stdin = child.stdin.take();
         let stdout = child.stdout.take();

@@ -12,6 +12,8 @@ pub const GPU_LOGITS: usize = 1 << 27;
 pub const TORCH_ROWS: usize = 2048;
 /// The share of a GPU that a colocated vLLM server gets. The rest is for what the idle learner keeps there.
 pub const SERVER_SHARE: f64 = 0.8;
+/// GPU memory of a server besides its weights and its cache, including its CUDA graphs. A sleeping server keeps it.
+const SERVER_OVERHEAD: u64 = 3 << 30;
 /// Above this many trainable parameters, a device holds only one version: the policy or its reference, not both.
 pub const GPU_LARGE_PARAMS: usize = 1 << 30;
 /// Initial capacity of a device's cache per response, in generated tokens; doubled when full.
@@ -38,6 +40,18 @@ pub const LEARNER_IMAGES: usize = 512 << 20;
 /// Number of versions that a coordinator keeps. Sampling `max_lag` steps ahead uses `max_lag + 1` versions at once.
 pub fn versions(max_lag: u32) -> usize {
     VERSIONS.max(max_lag as usize + 1)
+}
+
+/// The GPU memory of a server that holds this many 16-bit numbers as weights and cache, in bytes.
+#[doc(hidden)]
+pub fn server_bytes(numbers: u64) -> u64 {
+    2 * numbers + SERVER_OVERHEAD
+}
+
+/// The part of a GPU's memory that a server gets.
+#[doc(hidden)]
+pub fn server_share(gpu_bytes: u64) -> u64 {
+    (gpu_bytes as f64 * SERVER_SHARE) as u64
 }
 
 pub use crate::deprecated::footprint::*;

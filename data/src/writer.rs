@@ -33,8 +33,8 @@ const TEXT_COLUMNS: [TextColumn; 7] = [
     (PREFILL, |r| r.prefill.clone()),
 ];
 
-/// Writes `records` to `path` (columns id, problem, answer, response, system, shown_choices and assistant_prefill as far
-/// as present, and images).
+/// Writes `records` to `path` (columns id, problem, answer, response, system, shown_choices and assistant_prefill as
+/// far as present, and images).
 ///
 /// # Errors
 /// `DataError::Write` names the file and the reason.

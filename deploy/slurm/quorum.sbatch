@@ -25,6 +25,9 @@ start=$SLURM_JOB_ID-${SLURM_RESTART_COUNT:-0}
 say() { echo "$(date +%FT%T) quorum.sbatch: $*"; }
 say "start $start on ${SLURMD_NODENAME:-?}, $ranks learner ranks"
 
+# The coordinator chooses the settings for PyTorch and vLLM, and starts no process itself.
+[ "${QUORUM_DEVICE:-}" != auto ] || listen+=(--device auto --workers 0)
+
 # These describe the coordinator's component, and srun would apply them to the others.
 unset SLURM_MEM_PER_NODE SLURM_MEM_PER_CPU SLURM_MEM_PER_GPU SLURM_CPUS_PER_TASK SLURM_TRES_PER_TASK
 # Runs the tasks of a component. Since Slurm 22.05, srun does not inherit --cpus-per-task.
@@ -38,8 +41,12 @@ learners() {
   local mpi=()
   [ "$ranks" -le 1 ] || mpi=(--mpi="${QUORUM_MPI:-pmix}")
   # PyTorch brings its own CUDA and connects its own ranks.
-  if [[ $ranks -gt 1 || -n ${QUORUM_DEVICE:-} ]] &&
-    grep -qx 'backend = "torch"' <({ cat "$QUORUM_RUN_DIR/config.resolved.toml" || coordinator config "$@"; } 2>/dev/null); then
+  local is_auto=
+  if [ "${QUORUM_DEVICE:-}" = auto ]; then
+    is_auto=1 QUORUM_DEVICE=cuda:0 device=(--device cuda:0)
+  fi
+  if [ -n "$is_auto" ] || { [[ $ranks -gt 1 || -n ${QUORUM_DEVICE:-} ]] &&
+    grep -qx 'backend = "torch"' <({ cat "$QUORUM_RUN_DIR/config.resolved.toml" || coordinator config "$@"; } 2>/dev/null); }; then
     mpi=(--mpi=none)
     member+=(--backend torch)
     [[ " $* " != *" --insecure "* ]] || member+=(--insecure)

@@ -42,7 +42,8 @@ impl Device {
             Self::CandleCpu if cfg!(feature = "candle") => self.open_check(),
             Self::CandleCpu => missing(format!("this executable was built without it; {}", build("candle"))),
             Self::Cuda(_) if !cfg!(feature = "cuda") => {
-                missing(format!("this executable was built without CUDA; {}", build("cuda")))
+                let advice = "on a machine with GPUs, --device auto uses vLLM and PyTorch instead";
+                missing(format!("this executable was built without CUDA; {}; {advice}", build("cuda")))
             }
             Self::Cuda(_) => self.open_check(),
         }

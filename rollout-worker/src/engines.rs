@@ -59,12 +59,13 @@ impl ModelEngines {
         let samplers = model.samplers(session, options, cache).await?;
 
         for sampler in &samplers {
-            if let Sampler::Served(server) = sampler {
+            // Several samplers may share a server.
+            if let Sampler::Served(server) = sampler
+                && !self.servers.iter().any(|known| Arc::ptr_eq(known, server))
+            {
                 self.servers.push(server.clone());
             }
         }
-        // Neighbouring samplers may share a server.
-        self.servers.dedup_by(|a, b| Arc::ptr_eq(a, b));
 
         let mut handles = Vec::new();
         for sampler in samplers {

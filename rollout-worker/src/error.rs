@@ -25,6 +25,10 @@ pub enum WorkerError {
     Relay { listen: String, reason: String },
     #[error("{0}")]
     Unserved(&'static str),
+    #[error("{0}. For a new run, --device auto on the coordinator chooses settings that servers support")]
+    UnservedSettings(&'static str),
+    #[error("the run's model needs {needed:.0} GiB in a server, which no GPU here has room for; use a larger GPU")]
+    TooLarge { needed: f64 },
     #[error("cannot write the model for the engine's server: {0}; --engine-dir names another directory")]
     EngineDir(String),
     #[error("cannot start {what}: {source}")]

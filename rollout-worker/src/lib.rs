@@ -5,6 +5,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod arrivals;
+mod auto;
 mod batching;
 mod blocked;
 pub mod capacity;

@@ -3,7 +3,6 @@
 // The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-use clap::Parser;
 use quorum_cluster::member::{RUN_FAILED, shutdown_signal};
 use quorum_cluster::{listen, logging};
 use quorum_rollout_worker::sampler::try_server;
@@ -14,7 +13,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 fn main() -> ExitCode {
-    let options = Options::parse();
+    let options = Options::from_command_line();
     if options.device.iter().any(|d| d.first() == quorum_engine::Device::CandleCpu) {
         // SAFETY: no other thread exists yet.
         unsafe { quorum_engine::Device::hold_threads(options.threads()) };
@@ -56,9 +55,10 @@ fn measure_flops([rows, inner, columns, milliseconds]: [u16; 4], threads: usize)
     operations_per_product * products / seconds
 }
 
-fn start(options: Options) -> anyhow::Result<()> {
+fn start(mut options: Options) -> anyhow::Result<()> {
     logging::init(&options.log, "rollout-worker", "info");
     listen::raise_file_limit();
+    options.place_servers().map_err(anyhow::Error::msg)?;
     options.check_devices()?;
     options.member.check_fabric(options.first_device())?;
     if options.check_device {

@@ -1,18 +1,16 @@
 //! The run's model without its trainable weights: side files fetched by content hash, and the frozen weights, fetched
 //! once.
 
+mod servers;
+
 use crate::error::WorkerError;
 use crate::local_weights::load_local_weights;
 use crate::options::Options;
 use crate::relay::RelayCache;
-use crate::sampler::{
-    Copies, FILES_ONLY, FrozenFiles, Needs, Program, Sampler, Served, Server, ServerKind, VersionFiles, Way,
-};
+use crate::sampler::{Sampler, ServerKind};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
-use quorum_core::RunConfig;
-use quorum_core::reward::RewardSource;
 use quorum_engine::{Device, Devices, Engine, EngineError, Loader};
 use quorum_model::memo::Memo;
 use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Partition};
@@ -21,17 +19,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Concurrent batches of `cluster.prompts_per_lease` per server, which returns a prompt's responses only when the last
-/// one has ended.
-const BATCHES_PER_SERVER: usize = 2;
-
-/// The most responses that one server is asked for at once.
-fn max_sequences(config: &RunConfig) -> usize {
-    let per_response = if config.rollout.reward == RewardSource::Judge { config.judge.samples } else { 1 };
-    let per_group = config.rollout.group_size.saturating_mul(per_response);
-    let per_prompt = per_group.max(config.teacher.samples).max(config.eval.samples);
-    BATCHES_PER_SERVER * config.cluster.prompts_per_lease as usize * per_prompt as usize
-}
 
 /// A model and the hashes it was made from.
 #[derive(Clone)]
@@ -72,6 +59,17 @@ impl Model {
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
 
+        if session.reply.other_model && !options.engine_url.is_empty() && !options.launches_any_model() {
+            tracing::warn!(
+                "this voter runs on Quorum's own engine, because the servers hold the start model; to serve each \
+                 model, use --device auto, or {{model}} in --engine-launch"
+            );
+            let can_use_devices = options.device.iter().all(|devices| devices.check().is_ok());
+            let devices = if can_use_devices { options.device.clone() } else { vec![Device::Cpu.into()] };
+            let engines = self.engines(session, &devices, options.threads(), cache).await?;
+            return Ok(engines.into_iter().map(Sampler::from).collect());
+        }
+
         let uses_vllm = !options.engine_url.is_empty() && options.server_kind() == ServerKind::Vllm;
         let can_colocate = uses_vllm && options.engine_nccl.is_none();
         if let Some(reason) = session.config.uncolocated(can_colocate, false) {
@@ -82,72 +80,6 @@ impl Model {
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
         self.start_servers(session, options).await
-    }
-
-    /// Returns the samplers for the servers of `--engine-url`, and launches those that have a command.
-    async fn start_servers(&self, session: &Session, options: &Options) -> Result<Vec<Sampler>, WorkerError> {
-        if let Some(reason) = session.config.unserved() {
-            return Err(WorkerError::Unserved(reason));
-        }
-        let model = &self.checkpoint;
-        let parts = self.partition(session)?;
-        let kind = options.server_kind();
-        let adapters = parts.lora.is_some();
-        if kind == ServerKind::Sglang && options.engine_nccl.is_some() {
-            return Err(WorkerError::Unserved(FILES_ONLY));
-        }
-
-        let copies = Arc::new(Copies::new(&options.engine_dir()));
-        let frozen = match parts.frozen.total() {
-            0 => None,
-            _ => Some(FrozenFiles::fetch(session, model, &parts, &copies).await?),
-        };
-        // Adapters are padded, deltas applied and broadcasts received in memory.
-        let in_memory = adapters
-            || session.config.cluster.weight_delta
-            || options.member.fabric.is_some()
-            || options.engine_nccl.is_some();
-        let versions = if in_memory {
-            None
-        } else {
-            let shared_filesystem = options.engine_dir.is_none();
-            Some(Arc::new(VersionFiles::new(model.clone(), &parts, copies.clone(), shared_filesystem)))
-        };
-        let way = match options.engine_nccl {
-            // Adapters are small, and servers load them only from files.
-            #[cfg(feature = "nccl")]
-            Some(device) if !adapters => Way::Nccl(device),
-            _ => Way::Files(copies),
-        };
-
-        let needs = self.server_needs(&session.config, options, adapters);
-        let start_error = |source| WorkerError::Start { what: "the engine's server", source };
-        let mut samplers = Vec::new();
-        for (index, url) in options.engine_url.iter().enumerate() {
-            let program = match options.engine_command(index) {
-                Some(command) => Some(Program::start(kind, command, index, url, &needs).await.map_err(start_error)?),
-                None => None,
-            };
-            let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
-            let server = Server::new(kind, url, key.as_deref(), adapters);
-            let server = Served::new(server, program, way.clone(), model.clone(), parts.clone());
-            let server = Arc::new(server.with_files(frozen.clone(), versions.clone()).colocated(needs.colocated));
-            samplers.extend((0..BATCHES_PER_SERVER).map(|_| Sampler::Served(server.clone())));
-        }
-        Ok(samplers)
-    }
-
-    fn server_needs(&self, config: &RunConfig, options: &Options, adapters: bool) -> Needs {
-        let untiled_settings = self.checkpoint.processor.image_processor().and_then(|images| images.untiled_settings());
-        Needs {
-            lora_rank: adapters.then_some(config.train.lora.rank),
-            pixels: [config.data.min_pixels, config.data.max_pixels],
-            untiled: untiled_settings.is_some(),
-            untiled_settings,
-            nccl: options.engine_nccl.is_some(),
-            colocated: config.cluster.colocate,
-            sequences: max_sequences(config),
-        }
     }
 
     /// Builds an engine on each device. The frozen weights are fetched once, loaded tensor by tensor, and relayed.
@@ -282,26 +214,4 @@ impl Sink for LoaderSink<'_> {
 fn file_hashes(session: &Session) -> Vec<(String, String)> {
     let frozen = ("frozen weights".to_owned(), session.reply.frozen_digest.clone());
     session.reply.model_files.iter().map(|f| (f.name.clone(), f.hash.clone())).chain([frozen]).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_has_room_for_two_of_the_largest_leases() {
-        let mut config = RunConfig::default();
-        config.cluster.prompts_per_lease = 3;
-        config.rollout.group_size = 5;
-        config.judge.samples = 7;
-        config.teacher.samples = 1;
-        config.eval.samples = 1;
-        assert_eq!(max_sequences(&config), 30);
-        config.teacher.samples = 6;
-        assert_eq!(max_sequences(&config), 36);
-        config.eval.samples = 8;
-        assert_eq!(max_sequences(&config), 48);
-        config.rollout.reward = RewardSource::Judge;
-        assert_eq!(max_sequences(&config), 210);
-    }
 }

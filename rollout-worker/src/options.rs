@@ -2,13 +2,16 @@
 
 use crate::relay::RelayOptions;
 use crate::sampler::ServerKind;
-use clap::Parser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use quorum_cluster::foreign::to_id;
+use quorum_cluster::gpus::{AUTO, Card, MODEL_PLACEHOLDER};
 use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores};
 use quorum_engine::{Device, Devices, EngineError};
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::sync::LazyLock;
 
 /// Samples responses and votes for a Quorum run. Workers can join and leave at any time.
@@ -18,10 +21,18 @@ use std::sync::LazyLock;
 pub struct Options {
     #[command(flatten)]
     pub member: MemberFlags,
-    /// Comma-separated devices, with one engine each: cpu, candle-cpu or cuda:N.
-    /// With cuda:0+cuda:1, one model is split across both.
-    #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu")]
+    /// With auto, start a vLLM server for the run's model on each GPU. Otherwise, comma-separated devices with one
+    /// engine each: cpu, candle-cpu or cuda:N. With cuda:0+cuda:1, one model is split across both.
+    #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu", value_parser = parse_devices)]
     pub device: Vec<Devices>,
+    /// Whether `--device` is `auto`, which `device` holds as the CPU.
+    #[arg(skip)]
+    #[doc(hidden)]
+    pub is_auto: bool,
+    /// The GPU of each server, if this worker chose them.
+    #[arg(skip)]
+    #[doc(hidden)]
+    pub cards: Vec<Card>,
     /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT.
     /// Put their API key in QUORUM_ENGINE_KEY.
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = parse_url)]
@@ -36,11 +47,11 @@ pub struct Options {
     pub engine_nccl: Option<usize>,
     /// Directory for passing weights to the servers, which must see it at the same path.
     /// Default: the temporary directory.
-    #[arg(long, value_name = "DIR", requires = "engine_url", help_heading = "Inference servers")]
+    #[arg(long, value_name = "DIR", help_heading = "Inference servers")]
     pub engine_dir: Option<PathBuf>,
-    /// Command that starts and restarts a server, e.g. 'vllm serve MODEL_DIR'; give it once, or once per server.
-    /// {port} is replaced by its port, and n in braces by its index.
-    #[arg(long, value_name = "COMMAND", requires = "engine_url", help_heading = "Inference servers")]
+    /// Command that starts and restarts a server, e.g. 'vllm serve {model}'; give it once, or once per server.
+    /// {model} is replaced by the run's model, {port} by its port, {gpu} by its GPU, and n in braces by its index.
+    #[arg(long, value_name = "COMMAND", help_heading = "Inference servers")]
     pub engine_launch: Vec<String>,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
     #[arg(long, hide = true)]
@@ -79,6 +90,10 @@ pub(crate) fn host() -> String {
     to_id(&quorum_cluster::os::hostname())
 }
 
+fn parse_devices(text: &str) -> Result<Devices, <Devices as FromStr>::Err> {
+    if text == AUTO { Ok(Device::Cpu.into()) } else { text.parse() }
+}
+
 fn parse_url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").unwrap_or_default();
@@ -93,6 +108,24 @@ fn parse_cuda_device(text: &str) -> Result<usize, String> {
 }
 
 impl Options {
+    /// Parses this process's command line, including `--device auto`, or exits.
+    #[doc(hidden)]
+    pub fn from_command_line() -> Self {
+        let matches = Self::command().get_matches();
+        let options = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        let is_auto = matches.get_raw("device").into_iter().flatten().any(|word| word == AUTO);
+        if is_auto && options.device.len() > 1 {
+            let message = "--device auto stands alone; choose its GPUs with CUDA_VISIBLE_DEVICES";
+            Self::command().error(ErrorKind::InvalidValue, message).exit();
+        }
+        Self { is_auto, ..options }
+    }
+
+    /// Whether the servers are started anew for each run's model.
+    pub(crate) fn launches_any_model(&self) -> bool {
+        !self.engine_launch.is_empty() && self.engine_launch.iter().all(|command| command.contains(MODEL_PLACEHOLDER))
+    }
+
     /// Returns the kind of the `--engine-url` servers.
     pub fn server_kind(&self) -> ServerKind {
         if let Some(kind) = self.engine {

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod round;
+mod shares;
 
 use crate::engine_actor::EngineHandle;
 use crate::engines::{EngineSource, Engines};
@@ -19,6 +20,8 @@ use futures::stream::FuturesUnordered;
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set_ready};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_proto::v1;
+use shares::{LeaseSize, split_among_engines};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -110,10 +113,11 @@ impl Serving {
     /// Leases work for idle engines until the run completes or a drain is requested, then waits for pending batches and
     /// submissions.
     async fn run_rounds(&self, stop: &Stop) -> Result<SessionEnd, WorkerError> {
-        let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
+        let mut idle: BTreeSet<usize> = (0..self.engines.len()).collect();
         let closing = stop.drain.child_token();
         let mut busy = FuturesUnordered::new();
         let mut lease_call = None;
+        let mut request = LeaseSize { engines: 0, prompts_per_engine: self.prompts_per_engine() };
         let mut end = None;
         let mut must_sleep = false;
 
@@ -124,8 +128,8 @@ impl Serving {
             }
             let wants_leases = end.is_none() && !must_sleep && !idle.is_empty();
             if wants_leases && lease_call.is_none() {
-                let prompts = self.prompts_per_engine().saturating_mul(idle.len() as u32);
-                lease_call = Some(Box::pin(self.lease(prompts, None, false)));
+                request.engines = idle.len();
+                lease_call = Some(Box::pin(self.lease(request.capacity(), None, false)));
             }
 
             tokio::select! {
@@ -135,7 +139,7 @@ impl Serving {
                     lease_call = None;
                 }
                 Some((engine, result)) = busy.next() => match result {
-                    Ok(()) => idle.push(engine),
+                    Ok(()) => _ = idle.insert(engine),
                     // Let the other engines finish and submit. The remaining leases are released with the session.
                     Err(lost @ WorkerError::Lost(_)) => {
                         closing.cancel();
@@ -156,9 +160,11 @@ impl Serving {
                     } else if leases.is_empty() && busy.is_empty() && !sleep {
                         tracing::info!("no prompt to answer now; `quorum status` says what the run waits for");
                     }
-                    for (engine, leases) in assign_leases(&leases, &mut idle) {
+                    for leases in split_among_engines(&leases, request, idle.len()) {
+                        let Some(engine) = idle.pop_first() else { break };
                         let closing = closing.clone();
-                        busy.push(async move { (engine, self.run_round(engine, leases, &closing).await) });
+                        let handle = &self.engines[engine];
+                        busy.push(async move { (engine, self.run_round(handle, leases, &closing).await) });
                     }
                 }
             }
@@ -235,20 +241,6 @@ impl Serving {
         metrics::serves(version);
         Ok(Some(weights))
     }
-}
-
-/// Splits leases evenly among the idle engines, and removes the engines that get any from `idle`.
-fn assign_leases<'a>(
-    leases: &[v1::LeaseGrant],
-    idle: &mut Vec<&'a EngineHandle>,
-) -> Vec<(&'a EngineHandle, Vec<v1::LeaseGrant>)> {
-    let per_engine = leases.len().div_ceil(idle.len()).max(1);
-    let mut assigned = Vec::new();
-    for part in leases.chunks(per_engine) {
-        let Some(engine) = idle.pop() else { break };
-        assigned.push((engine, part.to_vec()));
-    }
-    assigned
 }
 
 /// Maps the final heartbeat state to the session's outcome.

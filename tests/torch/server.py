@@ -26,6 +26,7 @@ from transformers import (
 parser = argparse.ArgumentParser()
 for argument in ("verb", "model", "--port", "--events"):
     parser.add_argument(argument)
+parser.add_argument("--mm-processor-kwargs", type=json.loads, default={})
 parser.add_argument("--enable-sleep-mode", action="store_true")
 parser.add_argument("--faulty-reload", action="store_true", help="a reload doubles the weights")
 parser.add_argument("--swap-after", type=int, default=1 << 30, help="images after which it sees other ones")
@@ -101,7 +102,8 @@ class Engine:
         self.seen += len(images) if body["sampling_params"]["logit_bias"] else 0
         images = [ImageOps.invert(image) if self.seen > args.swap_after else image for image in images]
         text = self.processor.decode(body["token_ids"])
-        return self.processor(text=[text], images=[images], return_tensors="pt", return_attention_mask=False)
+        options = {"return_tensors": "pt", "return_attention_mask": False, **args.mm_processor_kwargs}
+        return self.processor(text=[text], images=[images], **options)
 
     def sample(self, inputs, wanted):
         tokens, content = [], []

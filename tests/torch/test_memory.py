@@ -5,9 +5,10 @@ import torch
 from quorum_torch.batch import Pack, collate
 from quorum_torch.group import Group
 from quorum_torch.policy import Policy, Settings
-from quorum_torch.state import local
+from quorum_torch.state import AdamW, State, local
 from runs import ROOT
 from safetensors.torch import load_file
+from torch.distributed.tensor import Shard, distribute_tensor
 
 pytestmark = pytest.mark.quick
 MODEL = ROOT / "tests/fixtures/qwen2_text"
@@ -47,3 +48,23 @@ def test_gradient_checkpointing(group):
     (kept, gradient, _), (fewer, same, _) = one_pass(group), one_pass(group, checkpointing=True)
     assert len(fewer) < len(kept) / 3
     torch.testing.assert_close(same, gradient)
+
+
+def test_offloading_reuses_its_buffers_and_copies_frozen_weights_once(group):
+    tensors = {name: distribute_tensor(torch.rand(4, 4), group.mesh, [Shard(0)]) for name in ("frozen", "trained")}
+    tensors["trained"].requires_grad_()
+    state = State(tensors, AdamW(0.9, 0.99, 1e-8, 0, None), group.device)
+    frozen, trained = local(tensors.values())
+    first = frozen.clone()
+
+    addresses = []
+    for value in (1, 2):
+        state.offload()
+        assert state.device_bytes() == 0
+        addresses.append([buffer.data_ptr() for buffer in state._buffers])
+        state.restore()
+        # Had it been copied again, the frozen tensor would keep the value of the last round.
+        assert frozen.equal(first) and (value == 1 or trained.eq(1).all())
+        frozen.fill_(value)
+        trained.fill_(value)
+    assert addresses[0] == addresses[1]

@@ -12,6 +12,7 @@ SETTINGS = [
     "run.steps=8",
     "rollout.prompts_per_step=4",
     "rollout.group_size=4",
+    "view.count=1",
     "optim.gradient_batches=1",
     "eval.questions=4",
     "eval.samples=2",

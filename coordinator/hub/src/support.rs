@@ -44,28 +44,36 @@ impl Backends {
             return Some(ONLY_VOTES.into());
         }
         let [torch, server] = [self.learner, self.sampler].map(|needed| needed > family.arithmetic);
+        if !torch && !server {
+            return None;
+        }
         let mut words = vec!["quorum".to_owned()];
         let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+        let mut has_auto = false;
         while let Some(word) = given.next() {
-            match word.strip_prefix("--workers").filter(|_| server) {
+            has_auto |= word == "auto" || word == "--device=auto";
+            match word.strip_prefix("--workers").or_else(|| word.strip_prefix("--device")).filter(|_| server) {
                 Some("") => drop(given.next()),
                 Some(_) => {}
                 None => words.push(quoted(&word)),
             }
         }
-        words.extend(torch.then(|| "--set learner.backend=torch".to_owned()));
-        let launch = quoted(&format!("vllm serve {}", quoted(name.trim_start_matches(SCHEME))));
-        words
-            .extend(server.then(|| format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}")));
+        if server && !has_auto {
+            words.push("--device auto".to_owned());
+        } else {
+            // There is no GPU, or the user has servers already.
+            words.extend(torch.then(|| "--set learner.backend=torch".to_owned()));
+            let launch = quoted(&format!("vllm serve {}", quoted(name.trim_start_matches(SCHEME))));
+            let flags = format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}");
+            words.extend(server.then_some(flags));
+        }
         let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
-        (torch || server).then(|| {
-            let kind = family.model_type;
-            let command = words.join(" ");
-            format!(
-                "Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed \
-                 (docs/gpu.md), run:\n  {command}"
-            )
-        })
+        let kind = family.model_type;
+        let command = words.join(" ");
+        Some(format!(
+            "Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed \
+             (docs/gpu.md), run:\n  {command}"
+        ))
     }
 }
 

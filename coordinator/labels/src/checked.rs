@@ -22,7 +22,8 @@ pub enum Checked {
     Taught(TeacherAnswer, u64),
 }
 
-/// Adds the greedy response where it is needed: all of it for a table of answers or for reading, and its end for a judge.
+/// Adds the greedy response where it is needed: all of it for a table of answers or for reading, and its end for a
+/// judge.
 pub(crate) fn keep_response(inputs: &RunInputs, task: Task, group: &Group, mut graded: Graded) -> Graded {
     if task.purpose != TaskKind::EvalGreedy {
         return graded;

@@ -60,6 +60,9 @@ pub struct RunInputs {
     /// For a voter's run that precedes another run: the enclosing run's directory, where members find the coordinator's
     /// address.
     pub within: Option<PathBuf>,
+    /// Whether the model is a voter's, and not the start model of the command that asks it.
+    #[doc(hidden)]
+    pub is_other_model: bool,
     train: Dataset,
     test: Option<Dataset>,
     schema: Option<Schema>,
@@ -139,6 +142,7 @@ impl RunInputs {
             anchors,
             sample_only: None,
             within: None,
+            is_other_model: false,
             orders: OrderCache::default(),
             teacher: Votes::default(),
             known_labels: Vec::new(),

@@ -347,8 +347,8 @@ def check(settings: Json) -> bool:
     """Checks the functions against a row's columns without calling them. Returns whether any takes a ground truth."""
     columns = settings["check"]
     response = {"text": "", "tokens": 0}
-    request = {"columns": columns, "ground_truth": "", "question": "", "system": None, "step": 1, "token_ids": [[]]}
-    group = Group({**request, "responses": [response]}, settings["steps"])
+    request = {"columns": columns, "ground_truth": "", "question": "", "system": None, "step": 1}
+    group = Group({**request, "token_ids": [[]], "responses": [response]}, settings["steps"])
     functions = load_functions(settings)
     for function in functions:
         function.bind(*function.list_calls(group)[0])

@@ -89,7 +89,7 @@ impl RewardProgram {
         Ok(RewardDetails { parts: reply.parts, lowered: 0 })
     }
 
-    async fn ask(&self, group: &Group, request: Value) -> Result<Reply, String> {
+    async fn ask(&self, group: &Group, request: Value) -> Result<GroupRewards, String> {
         let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
         let subject = Subject { task, row: group.prompt };
         self.0.ask(subject, request.to_string(), |reply| parse_reply(reply, group.completions.len())).await
@@ -112,19 +112,19 @@ pub fn measure_user_rewards(groups: &[GroupMsg], config: &RunConfig) -> Vec<(Str
     by_part.iter().map(|(name, values)| (format!("{REWARD_BY_PART}/{name}"), average(values))).collect()
 }
 
-struct Reply {
+struct GroupRewards {
     rewards: Vec<f32>,
     parts: BTreeMap<String, f64>,
 }
 
 /// Parses a program's reply. Only the program that calls Python functions adds parts, or reports an error instead.
-fn parse_reply(reply: &str, responses: usize) -> Result<Reply, String> {
+fn parse_reply(reply: &str, responses: usize) -> Result<GroupRewards, String> {
     let object: Value = serde_json::from_str(reply).unwrap_or_default();
     if let Some(error) = object["function_error"].as_str() {
         return Err(printable(error, 3 * SHOWN));
     }
     let parts = BTreeMap::deserialize(&object["parts"]).unwrap_or_default();
-    Ok(Reply { rewards: parse_rewards(reply, responses)?, parts })
+    Ok(GroupRewards { rewards: parse_rewards(reply, responses)?, parts })
 }
 
 /// The JSON request for a group, which depends on nothing else. Steps are counted from 1.

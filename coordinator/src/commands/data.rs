@@ -16,6 +16,7 @@ use quorum_model::{Checkpoint, Processor};
 use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler, make_turns};
+use quorum_preflight::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
@@ -60,8 +61,8 @@ struct ShownRow<'a> {
 
 pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) -> anyhow::Result<()> {
     let config = load_config(run)?;
-    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
-    let (config, _) = fit_positions(config, processor.max_positions());
+    let mut processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
+    let (mut config, _) = fit_positions(config, processor.max_positions());
     let mut train = None;
     if !config.data.train.is_empty() {
         train = Some(training_data(&config)?.into_input_rows());
@@ -79,7 +80,8 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
 
     let limit = if options.limit == 0 { usize::MAX } else { options.limit };
     let schema = Schema::from_section(&config.data);
-    let mut notes = Vec::new();
+    let prompts = PromptSet::list(&config, train.as_ref(), test.as_ref());
+    let mut notes = Vec::from_iter(fit_pixels(&mut config, &mut processor, &prompts, PixelRule::default()));
     let sets = [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)];
     for (set, data, followed) in sets {
         let Some(data) = data else { continue };

@@ -146,10 +146,15 @@ impl LabelJob {
 
         let mut config = run.fetch_inputs(config, false)?;
         let voters = Voters::open(&config, &run)?;
-        if !run.engine_url.is_empty() && config.model.path.is_empty() {
+        if voters.use_servers() {
+            config = run.adapt_to_servers(config, "teacher")?;
+        } else if run.has_fixed_servers() {
             notify(
-                "warning: --engine-url has no effect without --model; name a server that votes as --voter URL#MODEL",
+                "warning: --engine-url has no effect without --model; name a server that votes as --voter URL#MODEL, \
+                 or use --device auto, which starts a server for each VLM",
             );
+        } else if run.serves_any_model() {
+            notify("note: only VLMs run on servers, so these voters use no GPU");
         }
         let data = read_data(&mut config, &voters)?;
         if let Some(output) = new_output {

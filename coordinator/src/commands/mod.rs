@@ -117,6 +117,9 @@ pub enum Command {
         /// The directory of the run that this voter's is a part of.
         #[arg(long, value_name = "DIR")]
         within: Option<PathBuf>,
+        /// The model is a voter's, and not the start model.
+        #[arg(long)]
+        other_model: bool,
     },
     /// Measure a model's accuracy on labelled data.
     Eval(EvalOptions),
@@ -344,7 +347,9 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Some(Command::Ledger(options)) => ledger::run(&cli.run, &options).map(done),
         Some(Command::Ask(options)) => ask::run(&cli.run, &options).map(done),
         Some(Command::Answer(options)) => answer::run(&cli.run, &options).map(done),
-        Some(Command::SampleOnly { kind, within }) => sample_only::run(&cli.run, kind, within).map(done),
+        Some(Command::SampleOnly { kind, within, other_model }) => {
+            sample_only::run(&cli.run, kind, within, other_model).map(done)
+        }
         Some(Command::Label(options)) => label::run(&cli.run, &options).map(done),
         Some(Command::Review(options)) => review::run(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::run(&cli.run, &options).map(done),

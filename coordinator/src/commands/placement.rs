@@ -1,9 +1,17 @@
 //! Settles which processes a command starts on this machine, and warns of cluster settings that it would ignore.
 
+use super::label::LabelOptions;
 use super::{Cli, Command};
+use crate::options::auto::{BUNDLED_REASON, Urgency, has_bundled_model};
+use crate::options::{RunOptions, values_of};
 use crate::runs::layout;
 use crate::runs::scratch::is_kept_on_loopback;
+use anyhow::ensure;
+use quorum_cluster::gpus::AUTO;
 use quorum_cluster::logging::notify;
+use quorum_core::config;
+use quorum_store::rundir::{CONFIG, LEDGER};
+use std::path::{Path, PathBuf};
 
 /// The options by which a user says where a resumed run is to compute.
 const LAYOUT_OPTIONS: [&str; 4] = ["workers", "device", "learner-device", "engine-url"];
@@ -41,7 +49,81 @@ pub(super) fn place_processes(cli: &mut Cli) -> anyhow::Result<()> {
         Some(Command::Peers(_)) => warn_of_zero_workers(typed_workers),
         _ => {}
     }
+    choose_devices(cli)
+}
+
+/// Applies `--device auto` as far as it needs no settings. Training, `plan` and `doctor` finish that themselves.
+fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
+    let run_dir = find_named_run(cli);
+    if let Some(dir) = &run_dir {
+        layout::inherit_auto(dir, &mut cli.run);
+    }
+    // `table` leaves the choice to each of its runs.
+    if cli.ignored.has("device") || matches!(cli.command, Some(Command::Table(_))) {
+        return Ok(());
+    }
+    cli.run.recognize_auto()?;
+
+    let is_auto = cli.run.auto.is_some();
+    match &cli.command {
+        None if is_auto && cli.run.hosts.is_empty() && !names_workers() => cli.run.workers = 1,
+        Some(Command::Peers(_) | Command::Chaos(_)) => {
+            ensure!(!is_auto, "this command needs Quorum's own engine, and --device auto would start vLLM");
+        }
+        Some(Command::Label(LabelOptions { workers: 0, .. })) => cli.run.workers = 0,
+        Some(Command::Eval(_) | Command::Answer(_)) if cli.run.workers == 0 => {}
+        Some(Command::SampleOnly { .. }) if cli.run.workers > 0 => cli.run.place_servers(Urgency::Inherited)?,
+        Some(
+            Command::Label(_)
+            | Command::Eval(_)
+            | Command::Answer(_)
+            | Command::Ask(_)
+            | Command::Probe(_)
+            | Command::Compare(_)
+            | Command::Synthesize(_),
+        ) => place_servers(&mut cli.run, run_dir.as_deref())?,
+        _ => {}
+    }
     Ok(())
+}
+
+fn place_servers(options: &mut RunOptions, run_dir: Option<&Path>) -> anyhow::Result<()> {
+    options.workers = options.workers.max(1);
+    if options.auto.is_none() {
+        options.note_idle_gpus();
+        return Ok(());
+    }
+    let request = options.request();
+    let config = match run_dir {
+        Some(dir) => config::load_resolved(&dir.join(CONFIG), &[]).unwrap_or_default(),
+        None => config::examine(request.config.as_deref(), &request.set).config,
+    };
+    if has_bundled_model(&config) {
+        options.stay_on_cpu(BUNDLED_REASON);
+        return Ok(());
+    }
+    options.place_servers(if run_dir.is_some() { Urgency::AfterRun } else { Urgency::AtOnce })
+}
+
+/// The run that a command goes on with, or whose model it asks.
+fn find_named_run(cli: &Cli) -> Option<PathBuf> {
+    let dir = match &cli.command {
+        None | Some(Command::Train) => cli.run.resume.clone(),
+        Some(Command::Resume { run }) => Some(run.clone()),
+        Some(Command::Extend(options)) => Some(options.run_dir.clone()),
+        Some(Command::Compare(options)) => Some(options.run_dir.clone()),
+        Some(Command::Eval(options)) => options.run_dir.clone().or_else(|| cli.run.model.clone()),
+        Some(Command::Answer(options)) => options.run_dir.clone().or_else(|| cli.run.model.clone()),
+        Some(Command::Ask(options)) => cli.run.model.clone().or_else(|| options.words.first().map(PathBuf::from)),
+        _ => None,
+    };
+    dir.filter(|dir| dir.join(LEDGER).is_file())
+}
+
+/// Whether `--workers` is on the command line. Without a sub-command, the parser does not record that.
+fn names_workers() -> bool {
+    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    !values_of("--workers", words).is_empty()
 }
 
 fn warn_of_zero_workers(typed_workers: Option<u32>) {
@@ -51,7 +133,7 @@ fn warn_of_zero_workers(typed_workers: Option<u32>) {
 }
 
 fn warn_of_unused_devices(cli: &Cli, workers: u32) {
-    if workers == 0 && !cli.run.device.is_empty() {
+    if workers == 0 && cli.run.device.iter().any(|device| device != AUTO) {
         notify("warning: --device has no effect without local workers; give it to rollout-worker, or add --workers N");
     }
 }

@@ -24,7 +24,12 @@ use std::sync::Arc;
 /// on the images.
 const MIN_LEASE_SECONDS: f64 = 3600.0;
 
-pub(super) fn run(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
+pub(super) fn run(
+    options: &RunOptions,
+    kind: SampleOnly,
+    within: Option<PathBuf>,
+    is_other_model: bool,
+) -> anyhow::Result<()> {
     let mut request = options.request();
     request.resume = find_run_to_continue(&request)?;
     let mut config = configuration(&request)?;
@@ -36,7 +41,9 @@ pub(super) fn run(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf
 
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
-        Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
+        let inputs = Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?;
+        inputs.within = within;
+        inputs.is_other_model = is_other_model;
         let inputs = prepared.material.clone();
         let dir = prepared.dir.clone();
         let tasks_per_question = kind.task_kinds().len().max(1);

@@ -89,7 +89,7 @@ impl CheckRequest {
                 Dataset::absent(Path::new(""))
             }
         };
-        let asked = CheckQuestions::new(&run, &train, &self.options.engine_url)?;
+        let asked = CheckQuestions::new(&run, &train, self.options.has_fixed_servers())?;
         if stored_check.is_some_and(|check| check.questions == asked.digest) {
             return Ok(());
         }
@@ -196,14 +196,14 @@ struct CheckQuestions {
 }
 
 impl CheckQuestions {
-    fn new(run: &RunConfig, train: &Dataset, servers: &[String]) -> anyhow::Result<Self> {
+    fn new(run: &RunConfig, train: &Dataset, has_fixed_servers: bool) -> anyhow::Result<Self> {
         let mut records = open_own_check(run)?;
         let mut config = make_general_config(run);
         if records.is_empty() {
             records = open_bundled_check(run, train.input_rows().records())?;
             config = make_short_answer_config(run)?;
             // These questions need no detail, and tiles cost many times as much. A server's are fixed when it starts.
-            if servers.is_empty() {
+            if !has_fixed_servers {
                 config.data.tiles = false;
                 config.data.max_tiles = 0;
             }
@@ -254,11 +254,12 @@ mod tests {
     fn the_bundled_check_has_tiles_only_on_a_server() {
         let mut run = RunConfig::default();
         run.data.max_tiles = 4;
-        let find_tiles = |servers: &[String]| {
-            let data = CheckQuestions::new(&run, &Dataset::absent(Path::new("")), servers).unwrap().config.data;
+        let find_tiles = |has_fixed_servers| {
+            let data =
+                CheckQuestions::new(&run, &Dataset::absent(Path::new("")), has_fixed_servers).unwrap().config.data;
             data.tiles.then_some(data.max_tiles)
         };
-        assert_eq!(find_tiles(&[]), None);
-        assert_eq!(find_tiles(&["http://127.0.0.1:8000".into()]), Some(4));
+        assert_eq!(find_tiles(false), None);
+        assert_eq!(find_tiles(true), Some(4));
     }
 }

@@ -7,6 +7,7 @@ use quorum_model::{Checkpoint, Partition, StoredWeights};
 use quorum_preflight::prepare::hash_model;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
+use quorum_store::rundir::list_saved_steps;
 use std::path::{Path, PathBuf};
 
 /// The value of `--step best`. No run has so many steps.
@@ -32,11 +33,6 @@ fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
             run.display()
         ),
     }
-}
-
-/// The steps whose checkpoints are still on disk.
-pub(crate) fn list_saved_steps(run: &Path, rows: &[CheckpointRow]) -> Vec<u64> {
-    rows.iter().filter(|row| run.join("checkpoints").join(&row.name).is_dir()).map(|row| row.steps).collect()
 }
 
 /// Returns the checkpoint of `step`, or by default the newest one on disk.

@@ -15,12 +15,11 @@ use std::path::{Path, PathBuf};
 
 pub(crate) struct QueriedModel {
     request: RunRequest,
-    choices: Option<PathBuf>,
-    schema: Option<PathBuf>,
     run_dir: Option<PathBuf>,
     /// The step of the run's checkpoint; `None` for the newest.
     step: Option<u64>,
     audience: Audience,
+    options: RunOptions,
 }
 
 impl QueriedModel {
@@ -50,19 +49,23 @@ impl QueriedModel {
                 Audience::Server { may_round: options.may_round_weights() }
             },
             request: options.request_with_scoring("eval.scores"),
-            choices: options.choices.map(|file| file.path),
-            schema: options.schema,
             run_dir,
             step,
+            options,
         })
     }
 
     /// The settings. The command's own `defaults` (`key=value`) apply unless a run, a file or a preset is named.
     pub fn configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
+        let config = self.load_configuration(defaults)?;
+        if self.options.samples_on_servers() { self.options.adapt_to_servers(config, "eval") } else { Ok(config) }
+    }
+
+    fn load_configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
         if let Some(run_dir) = &self.run_dir {
             let mut config = load_run_config(run_dir, &self.request)?;
             // A list that is given now is read, and put to the model, by today's rules.
-            if self.choices.is_some() && !self.has_setting("data.rules=") {
+            if self.options.choices.is_some() && !self.has_setting("data.rules=") {
                 config.data.upgrade_rules();
             }
             return Ok(config);
@@ -76,7 +79,8 @@ impl QueriedModel {
 
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
-        let files = Inputs::from_config(config).files(&self.request.config).files(&self.choices).files(&self.schema);
+        let choices = self.options.choices.as_ref().map(|file| &file.path);
+        let files = Inputs::from_config(config).files(&self.request.config).files(choices).files(&self.options.schema);
         match &self.run_dir {
             Some(dir) => files.run(dir),
             None => files,

@@ -4,10 +4,11 @@ use super::RunOptions;
 use super::schema::has_choices;
 use anyhow::{bail, ensure};
 use quorum_cluster::logging::notify;
-use quorum_core::config::{RunConfig, UNSCORED};
+use quorum_core::config::{self, RunConfig, UNSCORED};
 use quorum_core::text::count;
 use quorum_data::schema::Schema;
-use quorum_hub::{self as hub, Backends, HubError, Part};
+use quorum_hub::{self as hub, Backends, Part};
+use quorum_preflight::prepare::served::{ServerDefault, list_server_defaults};
 use quorum_server::launcher::Devices;
 
 impl RunOptions {
@@ -27,7 +28,7 @@ impl RunOptions {
         ensure!(
             engines > 0 || self.engine_launch.is_none(),
             "--engine-launch starts the servers of --engine-url, which is missing, e.g. --engine-url \
-             http://127.0.0.1:8000"
+             http://127.0.0.1:8000; or add --device auto"
         );
         if engines == 0
             && let Some(flag) = self.engine_flags().first()
@@ -71,18 +72,55 @@ impl RunOptions {
     }
 
     fn uses_vllm(&self) -> bool {
-        if self.engine_url.is_empty() {
-            return false;
-        }
+        !self.engine_url.is_empty() && !self.names_sglang()
+    }
+
+    pub(super) fn names_sglang(&self) -> bool {
         match &self.engine {
-            Some(kind) => kind == "vllm",
-            None => !self.engine_launch.as_ref().is_some_and(|command| command.contains("sglang")),
+            Some(kind) => kind == "sglang",
+            None => self.engine_launch.as_ref().is_some_and(|command| command.contains("sglang")),
         }
+    }
+
+    /// Whether the start model samples on servers: those named here, or those of workers with `--device auto`.
+    pub(crate) fn samples_on_servers(&self) -> bool {
+        !self.engine_url.is_empty() || (self.auto.is_some() && self.workers == 0)
+    }
+
+    /// Whether the workers that are started here can sample from any model, such as a checkpoint.
+    pub(crate) fn can_ask_any_model(&self) -> bool {
+        self.workers > 0 && !self.has_fixed_servers()
+    }
+
+    /// Whether there are servers that are started with one model and its settings.
+    pub(crate) fn has_fixed_servers(&self) -> bool {
+        !self.engine_url.is_empty() && !self.serves_any_model()
+    }
+
+    pub(super) fn list_server_defaults(&self, config: &RunConfig) -> Vec<ServerDefault> {
+        list_server_defaults(config, &self.list_given_keys())
+    }
+
+    /// Lets a command that only samples do so on a server, and says what changes. Only keys of `section` can matter.
+    pub(crate) fn adapt_to_servers(&self, config: RunConfig, section: &str) -> anyhow::Result<RunConfig> {
+        let mut changes = self.list_server_defaults(&config);
+        changes.retain(|change| change.setting.starts_with(section));
+        let mut settings = Vec::new();
+        for change in changes {
+            if let Some(note) = change.to_note() {
+                notify(&note);
+            }
+            settings.push(change.setting.to_owned());
+        }
+        Ok(if settings.is_empty() { config } else { config::apply_settings(&config, &settings)? })
     }
 
     /// Downloads the model and data if needed, and returns the configuration with local paths.
     /// Fails if the backends do not support the model.
-    pub(crate) fn fetch_inputs(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
+    pub(crate) fn fetch_inputs(&self, config: RunConfig, trains: bool) -> anyhow::Result<RunConfig> {
+        if !trains {
+            self.check_servers_hold(&config.model.path)?;
+        }
         if config.model.int8
             && config.teacher.voters.is_empty()
             && let Some(reason) = self.explain_unused_int8(&config, trains)
@@ -93,10 +131,10 @@ impl RunOptions {
         let devices = self.devices();
         let trains_on_own_engine = trains && !config.learner.uses_torch();
         // Remote workers may sample through inference servers, so their backend is unknown.
-        let samples_on_own_engine = self.engine_url.is_empty() && (self.workers > 0 || !trains);
+        let samples_on_own_engine = !self.samples_on_servers() && (self.workers > 0 || !trains);
         let learner = trains_on_own_engine.then_some(&devices.learner[..]);
         let sampler = samples_on_own_engine.then_some(&devices.workers[..]);
-        hub::fetched(config, Part::For(Backends::on(learner, sampler)))
+        Ok(hub::fetched(config, Part::For(Backends::on(learner, sampler)))?)
     }
 
     /// Says why no vision tower computes in 8 bits; `None` if one does.
@@ -126,7 +164,7 @@ impl RunOptions {
     /// The device and server flags, to pass on to commands that start the processes again.
     pub fn device_flags(&self) -> Vec<String> {
         let flags = [
-            ("--device", self.device.join(",")),
+            ("--device", self.format_device()),
             ("--learner-device", self.learner_device.join(",")),
             ("--group-seconds", self.group_seconds.map(|seconds| seconds.to_string()).unwrap_or_default()),
             ("--engine-url", self.engine_url.join(",")),
@@ -142,10 +180,10 @@ impl RunOptions {
         words
     }
 
-    /// The worker, device and server flags, quoted for a shell.
+    /// The worker, device and server flags as they were typed, quoted for a shell.
     pub(crate) fn format_layout(&self) -> String {
         let mut words = vec!["--workers".to_owned(), self.workers.to_string()];
-        for word in self.device_flags() {
+        for word in self.as_typed().device_flags() {
             words.push(if word.starts_with("--") { word } else { quorum_core::shell::word(&word).to_string() });
         }
         words.join(" ")

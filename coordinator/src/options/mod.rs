@@ -1,8 +1,9 @@
 //! The flags of a run, which other sub-commands take, too.
 
 pub(crate) mod address;
-pub(crate) mod bare_overrides;
+pub(crate) mod auto;
 mod choices;
+pub(crate) mod command_line;
 mod hardware;
 mod request;
 mod schema;
@@ -86,7 +87,8 @@ pub struct RunOptions {
     /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). The name of a built-in reward works too.
     #[arg(long, value_name = "FILE.py:FUNCTION")]
     pub reward: Vec<String>,
-    /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT or verl. Their KEY=VALUE arguments may follow as they are.
+    /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT or verl. Their KEY=VALUE arguments may follow as they
+    /// are.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Set a configuration key, e.g. run.epochs=3, run.steps=100 or optim.learning_rate=1e-4. Repeatable, and
@@ -111,10 +113,13 @@ pub struct RunOptions {
     /// Timeout for a collective operation of the ranks. Default: 300, plus the time to write a checkpoint at 50 MB/s.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub group_seconds: Option<u64>,
-    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1.
-    /// With cuda:0+cuda:1, one model is split across both. Default: the CPU.
+    /// With auto, use this machine's GPUs through vLLM and PyTorch, with settings that fit them. Otherwise, devices to
+    /// assign in turn, e.g. cuda:0,cuda:1; cuda:0+cuda:1 splits one model across both. Default: the CPU.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,
+    /// `Some` with `--device auto`, which leaves `device` empty.
+    #[arg(skip)]
+    pub(crate) auto: Option<auto::Auto>,
     /// Compute frozen vision towers in 8 bits on the CPU: about twice as fast, with slightly different answers
     /// (model.int8).
     #[arg(long)]
@@ -135,8 +140,8 @@ pub struct RunOptions {
     /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
     #[arg(long, value_name = "cuda:N")]
     pub engine_nccl: Option<String>,
-    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'.
-    /// {port} is replaced by its port, and n in braces by its index. Required flags are added.
+    /// Command that starts each server, e.g. 'vllm serve {model}'. {model} is replaced by the run's model, {port} by
+    /// its port, {gpu} by its GPU, and n in braces by its index. Required flags are added.
     #[arg(long, value_name = "COMMAND")]
     pub engine_launch: Option<String>,
     /// Directory for passing weights to the servers. Default: the temporary directory.

@@ -1,11 +1,11 @@
 //! Turns the flags into `KEY=VALUE` settings. Their order matters: a later setting overrides an earlier one.
 
 use super::RunOptions;
-use super::schema::SchemaFile;
-use quorum_core::config::SHORT_ANSWERS;
+use quorum_core::config::{self, SHORT_ANSWERS};
 use quorum_data::template::Template;
 use quorum_preflight::prepare::RunRequest;
 use quorum_preflight::prepare::labels_file::find_run;
+use std::collections::BTreeSet;
 
 /// What `--answers-only` sets.
 const ANSWERS_ONLY: [&str; 4] = ["teacher.every=0", "teacher.rate=1", "teacher.final_rate=0", "eval.enabled=false"];
@@ -64,10 +64,6 @@ impl RunOptions {
         }
         set.extend(self.short_answer_settings());
         set.extend(schema_settings);
-        if self.votes_on_server() && self.schema_file.as_ref().is_some_and(SchemaFile::has_choices) {
-            // A server scores no choices, so the voters sample them.
-            set.push("teacher.scores=false".to_owned());
-        }
 
         set.extend(read_environment_settings());
         self.add_model_and_data_settings(&mut set, scoring_key);
@@ -80,14 +76,7 @@ impl RunOptions {
         if !self.hosts.is_empty() {
             set.push(format!("cluster.hosts={}", toml::Value::from(self.hosts.clone())));
         }
-        set.extend(self.set.iter().cloned());
-
-        if let Some(ranks) = self.ranks {
-            set.push(format!("learner.ranks={ranks}"));
-        }
-        if self.colocate {
-            set.push("cluster.colocate=true".to_owned());
-        }
+        set.extend(self.list_typed_settings());
         if self.answers_only {
             set.extend(ANSWERS_ONLY.map(str::to_owned));
         }
@@ -97,11 +86,26 @@ impl RunOptions {
             resume: self.resume.clone(),
             insecure: self.insecure,
             has_fixed_question: self.question.is_some(),
+            fits_images: self.auto.is_some(),
         }
     }
 
-    fn votes_on_server(&self) -> bool {
-        !self.engine_url.is_empty() && !self.voter.is_empty() && (self.model.is_some() || self.config.is_some())
+    /// Those of `--set`, and of the flags that override it.
+    fn list_typed_settings(&self) -> Vec<String> {
+        let mut set = self.set.clone();
+        if let Some(ranks) = self.ranks {
+            set.push(format!("learner.ranks={ranks}"));
+        }
+        if self.colocate {
+            set.push("cluster.colocate=true".to_owned());
+        }
+        set
+    }
+
+    /// The keys that the user has set by name. What a recipe or a flag such as `--choices` implies is not among them.
+    pub(super) fn list_given_keys(&self) -> BTreeSet<String> {
+        let set = [read_environment_settings(), self.list_typed_settings()].concat();
+        config::list_given_keys(self.config.as_deref(), &set)
     }
 
     fn add_model_and_data_settings(&self, set: &mut Vec<String>, scoring_key: &str) {

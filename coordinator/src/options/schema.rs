@@ -26,10 +26,6 @@ impl SchemaFile {
         Ok(Self { schema, compact })
     }
 
-    pub(super) fn has_choices(&self) -> bool {
-        has_choices(&self.schema)
-    }
-
     /// The settings that it implies. `writes_objects` is false if only voters answer, which they do field by field.
     pub(super) fn settings(&self, has_voters: bool, writes_objects: bool) -> Vec<String> {
         let mut settings = Vec::from(SHORT_ANSWERS.map(str::to_owned));

@@ -109,6 +109,7 @@ fn format_member_lines(
         lines += &format!("# On the learner's machine, which must have {} mounted at that path:\n", run_dir.display());
         let mut command = format_line(SecretRole::Learner, "learner");
         if config.learner.uses_torch() {
+            lines += "# (for GPUs, add --device cuda)\n";
             command += " --backend torch";
         }
         let ranks = config.learner.ranks;
@@ -118,7 +119,7 @@ fn format_member_lines(
         }
         lines += &format!("{command}\n");
     }
-    lines += "# On each worker's machine (for GPUs, add --device or --engine-url):\n";
+    lines += "# On each worker's machine (for GPUs, add --device auto):\n";
     lines += &format!("{}\n", format_line(SecretRole::Worker, "rollout-worker"));
     Ok(lines)
 }

@@ -26,10 +26,15 @@ struct Layout {
     engine_dir: Option<PathBuf>,
     /// It is never run from here, and only reminds the user.
     exec_on_step: Option<String>,
+    /// Whether `device` is `auto`, or stands for it.
+    #[serde(default)]
+    is_auto: bool,
 }
 
 pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
-    let options = options.clone();
+    let is_auto = options.auto.is_some();
+    // `--device auto` chooses again on the machine that resumes the run.
+    let options = options.as_typed();
     let layout = Layout {
         workers: options.workers,
         device: options.device,
@@ -41,6 +46,7 @@ pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
         engine_launch: options.engine_launch,
         engine_dir: options.engine_dir.map(std::path::absolute).transpose()?,
         exec_on_step: options.exec_on_step.or_else(|| read_earlier_hook(dir.path())),
+        is_auto,
     };
     // A temporary file is private, as this one should be: a server's command line may hold a key.
     let write = || {
@@ -53,8 +59,24 @@ pub(crate) fn save(dir: &RunDir, options: &RunOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn read(dir: &Path) -> Option<Layout> {
+    serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()
+}
+
 fn read_earlier_hook(dir: &Path) -> Option<String> {
-    serde_json::from_slice::<Layout>(&std::fs::read(dir.join(FILE)).ok()?).ok()?.exec_on_step
+    read(dir)?.exec_on_step
+}
+
+/// Gives `options` the `--device auto` of the run in `dir`, unless they name devices or servers themselves.
+pub(crate) fn inherit_auto(dir: &Path, options: &mut RunOptions) {
+    let Some(layout) = read(dir).filter(|layout| layout.is_auto && layout.engine_url.is_empty()) else { return };
+    if !options.device.is_empty() || !options.engine_url.is_empty() {
+        return;
+    }
+    options.device = layout.device;
+    options.engine = options.engine.take().or(layout.engine);
+    options.engine_launch = options.engine_launch.take().or(layout.engine_launch);
+    options.engine_dir = options.engine_dir.take().or(layout.engine_dir);
 }
 
 /// Warns if the run had `--exec-on-step` before, and goes on without it.

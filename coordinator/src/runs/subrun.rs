@@ -73,6 +73,7 @@ impl Subruns {
         command.arg("--inherited").args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
         crate::options::typed_words::pass_to_child(&mut command);
         super::join_lines::pass_to_child(&mut command);
+        quorum_cluster::gpus::pass_to_child(&mut command);
         dies_with_us(&mut command, libc::SIGTERM);
         Ok(command)
     }

@@ -122,7 +122,7 @@ pub fn report(
     let of_fields = health.reasons.iter().filter(|reason| FIELD_RULES.contains(&reason.rule));
     let no_signal = NoSignal::find(&recovery.points, &config);
     let dir = Path::new(run_dir);
-    let saved_steps = crate::models::checkpoint::list_saved_steps(dir, &recovery.checkpoints);
+    let saved_steps = quorum_store::rundir::list_saved_steps(dir, &recovery.checkpoints);
     Ok(Report {
         best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| config.checkpoint.keep_best),
         outcome: Comparisons::shown(dir)

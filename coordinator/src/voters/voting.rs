@@ -159,6 +159,11 @@ impl Voters {
         self.voters.iter().all(|voter| matches!(&voter.kind, VoterKind::Local(model) if model.is_contrastive))
     }
 
+    /// Whether any voter samples on the command's servers.
+    pub fn use_servers(&self) -> bool {
+        self.voters.iter().any(|voter| matches!(&voter.kind, VoterKind::Local(model) if model.uses_servers))
+    }
+
     pub fn are_files(&self) -> bool {
         self.voters.iter().all(|voter| matches!(voter.kind, VoterKind::File))
     }

@@ -4,6 +4,7 @@ use super::error::ConfigError;
 use super::merge::{at, flatten, merge, put};
 use super::overlay::Overlay;
 use super::{RunConfig, foreign, methods, presets, prompt_files, recipes, younger};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
@@ -17,7 +18,7 @@ type Mistakes = Vec<ConfigError>;
 /// # Errors
 /// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
 pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, ConfigError> {
-    let gathered = gather(Base::Given(file), overrides);
+    let gathered = gather(BaseSettings::Given(file), overrides);
     settle(gathered.config, gathered.mistakes)
 }
 
@@ -29,7 +30,7 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, Conf
 pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, ConfigError> {
     let mut overlay = Overlay::read(file)?;
     younger::complete(&mut overlay.table);
-    let gathered = gather(Base::Resolved(overlay), overrides);
+    let gathered = gather(BaseSettings::Resolved(overlay), overrides);
     settle(gathered.config, gathered.mistakes)
 }
 
@@ -41,8 +42,30 @@ pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, Con
 pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
     let mut overlay = Overlay::parse(text, origin.to_owned())?;
     younger::complete(&mut overlay.table);
-    let gathered = gather(Base::Resolved(overlay), &[]);
+    let gathered = gather(BaseSettings::Resolved(overlay), &[]);
     settle(gathered.config, gathered.mistakes)
+}
+
+/// The configuration with further `key=value` overrides.
+///
+/// # Errors
+/// As [`load`].
+#[doc(hidden)]
+pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunConfig, ConfigError> {
+    let overlay = Overlay::parse(&to_toml(config)?, "the configuration".to_owned())?;
+    let gathered = gather(BaseSettings::Resolved(overlay), overrides);
+    settle(gathered.config, gathered.mistakes)
+}
+
+/// The dotted keys that a file and overrides set themselves, without those of recipes and presets.
+#[doc(hidden)]
+pub fn list_given_keys(file: Option<&Path>, overrides: &[String]) -> BTreeSet<String> {
+    let known = to_table(&RunConfig::default()).unwrap_or_default();
+    let mut keys = Vec::new();
+    for overlay in read_overlays(BaseSettings::Given(file), overrides, &known, &mut Mistakes::new()).overlays {
+        flatten(&overlay.table, "", &mut keys);
+    }
+    keys.into_iter().collect()
 }
 
 /// A best-effort configuration, with the errors found while loading it.
@@ -69,7 +92,8 @@ pub struct Examined {
 
 /// Like [`load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
 pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
-    let Gathered { config, recipe, method, mistakes, remarks, prompt_files } = gather(Base::Given(file), overrides);
+    let Gathered { config, recipe, method, mistakes, remarks, prompt_files } =
+        gather(BaseSettings::Given(file), overrides);
     let foreign::Remarks { notes, without_effect } = remarks;
     let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
     Examined { config: config.unwrap_or_default(), recipe, method, mistakes, notes, without_effect, prompt_files }
@@ -97,7 +121,7 @@ struct Gathered {
 }
 
 /// What the overrides apply to.
-enum Base<'a> {
+enum BaseSettings<'a> {
     /// The user's file, if there is one.
     Given(Option<&'a Path>),
     /// A run's stored configuration, whose values are final.
@@ -105,13 +129,18 @@ enum Base<'a> {
 }
 
 /// The settings of the file and of each override, lowest priority first.
-fn read_overlays(base: Base, overrides: &[String], known: &Table, mistakes: &mut Mistakes) -> foreign::Translated {
+fn read_overlays(
+    base: BaseSettings,
+    overrides: &[String],
+    known: &Table,
+    mistakes: &mut Mistakes,
+) -> foreign::Translated {
     let file = match base {
-        Base::Given(file) if foreign::applies(file, overrides) => {
+        BaseSettings::Given(file) if foreign::applies(file, overrides) => {
             return foreign::translate(file, overrides, known, mistakes);
         }
-        Base::Given(file) => file.map(Overlay::read),
-        Base::Resolved(overlay) => Some(Ok(overlay)),
+        BaseSettings::Given(file) => file.map(Overlay::read),
+        BaseSettings::Resolved(overlay) => Some(Ok(overlay)),
     };
     let settings = overrides.iter().filter(|item| *item != foreign::BARE_OVERRIDES);
     let mut overlays = Vec::new();
@@ -124,15 +153,15 @@ fn read_overlays(base: Base, overrides: &[String], known: &Table, mistakes: &mut
     foreign::Translated { overlays, remarks: foreign::Remarks::default() }
 }
 
-fn gather(base: Base, overrides: &[String]) -> Gathered {
+fn gather(base: BaseSettings, overrides: &[String]) -> Gathered {
     let mut mistakes = Mistakes::new();
     let known = match to_table(&RunConfig::default()) {
         Ok(table) => table,
         Err(e) => return Gathered { mistakes: vec![e], ..Gathered::default() },
     };
     let mut table = known.clone();
-    let has_file = !matches!(base, Base::Given(None));
-    let first_unresolved = usize::from(matches!(base, Base::Resolved(_)));
+    let has_file = !matches!(base, BaseSettings::Given(None));
+    let first_unresolved = usize::from(matches!(base, BaseSettings::Resolved(_)));
     let foreign::Translated { mut overlays, remarks } = read_overlays(base, overrides, &known, &mut mistakes);
     overlays.iter_mut().skip(first_unresolved).for_each(Overlay::normalize_sources);
     let prompt_files = prompt_files::resolve(&mut overlays, first_unresolved, &mut mistakes);

@@ -36,6 +36,8 @@ pub use explain::{Key, Section, annotated, explain, key, reference, sections};
 #[doc(hidden)]
 pub use foreign::BARE_OVERRIDES;
 pub use load::{Examined, examine, from_toml, load, load_resolved, to_table, to_toml};
+#[doc(hidden)]
+pub use load::{apply_settings, list_given_keys};
 pub use merge::put;
 pub use methods::methods;
 pub use presets::{preset, preset_names};
@@ -62,8 +64,8 @@ pub const SHORT_ANSWERS: [&str; 8] = [
 ];
 
 /// The error message for scoring choices on an external server.
-pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url, or sample instead with \
-                            --set teacher.scores=false --set eval.scores=false";
+pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url or --device auto, or sample \
+                            instead with --set teacher.scores=false --set eval.scores=false";
 
 /// Everything a run needs to know. An unknown key is an error that names the nearest right one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -139,18 +141,45 @@ impl RunConfig {
         if self.eval.scores || (self.teacher.scores && !self.data.choices.is_empty()) {
             return Some(UNSCORED);
         }
-        let evaluates = self.eval.enabled && !self.data.test.is_empty();
-        let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
-        if self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || evaluates || relabels) {
+        if self.samples_with_projector_adapter() {
             return Some(
                 "this run samples from the trained model, and no server takes an adapter on the projector: remove \
-                 --engine-url, or --set train.lora.projector_rank=0",
+                 --engine-url or --device auto, or --set train.lora.projector_rank=0",
             );
         }
         (self.rollout.reward == RewardSource::SelfCertainty).then_some(
             "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove \
-             --engine-url, or choose another reward",
+             --engine-url or --device auto, or choose another reward",
         )
+    }
+
+    /// Whether workers ever answer with a trained adapter on the projector.
+    #[doc(hidden)]
+    pub fn samples_with_projector_adapter(&self) -> bool {
+        let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
+        self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || self.has_test() || relabels)
+    }
+
+    fn has_test(&self) -> bool {
+        self.eval.enabled && !self.data.test.is_empty()
+    }
+
+    /// Whether workers may answer anything between the publication of this version and the next update.
+    #[doc(hidden)]
+    pub fn may_sample_version(&self, version: u64) -> bool {
+        let rollout = &self.rollout;
+        let samples_in_steps = self.objective.kind.samples() || rollout.anchor_share > 0.0 || rollout.blind_share > 0.0;
+        let is_first_or_last = version == 0 || version >= self.run.steps;
+        let evaluates = self.has_test() && version.is_multiple_of(self.eval.every);
+        let begins_round = self.teacher_rounds().iter().any(|round| round.start == version);
+        samples_in_steps || is_first_or_last || evaluates || begins_round
+    }
+
+    /// The most tokens of any response that a worker generates.
+    #[doc(hidden)]
+    pub fn max_response_tokens(&self) -> u32 {
+        let evaluated = if self.eval.enabled { self.eval_tokens() } else { 0 };
+        self.rollout.max_new_tokens.max(self.teacher.max_new_tokens).max(evaluated)
     }
 
     /// Why `cluster.colocate` cannot work, if set.

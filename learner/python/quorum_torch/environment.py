@@ -8,7 +8,7 @@ from . import PROTOCOL, SetupError
 # This package comes with Quorum's wheel, or on its own beside executables that Cargo has built.
 if any(metadata.distributions(name="quorum-vlm")):
     DISTRIBUTION = "quorum-vlm"
-    INSTALL = "install Quorum's wheel or git URL again with the extra [torch], as docs/gpu.md shows"
+    INSTALL = "install Quorum's wheel or git URL again with the extra [torch] or [gpu], as docs/gpu.md shows"
 else:
     DISTRIBUTION = "quorum-torch"
     INSTALL = f"in Quorum's source directory, run: {sys.executable} -m pip install ./learner/python"
@@ -21,7 +21,8 @@ def check(protocol: int, device: str) -> str:
     try:
         from packaging.requirements import Requirement
 
-        needs = [Requirement(line.partition(";")[0]) for line in metadata.requires(DISTRIBUTION) or []]
+        listed = [Requirement(line) for line in metadata.requires(DISTRIBUTION) or []]
+        needs = [need for need in listed if not need.marker or need.marker.evaluate({"extra": "torch"})]
         versions = {need.name: metadata.version(need.name) for need in needs}
     except ModuleNotFoundError as error:
         raise SetupError(f"the Python package {error.name} is not installed; {INSTALL}") from error
@@ -45,7 +46,7 @@ def _run_kernel(device: str) -> None:
             f"shows a driver for CUDA {torch.version.cuda}"
         )
     try:
-        ones = torch.ones(8, 8, device=device, dtype=torch.bfloat16)
+        ones = torch.ones(8, 8, device=device)
         total = (ones @ ones).sum().item()
     except RuntimeError as error:
         reason = str(error).splitlines()[0]

@@ -33,7 +33,9 @@ class State:
         self.moments = {kind: {name: torch.zeros_like(w) for name, w in self.trainable.items()} for kind in "mv"}
         # The reference policy and the EMA teacher, in host memory.
         self.copies: dict[str, list[Tensor]] = {}
-        self._offloaded: list[tuple[Any, Any]] = []
+        # A host buffer for each of `_storages`. They are kept, because filling fresh memory is several times slower.
+        self._buffers: list[Any] = []
+        self._is_offloaded = False
 
     def keep(self, copy: str) -> None:
         self.copies[copy] = [shard.to("cpu", copy=True) for shard in local(self.trainable.values())]
@@ -91,20 +93,33 @@ class State:
         return bool(torch.stack([shard.sum() for shard in local(self.trainable.values())]).isfinite().all())
 
     def offload(self) -> None:
-        """Moves weights and moments to the host. Their storages shrink in place, so FSDP's views stay valid."""
-        for storage in self._storages():
-            if storage.nbytes():
-                self._offloaded.append((storage, torch.UntypedStorage(storage.nbytes()).copy_(storage)))
-                storage.resize_(0)
+        """Moves weights and moments to the host. Their storages shrink in place, so FSDP's views stay valid.
+
+        Frozen weights are copied only the first time.
+        """
+        if self._is_offloaded:
+            return
+        storages = self._storages()
+        is_first = not self._buffers
+        if is_first:
+            self._buffers = [torch.UntypedStorage(storage.nbytes()) for storage in storages]
+        frozen = {index for index, tensor in enumerate(self.tensors.values()) if not tensor.requires_grad}
+        for index, (storage, buffer) in enumerate(zip(storages, self._buffers, strict=True)):
+            if is_first or index not in frozen:
+                buffer.copy_(storage)
+            storage.resize_(0)
+        self._is_offloaded = True
         if self.device.type == "cuda":
             torch.cuda.empty_cache()
 
     def restore(self) -> None:
         """Undoes `offload`, if it was called."""
-        while self._offloaded:
-            storage, kept = self._offloaded.pop()
-            storage.resize_(kept.nbytes())
-            storage.copy_(kept)
+        if not self._is_offloaded:
+            return
+        for storage, buffer in zip(self._storages(), self._buffers, strict=True):
+            storage.resize_(buffer.nbytes())
+            storage.copy_(buffer)
+        self._is_offloaded = False
 
     def device_bytes(self) -> int:
         """What weights and moments occupy on the device now."""

@@ -123,6 +123,10 @@ pub struct JoinReply {
     pub relay_certificate: ::prost::alloc::string::String,
     #[prost(string, tag = "17")]
     pub relay_key: ::prost::alloc::string::String,
+    /// The model is a voter's, and not that of the enclosing run. Its weights must not go into a server that was started
+    /// for that run.
+    #[prost(bool, tag = "18")]
+    pub other_model: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LearnerStart {

@@ -3,7 +3,7 @@
 
 use super::copies::WeightsCopy;
 use super::http::{CallError, Http};
-use super::program::Needs;
+use super::needs::Needs;
 use super::{sglang, vllm};
 use futures::future::BoxFuture;
 use quorum_core::types::Sampling;

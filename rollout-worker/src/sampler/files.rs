@@ -27,6 +27,17 @@ pub(super) fn create_model_dir(dir: &Path, model: &Checkpoint) -> anyhow::Result
     Ok(())
 }
 
+/// Makes a model directory whose weights are all zero. Its file is sparse, so it takes no room on the disk.
+pub(super) fn write_zeros(dir: &Path, model: &Checkpoint) -> anyhow::Result<()> {
+    create_model_dir(dir, model)?;
+    let path = dir.join(MODEL_FILE);
+    let context = || path.display().to_string();
+    let header = build_header(&model.layout, |_| true);
+    let mut file = File::create(&path).with_context(context)?;
+    file.write_all(&header).with_context(context)?;
+    file.set_len((header.len() + 2 * model.layout.total()) as u64).with_context(context)
+}
+
 /// Writes `weights` to `dir`. `fused` lists the groups of projections whose adapters the server only takes together.
 pub(super) fn write(
     dir: &Path,

@@ -45,6 +45,15 @@ impl FrozenFiles {
         Ok(Self { digest, copy, _copies: copies.clone() })
     }
 
+    /// A whole model of zeros, for a server to start with if the run's weights arrive only later.
+    pub fn create_zeros(model: &Checkpoint, copies: &Arc<Copies>) -> Result<Self, WorkerError> {
+        let digest = "zeros".to_owned();
+        let copy = copies
+            .get_or_write(&digest, |dir| files::write_zeros(dir, model))
+            .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
+        Ok(Self { digest, copy, _copies: copies.clone() })
+    }
+
     /// Refuses a server that would answer with another model's output head.
     /// Without a learner, no mismatch of log-probs would show it.
     pub(super) async fn check_head(&self, server: &Server, model: &Checkpoint) -> Result<(), ServerError> {

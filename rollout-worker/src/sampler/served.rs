@@ -41,6 +41,8 @@ pub struct Served {
     checkpoint: Arc<Checkpoint>,
     parts: Partition,
     frozen: Option<FrozenFiles>,
+    /// The model that the launch command names, kept for restarts.
+    _start_files: Option<FrozenFiles>,
     /// Where versions are fetched to, if not into memory.
     pub(crate) versions: Option<Arc<VersionFiles>>,
     /// Files of the most recently loaded version.
@@ -124,6 +126,7 @@ impl Served {
             checkpoint,
             parts,
             frozen: None,
+            _start_files: None,
             versions: None,
             copy: Mutex::default(),
             way,
@@ -144,6 +147,10 @@ impl Served {
         Self { frozen, versions, ..self }
     }
 
+    pub(crate) fn started_from(self, files: Option<FrozenFiles>) -> Self {
+        Self { _start_files: files, ..self }
+    }
+
     /// In a colocated run, assumes that the server is asleep, as an earlier worker may have left it.
     pub(crate) fn colocated(self, on: bool) -> Self {
         Self { asleep: on.into(), ..self }
@@ -162,6 +169,10 @@ impl Served {
 
     /// Unloads the run's last adapter, whose files are about to be removed.
     pub(crate) async fn release(&self) {
+        // A server that sleeps takes no requests. It is about to be stopped if it was launched here.
+        if self.program.is_some() && self.asleep.load(Ordering::Relaxed) {
+            return;
+        }
         let unload = async {
             if let Some(known) = self.loaded.write().await.take() {
                 self.server.unload(&known.digest).await;

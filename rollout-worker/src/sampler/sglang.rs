@@ -5,7 +5,7 @@ use super::dialect::{
     WeightUpdate, post,
 };
 use super::http::Http;
-use super::program::Needs;
+use super::needs::Needs;
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde::de::IgnoredAny;

@@ -6,7 +6,7 @@ use super::dialect::{
     WeightUpdate, post,
 };
 use super::http::Http;
-use super::program::Needs;
+use super::needs::{ContextLength, Needs};
 use futures::future::BoxFuture;
 use quorum_core::footprint::SERVER_SHARE;
 use serde::Deserialize;
@@ -136,6 +136,16 @@ impl Dialect for Vllm {
     fn load<'a>(&self, http: &'a Http, update: &'a WeightUpdate) -> BoxFuture<'a, Result<(), ServerError>> {
         Box::pin(load(http, update))
     }
+}
+
+/// By default, vLLM exits unless its cache holds the model's whole context, which can take more than the model itself.
+pub(super) fn choose_context_flag(needs: &Needs, given: &[&str]) -> Option<(&'static str, String)> {
+    let length = match needs.context? {
+        ContextLength::Tokens(tokens) => tokens.to_string(),
+        ContextLength::Longest => "auto".to_owned(),
+    };
+    // A flag would override what the user's file says.
+    (!given.contains(&"--config")).then(|| (Vllm.spec().length_flag, length))
 }
 
 /// The flags for a server on a GPU whose command has the words `given`.

@@ -3,6 +3,7 @@
 
 mod adapt;
 mod answer;
+mod auto;
 mod bad_input;
 mod bundled;
 mod carry_over;

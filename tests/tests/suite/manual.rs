@@ -11,8 +11,19 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(300);
 /// A command with one of these needs a GPU, a download or another program, or uses the result of one that does.
-const ELSEWHERE: [&str; 10] =
-    ["cuda", "vllm", "s3://", "7b", "gguf", "word-problems", "/shared/", "quorum doctor", "--set run.mirror", "wandb"];
+const ELSEWHERE: [&str; 11] = [
+    "--device auto",
+    "cuda",
+    "vllm",
+    "s3://",
+    "7b",
+    "gguf",
+    "word-problems",
+    "/shared/",
+    "quorum doctor",
+    "--set run.mirror",
+    "wandb",
+];
 const PORTS: &str = "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0";
 const SHORT: &str = "run.steps=3;rollout.prompts_per_step=2;rollout.max_new_tokens=8;eval.max_new_tokens=8;\
                      eval.questions=4;eval.samples=2";

@@ -33,6 +33,7 @@ pub struct Demand {
     pub frozen_bytes: u64,
     /// Gradients reach the vision tower.
     pub vision_trained: bool,
+    pub learning: Learning,
     /// A reference policy is held (β > 0, a teacher of its own weights).
     pub reference: bool,
     /// A moving-average teacher is held and published.
@@ -87,6 +88,18 @@ pub struct Demand {
     pub colocate: bool,
     /// Workers hand versions to their servers as files, without holding them.
     pub in_files: bool,
+}
+
+/// The parts of a model that have trainable weights or adapters. PyTorch saves the inputs of only those.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct Learning {
+    pub norms: bool,
+    /// Any of q, k and v.
+    pub attention_in: bool,
+    pub attention_out: bool,
+    /// The gate or the up projection.
+    pub mlp_in: bool,
+    pub mlp_out: bool,
 }
 
 /// One process's memory by category, in bytes.

@@ -69,8 +69,10 @@ pub struct OnGpu {
     pub weights: u64,
     pub gradients: u64,
     pub kv: u64,
-    /// Buffers of forward and backward passes.
+    /// Buffers of forward and backward passes. With the torch backend, the tensors that are saved between the two.
     pub activations: u64,
+    /// The torch backend's temporaries.
+    pub workspace: u64,
     /// Overhead of the driver and its libraries.
     pub driver: u64,
     /// Adam's moments, where they are not on the host.
@@ -79,8 +81,8 @@ pub struct OnGpu {
 
 impl OnGpu {
     pub fn total(&self) -> u64 {
-        let Self { weights, gradients, kv, activations, driver, optimizer } = *self;
-        weights + gradients + kv + activations + driver + optimizer
+        let Self { weights, gradients, kv, activations, workspace, driver, optimizer } = *self;
+        weights + gradients + kv + activations + workspace + driver + optimizer
     }
 }
 
@@ -216,7 +218,7 @@ fn tower(b: &Blocks, n: u64, trained: bool, d: &Demand) -> u64 {
 
 /// Bytes for both towers and the head. The largest pack has `rows` rows, and small packs are batched up to `limit`
 /// rows.
-pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool) -> u64 {
+fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool) -> u64 {
     let n = rows.max(limit);
     let images = (limit / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
     let patches = d.prompt.longest_patches.max(images);
@@ -240,6 +242,7 @@ fn estimate_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
             + if d.ranks > 1 { d.ranks * STAGE * F32 } else { 0 },
         driver: DRIVER,
         optimizer: 0,
+        workspace: 0,
     }
 }
 
@@ -258,6 +261,7 @@ fn estimate_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
         activations: pass(s, d, d.prompt.longest_tokens + d.weighed_rows(), ROWS, false),
         driver: DRIVER,
         optimizer: 0,
+        workspace: 0,
     }
 }
 

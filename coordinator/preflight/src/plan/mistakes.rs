@@ -75,8 +75,38 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> L
     found
 }
 
+/// Loads the model's shapes and the data, and leaves the weights alone. `None` if a run would stop at a mistake in
+/// them.
+pub(super) fn load_shapes(config: &RunConfig) -> Option<LoadedInputs> {
+    let config = hub::fetched(config.clone(), Part::Shapes).ok()?;
+    let mut found = LoadedInputs { config, model: None, processor: None, train: None, test: None, bundled: false };
+    let mut plan = Plan::default();
+    open_model(&mut found, &mut plan);
+    if !found.config.data.train.is_empty() {
+        data(&mut found, &mut plan);
+    }
+    plan.mistakes.is_empty().then_some(found)
+}
+
 /// `of_hub` is true if a run would download the weights.
 fn model(found: &mut LoadedInputs, of_hub: bool, plan: &mut Plan) {
+    let Some(checkpoint) = open_model(found, plan) else { return };
+    let dir = Path::new(&found.config.model.path);
+    // Shapes and tokenizer are enough for a plan; weights of another form are a mistake.
+    if holds_weights(dir) {
+        weights(&checkpoint, plan);
+    } else if of_hub {
+        plan.notes.push("model.path: the weights are fetched when a run begins".to_owned());
+    } else {
+        plan.notes.push(format!(
+            "model.path: {} holds no *.safetensors: it can be planned, but a run needs the weights",
+            dir.display()
+        ));
+    }
+}
+
+/// Reads the model's shapes and processor into `found`. Returns `None` if at most the shapes can be read.
+fn open_model(found: &mut LoadedInputs, plan: &mut Plan) -> Option<Checkpoint> {
     let dir = Path::new(&found.config.model.path);
     let checkpoint = match Checkpoint::open(dir).and_then(|checkpoint| checkpoint.configured(&found.config)) {
         Ok(checkpoint) => checkpoint,
@@ -94,27 +124,17 @@ fn model(found: &mut LoadedInputs, of_hub: bool, plan: &mut Plan) {
                 )),
                 false => plan.mistakes.push(format!("model.path: {e}")),
             }
-            return;
+            return None;
         }
     };
     plan.notes.extend(checkpoint.notes().iter().map(|note| format!("model.path: {note}")));
-    // Shapes and tokenizer are enough for a plan; weights of another form are a mistake.
-    if holds_weights(dir) {
-        weights(&checkpoint, plan);
-    } else if of_hub {
-        plan.notes.push("model.path: the weights are fetched when a run begins".to_owned());
-    } else {
-        plan.notes.push(format!(
-            "model.path: {} holds no *.safetensors: it can be planned, but a run needs the weights",
-            dir.display()
-        ));
-    }
     let bf16 = checkpoint.side_files().get("config.json").is_some_and(|c| declares_bf16(c));
     found.model = Some(Model::new(checkpoint.config.clone(), bf16));
     let (config, notes) = fit_positions(found.config.clone(), checkpoint.processor.max_positions());
     plan.notes.extend(notes);
     found.config = config;
-    found.processor = Some(checkpoint.processor);
+    found.processor = Some(checkpoint.processor.clone());
+    Some(checkpoint)
 }
 
 /// Whether there are weights, in whatever form.

@@ -2,6 +2,8 @@
 
 #[doc(hidden)]
 pub mod advice;
+#[doc(hidden)]
+pub mod auto;
 mod batch;
 mod demand;
 mod disk;
@@ -21,6 +23,7 @@ mod tests;
 mod text;
 pub mod time;
 mod torch;
+mod torch_activations;
 mod training;
 mod work;
 
@@ -38,6 +41,7 @@ pub use text::{in_short, text};
 
 use crate::prepare::RunRequest;
 use crate::prepare::fit::fit;
+use crate::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
 use crate::prepare::tiles::fit_tiles;
 use crate::prepare::unusual::{Known, unusual};
 use quorum_cluster::disk::free;
@@ -78,10 +82,20 @@ pub(crate) struct LoadedInputs {
     pub bundled: bool,
 }
 
+impl LoadedInputs {
+    /// Derives a bound on the pixels as a run would, and returns its note.
+    fn fit_pixels(&mut self, saves_any_row: bool) -> Option<String> {
+        let sets = PromptSet::list(&self.config, self.train.as_ref(), self.test.as_ref());
+        let rule = PixelRule { saves_any_row, lowers_bound: false };
+        fit_pixels(&mut self.config, self.processor.as_mut()?, &sets, rule)
+    }
+}
+
 /// Builds the plan. Never fails: errors go in `Plan::mistakes`.
 pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     let mut plan = Plan::default();
     let mut found = mistakes::find(request, setting, &mut plan);
+    plan.notes.extend(found.fit_pixels(request.fits_images));
     let LoadedInputs { config, processor, train, .. } = &found;
     if let (Some(processor), Some(train)) = (processor, train) {
         plan.prompts = Some(prompts::measure(config, processor, train, setting.sample));
@@ -143,7 +157,8 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         plan.notes.push(format!("no prompt could be measured: {ASSUMED_TOKENS} tokens are assumed"));
     }
     // For a hypothetical machine, only the GPUs are known.
-    let machine = if setting.room.is_some() { Machine { ram: 0, available: u64::MAX, ..machine() } } else { machine() };
+    let is_hypothetical = setting.room.is_some() && !setting.launched;
+    let machine = if is_hypothetical { Machine { ram: 0, available: u64::MAX, ..machine() } } else { machine() };
     let ranks = found.config.learner.ranks;
     if setting.room.is_some() && setting.devices.learner.len() < ranks as usize {
         let devices = setting.devices.learner.join(",");

@@ -57,6 +57,8 @@ pub struct Plan {
     pub mistakes: Vec<String>,
     /// Non-fatal notes.
     pub notes: Vec<String>,
+    /// The settings that `--device auto` or a server chose, as written after `--set`.
+    pub chosen: Vec<String>,
     pub model: Option<ModelPlan>,
     pub prompts: Option<Prompts>,
     /// Held-out questions of an evaluation.

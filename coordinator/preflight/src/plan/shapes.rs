@@ -30,6 +30,8 @@ pub struct Blocks {
     pub memory: u64,
     /// Maximum extra columns that a gated mixer saves, compared with plain attention.
     pub gated: u64,
+    /// Its norms are RMSNorms, and not LayerNorms.
+    pub rms: bool,
 }
 
 impl Blocks {
@@ -42,7 +44,8 @@ impl Blocks {
         };
         let gated = mixers().filter(|a| a.mixer != Mixer::Softmax).map(|a| a.qkv.n_out() + a.out.n_in()).max();
         let first = layers.iter().find(|layer| memory(&layer.attention).is_none()).or(layers.first());
-        first.map_or_else(Self::default, |Layer { attention, mlp, .. }| Self {
+        first.map_or_else(Self::default, |Layer { attention, mlp, norms, .. }| Self {
+            rms: norms[0].bias.is_none(),
             recurrent: mixers().filter_map(memory).count() as u64,
             memory: mixers().filter_map(memory).sum(),
             gated: gated.unwrap_or(0) as u64,

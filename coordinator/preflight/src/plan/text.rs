@@ -27,12 +27,13 @@ const MEMORY_ROWS: [MemoryRow; 11] = [
     ("total", Footprint::total),
 ];
 
-const ON_GPU: [OfGpu; 7] = [
+const ON_GPU: [OfGpu; 8] = [
     ("weights", |f| f.weights),
     ("gradients", |f| f.gradients),
     ("optimiser", |f| f.optimizer),
     ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
+    ("workspace", |f| f.workspace),
     ("driver and libraries", |f| f.driver),
     ("total", OnGpu::total),
 ];

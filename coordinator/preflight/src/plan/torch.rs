@@ -2,17 +2,14 @@
 //! From what FSDP2 and vLLM allocate, not from measurements.
 
 use super::estimate::{Demand, F32, Footprint};
-use super::gpus::{DRIVER, OnGpu, pass};
+use super::gpus::{DRIVER, OnGpu};
 use super::shapes::Shapes;
+use super::torch_activations;
 use quorum_core::footprint;
 use serde::Serialize;
 
 /// Python with torch and transformers loaded, on the CPU and with CUDA's libraries.
 const PYTHON: [u64; 2] = [1 << 30, 4 << 30];
-/// What a rank keeps on its GPU throughout: CUDA's context and NCCL's buffers.
-const IDLE_RANK: u64 = 2 * DRIVER;
-/// GPU memory of a sleeping server, including its CUDA graphs.
-const IDLE_SERVER: u64 = 3 * DRIVER;
 
 /// Bytes on each GPU of a colocated run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -25,12 +22,24 @@ pub struct Turn {
 
 /// Memory in both phases, for a rank that needs `learner` bytes on a GPU with `capacity` bytes.
 pub(super) fn turns(s: &Shapes, d: &Demand, learner: u64, capacity: Option<u64>) -> [Turn; 2] {
-    // vLLM fills its share with KV cache, and needs room for at least one sequence.
+    // vLLM fills its share with KV cache.
+    let server = least_server_bytes(s, d).max(footprint::server_share(capacity.unwrap_or(0)));
+    [
+        Turn { phase: "sampling", server, learner: idle_rank_bytes(d) },
+        Turn { phase: "training", server: footprint::server_bytes(0), learner },
+    ]
+}
+
+/// A server needs room for the weights and the cache of one sequence.
+pub(super) fn least_server_bytes(s: &Shapes, d: &Demand) -> u64 {
     let token = 2 * s.text.count * s.text.kv_heads * s.text.head_dim;
     let longest = d.prompt.longest_tokens + d.max_new_tokens.max(d.eval_tokens);
-    let least = (s.elements + token * longest) * d.panel_bytes + IDLE_SERVER;
-    let server = least.max((capacity.unwrap_or(0) as f64 * footprint::SERVER_SHARE) as u64);
-    [Turn { phase: "sampling", server, learner: IDLE_RANK }, Turn { phase: "training", server: IDLE_SERVER, learner }]
+    footprint::server_bytes(s.elements + token * longest)
+}
+
+/// What a rank keeps on its GPU throughout: CUDA's context and, with other ranks, NCCL's buffers.
+fn idle_rank_bytes(d: &Demand) -> u64 {
+    if d.ranks > 1 { 2 * DRIVER } else { DRIVER }
 }
 
 /// Bytes of a rank's shard of the trainable weights in f32, and of the frozen ones.
@@ -44,8 +53,7 @@ pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
     let (masters, frozen) = shards(s, d);
     // Embeddings and head stay gathered throughout a pass, beside the present layer and the next.
     let gathered = s.parts.embedding + s.parts.head + 2 * s.parts.decoder / s.text.count.max(1);
-    let usual = if d.learner_elsewhere { footprint::GPU_ROWS } else { footprint::TORCH_ROWS } as u64;
-    let limit = if d.micro_batch_tokens > 0 { d.micro_batch_tokens } else { usual };
+    let activations = torch_activations::estimate(s, d);
     OnGpu {
         // Gathered weights exist twice: in the receive buffer and as tensors.
         weights: masters + frozen + 2 * gathered * d.panel_bytes,
@@ -53,8 +61,9 @@ pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
         gradients: masters + gathered.min(d.trainable) * (d.panel_bytes + F32),
         optimizer: 2 * masters,
         kv: 0,
-        activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), limit, true),
-        driver: IDLE_RANK,
+        activations: activations.saved,
+        workspace: activations.workspace,
+        driver: idle_rank_bytes(d),
     }
 }
 
@@ -70,7 +79,7 @@ pub(super) fn on_host(s: &Shapes, d: &Demand, native: Footprint) -> Footprint {
         gradients: device.gradients,
         optimizer: device.optimizer + (1 + offloaded) * 2 * masters,
         reference: native.reference / d.ranks.max(1),
-        activations: device.activations,
+        activations: device.activations + device.workspace,
         data: native.data,
         base: native.base + PYTHON[usize::from(d.learner_elsewhere)],
         ..Footprint::default()

@@ -1,6 +1,6 @@
 //! Applies `[train]` to one model: counts its trainable and frozen parameters and their memory.
 
-use super::estimate::Demand;
+use super::estimate::{Demand, Learning};
 use super::shapes::panel_elements;
 use quorum_core::config::{Precision, TrainSection};
 use quorum_model::{Layout, ModelConfig, Partition};
@@ -18,6 +18,7 @@ pub(super) struct Training {
     /// Bytes of frozen weights in memory.
     pub frozen_bytes: u64,
     pub vision_trained: bool,
+    pub learning: Learning,
     pub checkpointing: bool,
 }
 
@@ -46,8 +47,24 @@ pub(super) fn training(
         panel_bytes: if bf16 { 2 } else { 4 },
         frozen_bytes: frozen_bytes.sum(),
         vision_trained: vision.iter().any(|name| partition.trainable.get(name).is_some()),
+        learning: find_learning_parts(train),
         checkpointing: train.checkpointing,
     })
+}
+
+fn find_learning_parts(train: &TrainSection) -> Learning {
+    let has_adapters = train.lora.rank > 0;
+    let is_decoder_trained = !has_adapters && !train.freeze.iter().any(|part| part == "language");
+    let learns = |layers: &[&str]| {
+        is_decoder_trained || (has_adapters && train.lora.targets.iter().any(|target| layers.contains(&&**target)))
+    };
+    Learning {
+        norms: is_decoder_trained,
+        attention_in: learns(&["q_proj", "k_proj", "v_proj"]),
+        attention_out: learns(&["o_proj"]),
+        mlp_in: learns(&["gate_proj", "up_proj"]),
+        mlp_out: learns(&["down_proj"]),
+    }
 }
 
 impl Training {
@@ -59,6 +76,7 @@ impl Training {
             panel_bytes: self.panel_bytes,
             frozen_bytes: self.frozen_bytes,
             vision_trained: self.vision_trained,
+            learning: self.learning,
             checkpointing: self.checkpointing,
             ..d.clone()
         }

@@ -36,32 +36,51 @@ pub fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError>
     Ok(train)
 }
 
-/// The usable training questions, and those sampled outside of steps.
-pub(super) fn usable_datasets(
-    config: &RunConfig,
-    ruler: &Ruler<'_>,
-    sample_only: Option<SampleOnly>,
-) -> Result<(Dataset, Option<Dataset>), PrepareError> {
-    if !config.data.schema.is_empty() && matches!(sample_only, Some(SampleOnly::Rollouts | SampleOnly::Probe)) {
-        return Err(PrepareError::Unfit("this command does not work with data.schema; remove it".into()));
-    }
-    let none = || Dataset::absent(Path::new(""));
-    let (train, mut test, key) = match sample_only {
-        Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
-        Some(SampleOnly::Greedy | SampleOnly::Vote) => {
-            (none(), Some(unlabelled_data(config)?.into_input_rows()), QUESTIONS)
+/// The training questions, and those sampled outside of steps.
+pub(super) struct RunData {
+    pub train: Dataset,
+    pub test: Option<Dataset>,
+    /// Whether `train` is used at all.
+    has_steps: bool,
+    /// The name of `test` in error messages.
+    test_key: &'static str,
+}
+
+impl RunData {
+    pub fn open(config: &RunConfig, sample_only: Option<SampleOnly>) -> Result<Self, PrepareError> {
+        if !config.data.schema.is_empty() && matches!(sample_only, Some(SampleOnly::Rollouts | SampleOnly::Probe)) {
+            return Err(PrepareError::Unfit("this command does not work with data.schema; remove it".into()));
         }
-        Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(voter_questions(config)?), QUESTIONS),
-        Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
-            let (mut train, test) = datasets(config)?;
-            train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, Followed::for_training(config)))?;
-            (train, test, "data.test")
-        }
-    };
-    if let Some(test) = &mut test {
-        usable(key, ruler, test, Followed::Evaluated)?;
+        let ask_only = |test, test_key| Self {
+            train: Dataset::absent(Path::new("")),
+            test: Some(test),
+            has_steps: false,
+            test_key,
+        };
+        Ok(match sample_only {
+            Some(SampleOnly::Evaluation) => ask_only(test_data(config)?, "data.test"),
+            Some(SampleOnly::Greedy | SampleOnly::Vote) => {
+                ask_only(unlabelled_data(config)?.into_input_rows(), QUESTIONS)
+            }
+            Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => ask_only(voter_questions(config)?, QUESTIONS),
+            Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
+                let (train, test) = datasets(config)?;
+                Self { train, test, has_steps: true, test_key: "data.test" }
+            }
+        })
     }
-    Ok((train, test))
+
+    /// Skips the rows that the model cannot take. Fails if a data set has no others.
+    pub fn keep_usable(&mut self, config: &RunConfig, ruler: &Ruler<'_>) -> Result<(), PrepareError> {
+        if self.has_steps {
+            let followed = Followed::for_training(config);
+            self.train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, followed))?;
+        }
+        match &mut self.test {
+            Some(test) => usable(self.test_key, ruler, test, Followed::Evaluated),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The name of the input of `ask` and `answer` in error messages.

@@ -2,10 +2,11 @@
 
 use super::PrepareError;
 use super::choices;
-use super::data::{self, usable_datasets};
+use super::data::{self, RunData};
 use super::fit::{fit, fit_positions};
 use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};
+use super::pixels::{PixelRule, PromptSet, fit_pixels};
 use super::thought::fit_thought;
 use super::tiles::fit_tiles;
 use super::unusual::{Known, describe_choices, describe_data, unusual};
@@ -36,6 +37,7 @@ pub(super) fn open_inputs(
     mut config: RunConfig,
     is_resumed: bool,
     sample_only: Option<SampleOnly>,
+    pixel_rule: PixelRule,
 ) -> Result<OpenedInputs, PrepareError> {
     let trains = sample_only.is_none();
     let mut checkpoint = open_checkpoint(&config, sample_only)?;
@@ -45,7 +47,13 @@ pub(super) fn open_inputs(
         (config, input_notes) = fit_positions(config, checkpoint.processor.max_positions());
     }
 
-    let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
+    let mut data = RunData::open(&config, sample_only)?;
+    if !is_resumed {
+        let sets = PromptSet::list(&config, Some(&data.train), data.test.as_ref());
+        input_notes.extend(fit_pixels(&mut config, &mut checkpoint.processor, &sets, pixel_rule));
+    }
+    data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor))?;
+    let RunData { train, mut test, .. } = data;
     if checkpoint.processor.is_contrastive()
         && let Some(questions) = &mut test
     {

@@ -95,14 +95,37 @@ impl<'a> Ruler<'a> {
         let positions = self.processor.max_positions();
         let limit = self.config.rollout.max_prompt_tokens as usize;
         if limit > 0 && prompt > limit {
-            return Some(format!("the prompt has {prompt} tokens, more than rollout.max_prompt_tokens = {limit}"));
+            let hint = self.suggest_smaller_images(length, limit);
+            return Some(format!(
+                "the prompt has {prompt} tokens, more than rollout.max_prompt_tokens = {limit}{hint}"
+            ));
         }
         (prompt + response > positions).then(|| {
+            let hint = self.suggest_smaller_images(length, positions.saturating_sub(response));
             format!(
                 "the prompt has {prompt} tokens, the response up to {response}; together they exceed the model's \
-                 {positions} positions (a lower rollout.max_new_tokens leaves more room)"
+                 {positions} positions (a lower rollout.max_new_tokens leaves more room){hint}"
             )
         })
+    }
+
+    /// Names the setting that shortens the images, if the prompt's text alone is within `limit`.
+    fn suggest_smaller_images(&self, length: &Length, limit: usize) -> &'static str {
+        let is_text_short = length.prompt.tokens - length.prompt.image_tokens < limit;
+        match self.processor.image_processor().filter(|_| is_text_short).map(|images| images.splits()) {
+            Some(None) => "; data.max_pixels scales its images down",
+            Some(Some(true)) => "; data.max_tiles limits the tiles of its images",
+            Some(Some(false)) | None => "",
+        }
+    }
+
+    /// The most tokens of a prompt that is followed by `response` tokens.
+    pub(super) fn limit_prompt(&self, response: usize) -> usize {
+        let room = self.processor.max_positions().saturating_sub(response);
+        match self.config.rollout.max_prompt_tokens as usize {
+            0 => room,
+            limit => room.min(limit),
+        }
     }
 
     /// Measures the records at `indices` in parallel, preserving order.

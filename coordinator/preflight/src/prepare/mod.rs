@@ -16,11 +16,15 @@ pub mod labelled_run;
 pub mod lengths;
 mod model;
 pub(crate) mod notes;
+#[doc(hidden)]
+pub mod pixels;
 pub(crate) mod prompts;
 mod request;
 pub mod resume;
 mod sample;
 pub mod schema;
+#[doc(hidden)]
+pub mod served;
 mod start;
 mod teacher_run;
 mod thought;

@@ -4,6 +4,7 @@ use crate::prepare::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
 use crate::prepare::label_limit::IMPLIED_LIMIT;
 use crate::prepare::model::Hashes;
+use crate::prepare::pixels::REQUESTED_PIXELS;
 use quorum_core::config::{self, RunConfig};
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
@@ -113,6 +114,9 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     now.vote.open_thought = then.vote.open_thought;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);
+    }
+    if stored.meta.get(REQUESTED_PIXELS) == Some(&now.data.max_pixels.to_string()) {
+        now.data.max_pixels = then.data.max_pixels;
     }
     // Older runs did not store the model's context length.
     let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);

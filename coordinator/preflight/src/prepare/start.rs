@@ -5,6 +5,7 @@ use super::identity::{make_first_writes, new_run_id};
 use super::inputs::{OpenedInputs, is_about_training, open_inputs};
 use super::model::Hashes;
 use super::notes::collect_notes;
+use super::pixels::{PixelRule, REQUESTED_PIXELS};
 use super::request::RunRequest;
 use super::{known, prompts, resume, teacher_run, user_files};
 use quorum_core::config::{self, RunConfig};
@@ -83,8 +84,11 @@ pub async fn prepare_checked(
     let trains = sample_only.is_none();
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
+    let requested_pixels = config.data.max_pixels;
+    let pixel_rule =
+        PixelRule { saves_any_row: request.fits_images, lowers_bound: sample_only.is_some_and(SampleOnly::votes) };
     let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings, row_system } =
-        open_inputs(config, is_resumed, sample_only)?;
+        open_inputs(config, is_resumed, sample_only, pixel_rule)?;
     if trains && !is_resumed {
         prompts::check_template(request, &inputs.config, inputs.train()).map_err(PrepareError::Unfit)?;
     }
@@ -118,6 +122,9 @@ pub async fn prepare_checked(
         let (teacher_writes, teacher_note) = teacher_run::import_answers(&inputs, &hashes)?;
         notes.extend(teacher_note);
         let mut writes = make_metadata(&run_id, request, &inputs, hashes, row_system)?;
+        if inputs.config.data.max_pixels != requested_pixels {
+            writes.push(Write::Meta { key: REQUESTED_PIXELS, value: requested_pixels.to_string() });
+        }
         writes.extend(teacher_writes);
         writes.extend(known_labels.writes);
         Ledger::create(&dir.ledger(), &writes)?;

@@ -62,7 +62,8 @@ pub(super) fn record(request: &RunRequest, inputs: &RunInputs) -> Option<Write> 
     Some(Write::Meta { key: KEY, value: serde_json::to_string(&files).ok()? })
 }
 
-/// A warning for each file that has changed since the run began. A faulty function must be repairable, so none is fatal.
+/// A warning for each file that has changed since the run began. A faulty function must be repairable, so none is
+/// fatal.
 pub(super) fn describe_changes(history: &History, inputs: &RunInputs) -> Vec<String> {
     let config = &inputs.config;
     let stored: UserFiles = history.meta.get(KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();

@@ -4,6 +4,7 @@ use super::group::Transport;
 use super::launch::{Launch, LaunchError};
 use super::probe::computes_on;
 use crate::authority::locate_secret;
+use quorum_cluster::gpus::fill_in_index;
 use quorum_cluster::secret::SecretRole;
 use quorum_core::RunConfig;
 use std::collections::BTreeSet;
@@ -124,8 +125,8 @@ pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
                 let own = dealt(&spec.engines, spec.workers as usize, i);
                 args.extend(["--engine-url".to_owned(), own.join(",")]);
                 // A worker numbers its own servers; here they have one number in all.
-                let of = |url| spec.engines.iter().position(|u| u == url).unwrap_or(0).to_string();
-                let launches = spec.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
+                let of = |url| spec.engines.iter().position(|u| u == url).unwrap_or(0);
+                let launches = spec.engine_launch.iter().flat_map(|l| own.iter().map(|url| fill_in_index(l, of(url))));
                 args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
                 args.extend_from_slice(&spec.engine_flags);
             }

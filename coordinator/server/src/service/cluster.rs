@@ -112,6 +112,7 @@ impl Cluster for ClusterService {
             followed: inputs.within.is_some(),
             relay_certificate,
             relay_key,
+            other_model: inputs.is_other_model,
         }))
     }
 

@@ -341,7 +341,7 @@ fn make_config(
         ensure!(!test.is_empty(), "give questions that the run did not train on: --data FILE, or --data FOLDER");
         config.data.train = test;
     }
-    Ok(run.fetch_inputs(config, false)?)
+    run.fetch_inputs(config, false)
 }
 
 /// The cells to compare, if the data has a schema.

@@ -1,6 +1,7 @@
 //! The GPUs and their driver, as `nvidia-smi` reports them.
 
 use super::check::{Check, Deadline, Finding};
+use quorum_cluster::gpus::is_driver_too_old;
 use std::process::Command;
 
 const FIX: &str =
@@ -28,7 +29,11 @@ pub(super) fn check(requested: Vec<String>, deadline: Deadline) -> (Check, Vec<S
 /// `listed` is the outcome of `nvidia-smi`, and `gpus` holds its lines if it succeeded.
 fn interpret_listing(listed: &Finding, gpus: &[&str], wants_gpu: bool) -> Check {
     if let Some((gpu, version)) = gpus.first().and_then(|line| line.rsplit_once(", ")) {
-        return Check::new("driver", Ok(format!("version {version}, {} × {gpu}", gpus.len())));
+        let found = format!("version {version}, {} × {gpu}", gpus.len());
+        if is_driver_too_old(version) {
+            return Check::new("driver", Err(format!("{found}: it is too old for CUDA 13; {FIX}")));
+        }
+        return Check::new("driver", Ok(found));
     }
     let (Ok(output) | Err(output)) = listed;
     let is_missing = listed.is_err() && output.contains("(os error 2)");

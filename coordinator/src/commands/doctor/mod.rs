@@ -5,13 +5,16 @@ mod driver;
 mod gradient;
 
 use crate::options::RunOptions;
+use crate::options::auto::Urgency;
 use crate::runs::scratch::ScratchDir;
 use crate::show::print;
 use check::{Check, Deadline, Finding, map_in_parallel};
 use clap::Args;
 use gradient::GradientTrial;
+use quorum_cluster::gpus::{self, MODEL_PLACEHOLDER};
 use quorum_cluster::process::{NOT_INSTALLED, ProgramFailure};
 use quorum_core::text::count;
+use quorum_preflight::prepare::RunRequest;
 use quorum_server::launcher::executable;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
@@ -30,13 +33,17 @@ pub(super) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
     let began = Instant::now();
     let deadline = |on_gpu| Deadline(began + choose_time_limit(options.seconds, on_gpu));
     let config = quorum_preflight::prepare::configuration(&run.request())?;
-    RunOptions { workers: 1, ..run.clone() }.check_engines(&config)?;
     let mut report = DoctorReport { checks: Vec::new(), is_json: options.json };
+    let mut run = RunOptions { workers: 1, ..run.clone() };
+    report.add(place_on_gpus(&mut run));
+    let run = &run;
+    run.check_engines(&config)?;
+    let uses_auto = run.auto.is_some() && !run.engine_url.is_empty();
 
     let (driver, devices) = driver::check(run.devices().learner, deadline(false));
     let deadline = deadline(devices[0].starts_with("cuda"));
     report.add([driver]);
-    let (libraries, backends) = check_libraries(config.learner.uses_torch(), &devices[0], deadline);
+    let (libraries, backends) = check_libraries(config.learner.uses_torch() || uses_auto, &devices[0], deadline);
     report.add(libraries);
 
     let scratch = ScratchDir::new("doctor");
@@ -63,6 +70,33 @@ pub(super) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
     let failed = report.checks.iter().filter(|check| check.has_failed()).count();
     anyhow::ensure!(failed == 0, "{} failed", count(failed as u64, "check"));
     Ok(ExitCode::SUCCESS)
+}
+
+/// With `--device auto`, chooses the GPUs as a run would, and gives each a server of the bundled model.
+fn place_on_gpus(run: &mut RunOptions) -> Option<Check> {
+    run.auto.as_ref()?;
+    let mut place = || {
+        let cards = run.choose_cards(Urgency::AtOnce)?;
+        if cards.is_empty() {
+            run.stay_on_cpu("it found no GPU");
+            return Ok("no GPU".to_owned());
+        }
+        if run.learner_device.is_empty() {
+            run.learner_device = (0..cards.len()).map(|gpu| format!("cuda:{gpu}")).collect();
+        }
+        if run.engine_url.is_empty() {
+            if run.engine_launch.is_none() {
+                gpus::require_vllm().map_err(anyhow::Error::msg)?;
+            }
+            run.add_servers(cards.len())?;
+        }
+        anyhow::Ok(gpus::describe_cards(&cards))
+    };
+    let finding = place().map_err(|error| format!("{error:#}"));
+    if run.engine_url.is_empty() {
+        run.engine_launch = None;
+    }
+    Some(Check::new("--device auto", finding))
 }
 
 /// The checks so far. Each is printed as it is added, unless the output is JSON.
@@ -130,7 +164,7 @@ fn check_engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
     if run.engine_url.is_empty() {
         return vec![Check::skipped(
             "engine",
-            "give --engine-url, and --engine-launch to start it, to try reload, sleep and wake",
+            "give --engine-url or --device auto to try a server's reload, sleep and wake",
         )];
     }
     let urls = Vec::from_iter(run.engine_url.iter().enumerate());
@@ -145,10 +179,17 @@ fn check_engine(run: &RunOptions, index: usize, url: &str, deadline: Deadline) -
     // The coordinator is never dialled.
     command.args(["--check-engine", "--coordinator", "http://127.0.0.1:1", "--engine-url", url]);
     if let Some(launch) = &run.engine_launch {
-        command.arg(format!("--engine-launch={}", launch.replace("{n}", &index.to_string())));
+        let launch = gpus::fill_in_index(launch, index).replace(MODEL_PLACEHOLDER, &locate_bundled_model()?);
+        command.arg(format!("--engine-launch={launch}"));
     }
     command.args(run.engine_flags());
     deadline.run(&mut command)
+}
+
+/// Its absolute path, quoted for a shell.
+fn locate_bundled_model() -> Result<String, String> {
+    let config = quorum_preflight::prepare::configuration(&RunRequest::default()).map_err(|e| e.to_string())?;
+    Ok(quorum_core::shell::word(&config.model.path).into_owned())
 }
 
 #[cfg(test)]

@@ -2,12 +2,13 @@
 //! One table decides which of them a sub-command's help shows, and which get a warning.
 
 mod bare_data;
+mod bare_overrides;
 mod slips;
 mod table;
 
 pub use bare_data::BareData;
 
-use crate::options::{RunOptions, bare_overrides};
+use crate::options::RunOptions;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
 use std::ffi::OsString;

@@ -158,7 +158,7 @@ const COMMANDS: &[Usage] = &[
         path: "plan",
         shown: &[INPUTS, "schema locale", VOTERS, SETTINGS, REWARD, SAMPLING, LEARNER, "engine-url"],
         unlisted: &["out resume answers-only engine-launch report-to", REMOTE],
-        example: "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
+        example: "plan --model my-model --data questions.jsonl --device auto:8xH100-80GB",
     },
     Usage {
         path: "probe",
@@ -296,7 +296,7 @@ const COMMANDS: &[Usage] = &[
         path: "doctor",
         shown: &["config set device learner-device ranks engine-url engine engine-launch engine-dir"],
         unlisted: &[INPUTS, SETTINGS, "workers colocate"],
-        example: "doctor --set learner.backend=torch",
+        example: "doctor --device auto",
     },
     Usage { path: "completions", shown: &[], unlisted: &[], example: "completions bash > quorum.bash" },
 ];

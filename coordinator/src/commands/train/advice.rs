@@ -1,6 +1,7 @@
 //! Warns of a poor choice of recipe, and prints the command to run instead.
 
 use crate::options::RunOptions;
+use crate::options::command_line::format_own_command;
 use quorum_cluster::logging::notify;
 use quorum_core::{config, shell};
 use quorum_labels::inputs::RunInputs;
@@ -59,29 +60,10 @@ pub(in crate::commands) fn check_known_labels(options: &RunOptions) -> anyhow::R
 
 /// This process's command line with another recipe and run directory.
 fn format_command(other: &Recommendation, out: Option<PathBuf>) -> String {
-    let mut command = vec!["quorum".to_owned()];
-    let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    while let Some(word) = words.next() {
-        if !word.starts_with("--") {
-            command.push(shell::word(&word).into_owned());
-            continue;
-        }
-        let (flag, value) = match word.split_once('=') {
-            Some((flag, value)) => (flag, Some(value.to_owned())),
-            None if ["--recipe", "--out", "--set"].contains(&word.as_str()) => (word.as_str(), words.next()),
-            None => (word.as_str(), None),
-        };
-        let key = value.as_deref().filter(|_| flag == "--set").and_then(|setting| setting.split('=').next());
-        if matches!(flag, "--recipe" | "--out") || key == Some("recipe") || key == Some("run.dir") && out.is_some() {
-            continue;
-        }
-        command.push(match value {
-            // `shell::word` would take it for a path.
-            Some(value) if value.starts_with('-') => format!("{flag}{}", shell::word(&format!("={value}"))),
-            Some(value) => format!("{flag} {}", shell::word(&value)),
-            None => flag.to_owned(),
-        });
-    }
+    let is_replaced = |flag: &str, key: Option<&str>| {
+        matches!(flag, "--recipe" | "--out") || key == Some("recipe") || key == Some("run.dir") && out.is_some()
+    };
+    let mut command = vec![format_own_command(is_replaced)];
     command.push(other.to_flags());
     command.extend(out.map(|out| format!("--out {}", shell::path(&out))));
     command.join(" ")

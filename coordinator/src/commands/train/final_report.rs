@@ -48,7 +48,7 @@ async fn write_checked_report(
     }
 
     // The workers of such a run have left, and this machine may be far too small for the model.
-    if options.workers == 0 || !options.engine_url.is_empty() {
+    if !options.can_ask_any_model() {
         if is_check_due && report.forgetting.is_none() {
             logging::notify("note: the check for forgetting needs local workers; `quorum compare` runs it");
         }

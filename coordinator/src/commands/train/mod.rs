@@ -37,7 +37,7 @@ use quorum_store::mirror::{self, Bucket, Mirror};
 use quorum_store::rundir::ENDPOINTS;
 use setup::{
     add_sampling_notes, announce_dashboard, build_request, check_flags, fit_limit_to_labels, open_voters_if_new,
-    plan_stages,
+    place_on_devices, plan_stages,
 };
 use std::ops::ControlFlow;
 use std::process::ExitCode;
@@ -60,7 +60,9 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if let Some(what_is_missing) = lacking(&config) {
         bail!(what_is_missing);
     }
-    let options = &layout::apply_default(options, &config);
+    let mut options = layout::apply_default(options, &config);
+    let config = place_on_devices(&mut options, &request, config)?;
+    let options = &options;
     let traces = TraceOptions::new(options.trace, options.otlp.as_deref())?;
     check_settings(options, &config)?;
     let bucket = mirror::configured_bucket(&config.run.mirror).context("run.mirror")?;

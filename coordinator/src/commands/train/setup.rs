@@ -9,7 +9,7 @@ use crate::voters;
 use crate::voters::voting::Voters;
 use anyhow::{anyhow, bail, ensure};
 use quorum_cluster::logging;
-use quorum_core::config::RunConfig;
+use quorum_core::config::{self, RunConfig};
 use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_labels::inputs::RunInputs;
@@ -88,6 +88,30 @@ async fn restore_from_mirror(options: &RunOptions, request: &mut RunRequest) -> 
     Ok(())
 }
 
+/// Applies `--device auto` and the defaults for servers, and says what they chose.
+pub(super) fn place_on_devices(
+    options: &mut RunOptions,
+    request: &RunRequest,
+    config: RunConfig,
+) -> anyhow::Result<RunConfig> {
+    if options.workers > 0 {
+        options.note_idle_gpus();
+    }
+    let stored = match &request.resume {
+        Some(dir) if options.auto.is_some() => Some(config::load_resolved(&dir.join(CONFIG), &[])?),
+        _ => None,
+    };
+    let setup = options.place_training(&config, stored.as_ref())?;
+    if let Some(refusal) = setup.refusal {
+        bail!(refusal);
+    }
+    options.check_vllm()?;
+    for note in &setup.notes {
+        logging::notify(note);
+    }
+    Ok(if setup.settings.is_empty() { config } else { config::apply_settings(&config, &setup.settings)? })
+}
+
 /// Checks the flags against the configuration and the local processes to be started.
 pub(super) fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
     options.check_engines(config)?;
@@ -142,8 +166,7 @@ pub(super) fn plan_stages(options: &RunOptions, inputs: &RunInputs) {
     let trains = !options.answers_only;
     let tests = config.eval.enabled && inputs.questions() > 0;
     let has_own_teacher = config.teacher.votes() && !config.teacher.has_voters();
-    let has_local_workers = options.workers > 0 && options.engine_url.is_empty();
-    let checks = trains && has_local_workers && checks_at_end(config) && forgetting::is_applicable(config);
+    let checks = trains && options.can_ask_any_model() && checks_at_end(config) && forgetting::is_applicable(config);
 
     let mut planned = Vec::new();
     planned.extend((trains && config.replay_rows() > 0).then_some(Stage::Replay));

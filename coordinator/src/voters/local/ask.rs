@@ -17,6 +17,7 @@ use quorum_labels::sample_only::SampleOnly;
 use quorum_model::Checkpoint;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
+use quorum_preflight::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
 use quorum_preflight::prepare::rows_file;
 use std::collections::HashSet;
 use std::path::Path;
@@ -62,11 +63,14 @@ impl LocalVoter {
     }
 
     fn can_take_any(&self, inputs: &RunInputs, records: &[&Record], config: &RunConfig) -> anyhow::Result<bool> {
-        let processor = Checkpoint::open_cached(&self.files.dir, &config.cache)?.configured(config)?.processor;
-        let (config, _) = fit_positions(config.clone(), processor.max_positions());
+        let mut processor = Checkpoint::open_cached(&self.files.dir, &config.cache)?.configured(config)?.processor;
+        let (mut config, _) = fit_positions(config.clone(), processor.max_positions());
         let rows: HashSet<u64> = records.iter().map(|record| record.row).collect();
         let mut data = inputs.train().clone();
         data.retain(|record| rows.contains(&record.row));
+
+        let sets = [PromptSet { data: &data, followed: Followed::Evaluated }];
+        fit_pixels(&mut config, &mut processor, &sets, PixelRule { saves_any_row: false, lowers_bound: true });
 
         // Both calls remove the rows that do not fit the model.
         Ruler::new(&config, &processor).narrow(&mut data, Followed::Evaluated);
@@ -83,6 +87,9 @@ impl LocalVoter {
         if turn.keeps_workers {
             command.arg("--within").arg(&turn.setup.parent_dir);
         }
+        if !self.voter.is_start && !turn.inputs.config.model.path.is_empty() {
+            command.arg("--other-model");
+        }
 
         let rows: Vec<u64> = records.iter().map(|record| record.row).collect();
         let json = serde_json::to_vec(&rows)?;
@@ -97,8 +104,9 @@ impl LocalVoter {
     fn make_options(&self, parent: &RunOptions) -> RunOptions {
         let mut options = parent.clone();
         options.learner_device.clear();
-        if !self.voter.is_start {
-            // The inference servers hold the start model, so other voters cannot use them.
+        if !self.voter.is_start && !self.uses_servers {
+            // The servers hold the start model, or cannot run this one.
+            options.auto = None;
             options.engine_url = Vec::new();
             options.engine_launch = None;
             options.engine = None;

@@ -25,6 +25,8 @@ pub(in crate::voters) struct LocalVoter {
     has_fixed_image_size: bool,
     /// Whether it can run on the devices of `--device`.
     pub(super) supports_devices: bool,
+    /// Whether it samples on the command's servers.
+    pub uses_servers: bool,
     /// Whether it matches images to captions instead of answering questions.
     pub is_contrastive: bool,
 }
@@ -42,16 +44,21 @@ impl LocalVoter {
         );
         let checkpoint = Checkpoint::open_cached(&shapes_dir, &config.cache).with_context(flag)?;
         let family = &checkpoint.config.family;
+        let processor = &checkpoint.processor;
+        let is_contrastive = processor.is_contrastive();
+        let has_servers = if voter.is_start { options.samples_on_servers() } else { options.serves_any_model() };
+        let uses_servers = has_servers && !is_contrastive;
+        if uses_servers {
+            options.check_servers_hold(&voter.source)?;
+        }
         ensure!(
-            voter.is_start || family.arithmetic > Arithmetic::Library,
-            "{}: Quorum's own engine does not compute {} models; serve it with vLLM, and give --voter \
-             http://HOST:PORT/v1#MODEL",
+            voter.is_start || uses_servers || family.arithmetic > Arithmetic::Library,
+            "{}: Quorum's own engine does not compute {} models; on a GPU, add --device auto, or serve it with vLLM \
+             and give --voter http://HOST:PORT/v1#MODEL",
             flag(),
             family.model_type
         );
 
-        let processor = &checkpoint.processor;
-        let is_contrastive = processor.is_contrastive();
         let mut caption_bytes = 0;
         if is_contrastive {
             for list in captions::collect_answer_lists(config) {
@@ -65,7 +72,9 @@ impl LocalVoter {
             voter: voter.clone(),
             files: ModelFiles::hash_cached(&weights_dir, &checkpoint, &config.cache).with_context(flag)?,
             caption_bytes,
-            has_fixed_image_size: processor.image_processor().is_some_and(|images| images.splits().is_some()),
+            has_fixed_image_size: family.has_own_processor()
+                || processor.image_processor().is_some_and(|images| images.splits().is_some()),
+            uses_servers,
             supports_devices: family.arithmetic == Arithmetic::Everywhere || options.device.is_empty(),
             is_contrastive,
         })

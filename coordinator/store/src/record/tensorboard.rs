@@ -4,8 +4,9 @@
 //! TensorFlow documents them. The file follows the ledger: a restarted coordinator writes it anew, then adds to it.
 
 use crate::ledger::StepRow;
+use crate::rundir::flatten_evaluation;
 use prost::Message;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -97,16 +98,6 @@ fn make_step_event(wall_time: f64, version: u64, metrics: &str, timings: &str) -
 
 fn make_evaluation_event(wall_time: f64, version: u64, metrics: &Value) -> TensorBoardEvent {
     event(wall_time, version, scalars("eval", &flatten_evaluation(metrics).into()))
-}
-
-/// The numbers of an evaluation's metrics, with each test set's accuracy as `greedy_by_set/NAME`.
-pub(crate) fn flatten_evaluation(metrics: &Value) -> Map<String, Value> {
-    let mut numbers = metrics.as_object().cloned().unwrap_or_default();
-    numbers.retain(|_, value| value.is_number());
-    for set in metrics["sets"].as_array().into_iter().flatten() {
-        numbers.insert(format!("greedy_by_set/{}", set["name"].as_str().unwrap_or_default()), set["greedy"].clone());
-    }
-    numbers
 }
 
 fn event(wall_time: f64, version: u64, value: Vec<Scalar>) -> TensorBoardEvent {

@@ -217,7 +217,8 @@ class Mlflow:
         self.id = found.info.run_id
         self.client.update_run(self.id, status="RUNNING")
         self.log_settings(found.data.params, found.data.tags)
-        # Steps are sent in order, so the newest of each name is enough. Evaluations are few, and may finish in any order.
+        # Steps are sent in order, so the newest of each name is enough. Evaluations are few, and may finish in any
+        # order.
         self.last_steps = {metric.key: metric.step for metric in found.data.to_proto().metrics}
         self.evaluated = set()
         for name in self.last_steps:
@@ -459,7 +460,8 @@ def wait_for_lock(path: Path) -> None:
 def main() -> None:
     name = sys.argv[1]
     directory = Path(sys.argv[2])
-    # Python before 3.11 ignores PYTHONSAFEPATH, and would take a folder `wandb` in the working directory for the client.
+    # Python before 3.11 ignores PYTHONSAFEPATH, and would take a folder `wandb` in the working directory for the
+    # client.
     if "" in sys.path:
         sys.path.remove("")
     # A scheduler signals every process of a job. This one ends after the coordinator, with its last steps logged.

@@ -16,10 +16,11 @@ pub use files::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, replace};
 pub use retention::Keep;
 
 use crate::ledger::moments::reached;
-use crate::ledger::{Ledger, StepRow};
+use crate::ledger::{CheckpointRow, Ledger, StepRow};
 use crate::rundir::error::io_error;
 use crate::rundir::owner::{Denied, Owner, Ownership, Pace};
 use quorum_labels::evaluate::Evaluation;
+use serde_json::{Map, Value};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd;
@@ -207,7 +208,7 @@ impl RunDir {
         let mut lines = String::new();
         for (step, metrics) in by_step {
             let mut line = serde_json::Map::from_iter([("step".to_owned(), (*step).into())]);
-            line.extend(crate::record::tensorboard::flatten_evaluation(metrics));
+            line.extend(flatten_evaluation(metrics));
             lines += &format!("{}\n", serde_json::Value::from(line));
         }
         self.write(name, &lines)
@@ -230,6 +231,22 @@ impl RunDir {
         }
         Ok(())
     }
+}
+
+/// The numbers of an evaluation's metrics, with each test set's accuracy as `greedy_by_set/NAME`.
+pub(crate) fn flatten_evaluation(metrics: &Value) -> Map<String, Value> {
+    let mut numbers = metrics.as_object().cloned().unwrap_or_default();
+    numbers.retain(|_, value| value.is_number());
+    for set in metrics["sets"].as_array().into_iter().flatten() {
+        numbers.insert(format!("greedy_by_set/{}", set["name"].as_str().unwrap_or_default()), set["greedy"].clone());
+    }
+    numbers
+}
+
+/// The steps whose checkpoints are still on disk.
+#[doc(hidden)]
+pub fn list_saved_steps(run: &Path, rows: &[CheckpointRow]) -> Vec<u64> {
+    rows.iter().filter(|row| run.join("checkpoints").join(&row.name).is_dir()).map(|row| row.steps).collect()
 }
 
 #[cfg(test)]

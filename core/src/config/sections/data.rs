@@ -100,7 +100,8 @@ pub struct DataSection {
     pub image_root: String,
     /// Enlarge smaller images to this many pixels; 0 = the image processor's limit. MM-UPT uses 262144.
     pub min_pixels: u64,
-    /// Shrink larger images to this many pixels; 0 = the image processor's limit. MM-UPT uses 1204224.
+    /// Shrink larger images to this many pixels; 0 = the image processor's limit, or less if no prompt would fit
+    /// otherwise (with `--device auto`, if some would not). MM-UPT uses 1204224.
     pub max_pixels: u64,
     /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image,
     /// which is much faster and shows less detail.

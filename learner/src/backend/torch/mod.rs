@@ -118,10 +118,10 @@ fn ema_teacher(config: &RunConfig) -> Option<Teacher> {
     }
 }
 
-/// Whether the learner frees its GPUs between steps, as it must when it shares them with inference servers.
+/// Whether the learner frees its GPUs at this version, as it must before servers sample on the same GPUs.
 /// `quorum doctor` tests this without a server, where `cluster.colocate` is refused, so it sets [`TRY_OFFLOAD`].
-fn should_offload(config: &RunConfig) -> bool {
-    config.cluster.colocate || std::env::var_os(TRY_OFFLOAD).is_some()
+fn should_offload(config: &RunConfig, version: u64) -> bool {
+    (config.cluster.colocate && config.may_sample_version(version)) || std::env::var_os(TRY_OFFLOAD).is_some()
 }
 
 impl Backend for Torch {
@@ -221,7 +221,7 @@ impl Backend for Torch {
     }
 
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError> {
-        if should_offload(cx.config) {
+        if should_offload(cx.config, cx.step) {
             // Publishing wakes the inference servers. The next call that needs the shards moves them back to the GPU.
             let state_bytes: u64 =
                 cx.group.ensure_all_ok("freeing the GPUs", self.python.call("offload", json!({})))?;

@@ -97,3 +97,19 @@ async fn a_missing_api_key_is_named() {
     let error = answer(&stub, &["q_proj"]).await.unwrap_err().to_string();
     assert!(error.contains("QUORUM_ENGINE_KEY") && !error.contains("--enable"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_voters_weights_do_not_go_into_the_students_server() {
+    let stub = Stub::new(Vllm, checkpoint());
+    let (fake, running) = coordinator(1, [0]).await;
+    {
+        let mut inside = fake.inside();
+        inside.frozen = f32_to_le(&weights(0));
+        inside.sample_only = true;
+        inside.other_model = true;
+        inside.complete = true;
+    }
+    run(options(&running, &["--engine-url", &stub.serve().await]), Stop::default()).await.unwrap();
+    assert!(fake.inside().submissions[0].group.is_some());
+    assert!(stub.inside().loaded.is_empty());
+}

@@ -53,6 +53,7 @@ pub struct FakeState {
     pub frozen: Vec<u8>,
     pub frozen_bf16: bool,
     pub sample_only: bool,
+    pub other_model: bool,
     /// Published by the learner, by version.
     pub teachers: BTreeMap<u64, Vec<f32>>,
     pub located: Vec<v1::LocateWeightsRequest>,
@@ -213,6 +214,7 @@ impl Cluster for Fake {
             frozen_digest: sha256_hex(&inside.frozen),
             frozen_bf16: inside.frozen_bf16,
             sample_only: inside.sample_only,
+            other_model: inside.other_model,
             learner: Some(inside.learner.clone()),
             ..Default::default()
         }))

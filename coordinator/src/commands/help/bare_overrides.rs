@@ -9,7 +9,7 @@ use std::path::Path;
 const COMMANDS: [&str; 5] = ["train", "plan", "config", "probe", "data"];
 
 /// Turns `config=FILE` into `--config=FILE`, and `a.b=c` into `--set=a.b=c`. `cli` tells which flags take values.
-pub(crate) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(super) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut line = replace_hydra_flags(line).into_iter();
     let mut words = Vec::from_iter(line.next());
     let mut command = None;
