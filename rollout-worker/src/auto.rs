@@ -25,13 +25,17 @@ impl Options {
             return self.check_without_servers();
         }
 
-        let command = match &self.engine_launch[..] {
-            [] => gpus::require_vllm().map(|()| gpus::format_vllm_command())?,
-            [command] => command.clone(),
+        let own_command = match &self.engine_launch[..] {
+            [] => gpus::require_vllm().map(|()| None)?,
+            [command] => Some(command.clone()),
             _ => return Err("with --device auto, give --engine-launch once, and it starts all servers".to_owned()),
         };
         self.engine_url = gpus::find_free_urls(cards.len())?;
-        self.engine_launch = cards.iter().map(|card| gpus::assign_gpu(&command, Some(&card.uuid))).collect();
+        self.engine_launch.clear();
+        for card in &cards {
+            let command = gpus::format_server_command(own_command.as_deref(), std::slice::from_ref(card))?;
+            self.engine_launch.push(gpus::assign_gpu(&command, Some(&card.uuid)));
+        }
         self.device = vec![Device::Cpu.into()];
         notify(&format!("sampling on {}, with a vLLM server on each", gpus::describe_cards(&cards)));
         self.cards = cards;

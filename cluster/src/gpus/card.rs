@@ -1,12 +1,16 @@
 //! One GPU, and whether PyTorch and vLLM can use it.
 
+use quorum_core::footprint::SERVER_SHARE;
+
 /// The first driver with CUDA 13, for which PyTorch and vLLM are built.
 pub const OLDEST_DRIVER: u32 = 580;
 /// CUDA 13 has no kernels for cards before the T4.
 const OLDEST_CAPABILITY: f32 = 7.5;
 const BF16_CAPABILITY: f32 = 8.0;
-/// A server takes 80% of a card, so one with less than this share free is taken to be in use.
-const LEAST_FREE_SHARE: f64 = 0.85;
+/// A card is taken to be in use if others hold more of it than a desktop does, in bytes.
+const DESKTOP_BYTES: u64 = 3 << 30;
+/// What a server leaves of the free memory, for an idle rank.
+const RESERVED_BYTES: u64 = 5 << 28;
 /// Ranks get equal shards, so cards train together only if each has this share of the largest one's memory.
 const ALIKE_SHARE: f64 = 0.9;
 const GIB: f64 = (1u64 << 30) as f64;
@@ -34,7 +38,17 @@ impl Card {
     }
 
     pub fn is_in_use(&self) -> bool {
-        (self.free as f64) < LEAST_FREE_SHARE * self.total as f64
+        self.total.saturating_sub(self.free) > DESKTOP_BYTES
+    }
+
+    /// A server's share of the card's total memory, as `--gpu-memory-utilization` takes it.
+    pub fn server_share(&self) -> f64 {
+        let available = self.free.saturating_sub(RESERVED_BYTES) as f64 / self.total.max(1) as f64;
+        SERVER_SHARE.min((100.0 * available).floor() / 100.0)
+    }
+
+    pub fn server_bytes(&self) -> u64 {
+        (self.server_share() * self.total as f64) as u64
     }
 
     /// Whether this card can train beside the `largest` one. NCCL does not connect MIG instances.
@@ -55,7 +69,7 @@ impl Card {
         } else if self.is_in_use() {
             let free = self.free as f64 / GIB;
             let total = self.total as f64 / GIB;
-            format!("is in use: {free:.1} of {total:.0} GiB are free; nvidia-smi lists its processes")
+            format!("is in use: {free:.1} of {total:.0} GiB are free (--device cuda:{} takes those)", self.ordinal)
         } else {
             return None;
         };
@@ -78,7 +92,8 @@ pub fn pick_cards(cards: &[Card], ordinals: &[usize]) -> Result<Vec<Card>, Strin
         let Some(card) = cards.get(ordinal) else {
             return Err(format!("there is no cuda:{ordinal}; the visible GPUs are {}", describe_cards(cards)));
         };
-        if let Some(fault) = card.find_fault() {
+        // A card that is named may be in use.
+        if let Some(fault) = (Card { free: card.total, ..card.clone() }).find_fault() {
             return Err(fault);
         }
         if picked.contains(card) {

@@ -8,7 +8,7 @@ mod tests;
 
 pub use card::{Card, OLDEST_DRIVER, describe_cards, is_driver_too_old, pick_cards};
 pub use servers::{
-    MODEL_PLACEHOLDER, assign_gpu, fill_in_index, find_free_urls, find_vllm, format_vllm_command, require_vllm,
+    MODEL_PLACEHOLDER, assign_gpu, fill_in_index, find_free_urls, find_vllm, format_server_command, require_vllm,
 };
 pub use survey::find_cards;
 

@@ -1,6 +1,8 @@
 //! The addresses and launch commands of servers that Quorum places itself.
 
+use super::card::Card;
 use crate::process::python;
+use quorum_core::footprint::SERVER_SHARE;
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::ops::Range;
@@ -34,13 +36,45 @@ pub(super) fn find_on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
-/// The command that serves the run's model. The worker adds the flags that depend on the run's settings.
-pub fn format_vllm_command() -> String {
+/// The command that serves the run's model on each of these cards: the user's `own`, or else plain vLLM, with the flags
+/// that save memory. The worker adds those that depend on the run's settings.
+///
+/// # Errors
+/// The user's command spreads one server over several GPUs.
+pub fn format_server_command(own: Option<&str>, cards: &[Card]) -> Result<String, String> {
     let vllm = find_vllm().unwrap_or_else(|| "vllm".into());
-    let program = quorum_core::shell::path(&vllm);
-    let share = quorum_core::footprint::SERVER_SHARE;
-    // Without the last flag, vLLM would set memory aside for the longest video.
-    format!("{program} serve {MODEL_PLACEHOLDER} --gpu-memory-utilization {share} --limit-mm-per-prompt.video 0")
+    let plain = || format!("{} serve {MODEL_PLACEHOLDER}", quorum_core::shell::path(&vllm));
+    let mut command = own.map_or_else(plain, str::to_owned);
+    // Flags are written with dashes or underscores, and some take a dotted name.
+    let words = command.replace('_', "-").replace('=', " ");
+    let words: Vec<&str> = words.split_whitespace().collect();
+    let has_any = |flags: &[&str]| words.iter().any(|word| flags.iter().any(|flag| word.starts_with(flag)));
+
+    let is_parallel = |pair: &[&str]| matches!(pair[0], "--tensor-parallel-size" | "-tp") && pair[1] != "1";
+    if words.windows(2).any(is_parallel) && !has_any(&["CUDA-VISIBLE-DEVICES"]) {
+        return Err(
+            "--device auto gives each server one GPU; for tensor parallelism, name the server with --engine-url, \
+                    and its GPUs with CUDA_VISIBLE_DEVICES in --engine-launch"
+                .to_owned(),
+        );
+    }
+    if !words.contains(&"serve") || command.contains("sglang") || has_any(&["--config"]) {
+        return Ok(command);
+    }
+
+    if !has_any(&["--gpu-memory-utilization", "--device-memory-utilization", "--kv-cache-memory"]) {
+        let share = cards.iter().map(Card::server_share).fold(SERVER_SHARE, f64::min);
+        command += &format!(" --gpu-memory-utilization {share}");
+    }
+    if !has_any(&["--limit-mm-per-prompt"]) {
+        // vLLM would set memory aside for the longest video.
+        command += " --limit-mm-per-prompt.video 0";
+    }
+    if !has_any(&["--mm-processor-cache-gb"]) {
+        // Its cache of images takes up to 8 GiB of RAM, and a step seldom sends an image twice.
+        command += " --mm-processor-cache-gb 0";
+    }
+    Ok(command)
 }
 
 /// Confines a launch command to one GPU, unless it chooses its own. `None` is the GPU with the server's index.

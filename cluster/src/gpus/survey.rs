@@ -122,12 +122,15 @@ fn parse_instance(line: &str, parent: &Card) -> Option<Card> {
     Some(Card { uuid: uuid.to_owned(), name, total: bytes, free: bytes, ..parent.clone() })
 }
 
-/// Picks the cards of a list of numbers, UUIDs or beginnings of UUIDs. As in CUDA, a negative number ends the list.
+/// Picks the cards of a list of numbers, UUIDs or beginnings of UUIDs. As in CUDA, an unknown entry ends the list.
 fn select_visible(gpus: &[ListedGpu], list: &str) -> Result<Vec<Card>, String> {
     let mut cards: Vec<Card> = Vec::new();
     for entry in list.split(',').map(str::trim).take_while(|entry| !entry.is_empty() && !entry.starts_with('-')) {
         let is_named = |gpu: &&ListedGpu| entry.parse() == Ok(gpu.index) || gpu.card.uuid.starts_with(entry);
         let Some(gpu) = gpus.iter().find(is_named) else {
+            if !cards.is_empty() {
+                break;
+            }
             return Err(format!("CUDA_VISIBLE_DEVICES names `{entry}`, which `nvidia-smi -L` does not list"));
         };
         if cards.iter().all(|card| card.uuid != gpu.card.uuid) {

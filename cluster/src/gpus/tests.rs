@@ -79,3 +79,18 @@ fn each_server_gets_a_gpu_and_a_port_of_its_own() {
     let urls = std::collections::BTreeSet::from_iter(find_free_urls(8).unwrap());
     assert_eq!(urls.len(), 8);
 }
+
+#[test]
+fn a_server_leaves_room_for_a_desktop_and_keeps_the_users_flags() {
+    let cards = find(&T4.replace("15095", "12900"), None).unwrap();
+    assert_eq!(cards[0].find_fault(), None);
+    let complete = |command| format_server_command(Some(command), &cards);
+    let added = "--gpu-memory-utilization 0.75 --limit-mm-per-prompt.video 0 --mm-processor-cache-gb 0";
+    assert_eq!(complete("vllm serve m --enforce-eager"), Ok(format!("vllm serve m --enforce-eager {added}")));
+    let own = "vllm serve m --gpu_memory_utilization=0.5 --limit-mm-per-prompt.image 2 --mm-processor-cache-gb 1";
+    assert_eq!(complete(own).unwrap(), own);
+    assert!(complete("vllm serve m -tp 2").unwrap_err().contains("one GPU"));
+
+    let busy = find(&T4.replace("15095", "9000"), None).unwrap();
+    assert!(busy[0].is_in_use() && pick_cards(&busy, &[0]).is_ok());
+}

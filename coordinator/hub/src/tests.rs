@@ -41,7 +41,7 @@ fn weights_are_fetched_only_for_backends_that_can_compute_them() {
     let hub = at(&hub(false).0, tmp.path());
     let cpu = Some(&[][..]);
     for (learner, sampler, fix) in
-        [(cpu, None, Some("backend=torch")), (None, cpu, Some("'vllm serve a/model'")), (None, None, None)]
+        [(cpu, None, Some("backend=torch")), (None, cpu, Some("--device auto")), (None, None, None)]
     {
         let backends = Backends::on(learner, sampler);
         let dir = hub.snapshot(&name("a/model", false), Part::For(backends)).unwrap();

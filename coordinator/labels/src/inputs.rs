@@ -63,6 +63,9 @@ pub struct RunInputs {
     /// Whether the model is a voter's, and not the start model of the command that asks it.
     #[doc(hidden)]
     pub is_other_model: bool,
+    /// Whether `data.max_pixels` was derived for this model, and not set.
+    #[doc(hidden)]
+    pub has_derived_pixels: bool,
     train: Dataset,
     test: Option<Dataset>,
     schema: Option<Schema>,
@@ -143,6 +146,7 @@ impl RunInputs {
             sample_only: None,
             within: None,
             is_other_model: false,
+            has_derived_pixels: false,
             orders: OrderCache::default(),
             teacher: Votes::default(),
             known_labels: Vec::new(),

@@ -81,7 +81,7 @@ pub(super) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
     let limit = if options.limit == 0 { usize::MAX } else { options.limit };
     let schema = Schema::from_section(&config.data);
     let prompts = PromptSet::list(&config, train.as_ref(), test.as_ref());
-    let mut notes = Vec::from_iter(fit_pixels(&mut config, &mut processor, &prompts, PixelRule::default()));
+    let mut notes = Vec::from_iter(fit_pixels(&mut config, &mut processor, &prompts, PixelRule::AsLastResort));
     let sets = [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)];
     for (set, data, followed) in sets {
         let Some(data) = data else { continue };

@@ -83,7 +83,7 @@ struct LabelReport {
 pub(super) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
     let job = LabelJob::prepare(run, options)?;
     stages::plan(list_stages(&job.inputs.config));
-    join_lines::announce_early(&job.inputs.config, None)?;
+    join_lines::announce_early(&job.inputs.config, None, run)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let own_options = options.clone();

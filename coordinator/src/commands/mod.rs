@@ -39,6 +39,7 @@ pub use crate::show::logs::init_logging;
 pub use help::parse_or_exit;
 
 use crate::models::export_options::{Dtype, ExportOptions};
+use crate::options::command_line::is_model_key;
 use crate::options::{RunOptions, typed_words};
 use crate::runs::subrun::ReportedFailure;
 use answer::AnswerOptions;
@@ -299,6 +300,11 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
 
     if cli.ignored.has("reward") {
         cli.run.reward = Default::default();
+    }
+
+    let mut keys = cli.run.set.iter().filter_map(|setting| setting.split('=').next());
+    if let Some(key) = keys.find(|key| is_model_key(key) && *key != "model.path") {
+        anyhow::ensure!(cli.run.model.is_none(), "the model is named twice; remove --model or {key}");
     }
 
     let bare_data = place_bare_data(&mut cli)?;

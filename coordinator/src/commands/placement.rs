@@ -6,10 +6,11 @@ use crate::options::auto::{BUNDLED_REASON, Urgency, has_bundled_model};
 use crate::options::{RunOptions, values_of};
 use crate::runs::layout;
 use crate::runs::scratch::is_kept_on_loopback;
-use anyhow::ensure;
-use quorum_cluster::gpus::AUTO;
+use anyhow::{bail, ensure};
+use quorum_cluster::gpus::{AUTO, parse_ordinal};
 use quorum_cluster::logging::notify;
 use quorum_core::config;
+use quorum_preflight::plan::gpus::Gpus;
 use quorum_store::rundir::{CONFIG, LEDGER};
 use std::path::{Path, PathBuf};
 
@@ -58,17 +59,17 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
     if let Some(dir) = &run_dir {
         layout::inherit_auto(dir, &mut cli.run);
     }
-    // `table` leaves the choice to each of its runs.
-    if cli.ignored.has("device") || matches!(cli.command, Some(Command::Table(_))) {
+    if cli.ignored.has("device") {
         return Ok(());
     }
+    check_device_names(&cli.run.device, matches!(cli.command, Some(Command::Plan(_))))?;
     cli.run.recognize_auto()?;
 
     let is_auto = cli.run.auto.is_some();
     match &cli.command {
-        None if is_auto && cli.run.hosts.is_empty() && !names_workers() => cli.run.workers = 1,
-        Some(Command::Peers(_) | Command::Chaos(_)) => {
-            ensure!(!is_auto, "this command needs Quorum's own engine, and --device auto would start vLLM");
+        None | Some(Command::Plan(_)) if is_auto && cli.run.hosts.is_empty() && !names_workers() => cli.run.workers = 1,
+        Some(Command::Peers(_) | Command::Chaos(_) | Command::Table(_)) => {
+            ensure!(!is_auto, "this command does not take --device auto; name its devices yourself (docs/gpu.md)");
         }
         Some(Command::Label(LabelOptions { workers: 0, .. })) => cli.run.workers = 0,
         Some(Command::Eval(_) | Command::Answer(_)) if cli.run.workers == 0 => {}
@@ -83,6 +84,23 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
             | Command::Synthesize(_),
         ) => place_servers(&mut cli.run, run_dir.as_deref())?,
         _ => {}
+    }
+    Ok(())
+}
+
+/// Only `plan` takes the description of another machine, such as `auto:8xH100-80GB`.
+fn check_device_names(devices: &[String], is_plan: bool) -> anyhow::Result<()> {
+    let is_known = |name: &str| ["cpu", "candle-cpu", "cuda", AUTO].contains(&name) || parse_ordinal(name).is_some();
+    for device in devices.iter().filter(|device| !device.split('+').all(is_known)) {
+        let is_description = Gpus::read(device.trim_start_matches("auto:")).is_some();
+        if is_description && is_plan {
+            continue;
+        }
+        ensure!(!is_description, "--device {device} describes another machine, for `plan`; here, give --device auto");
+        let for_plan = if is_plan { ", or another machine with each card's memory, as in auto:1xT4-15GB" } else { "" };
+        bail!(
+            "no device is called {device:?}; use auto for this machine's GPUs, cuda:N for one of them, cpu{for_plan}"
+        );
     }
     Ok(())
 }

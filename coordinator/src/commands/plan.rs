@@ -11,6 +11,9 @@ use quorum_preflight::plan::{Plan, Setting, in_short, plan, text};
 use quorum_preflight::prepare::RunRequest;
 use std::process::ExitCode;
 
+/// The compute capabilities of common cards without bf16.
+const OLDER_CARDS: [(&str, f32); 4] = [("T4", 7.5), ("2080", 7.5), ("V100", 7.0), ("P100", 6.0)];
+
 #[derive(Debug, Clone, Args)]
 pub struct PlanOptions {
     /// Rollout workers to plan for. Default: 1.
@@ -55,9 +58,6 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     if described_cards.is_some() {
         run.begin_auto();
     }
-    if run.auto.is_some() && run.hosts.is_empty() {
-        run.workers = workers.max(1);
-    }
     run.note_idle_gpus();
 
     let mut request = run.request();
@@ -77,7 +77,7 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
         sample: options.sample,
         launched: (workers > 0 || setup.gpu_bytes.is_some()) && described_gpus.is_none(),
         devices: &devices,
-        room: setup.gpu_bytes.or(described_gpus.as_ref().map(|gpus| gpus.room)),
+        room: if run.auto.is_some() { setup.gpu_bytes } else { described_gpus.as_ref().map(|gpus| gpus.room) },
         served: run.samples_on_servers(),
     };
     let mut plan = plan(&request, setting);
@@ -102,7 +102,12 @@ fn choose_settings(
 ) -> anyhow::Result<TrainingSetup> {
     let Ok(config) = config::load(request.config.as_deref(), &request.set) else { return Ok(TrainingSetup::default()) };
     match described_cards {
-        Some(cards) => run.place_on_cards(&config, None, cards, None),
+        Some(cards) => {
+            if let Some(fault) = cards.iter().find_map(Card::find_fault) {
+                anyhow::bail!(fault);
+            }
+            run.place_on_cards(&config, None, cards, None)
+        }
         None => run.place_training(&config, None),
     }
 }
@@ -111,7 +116,8 @@ fn choose_settings(
 fn make_cards(gpus: &Gpus, description: &str) -> Vec<Card> {
     let kind = description.split_once(['x', '×']).map_or("", |(_, kind)| kind);
     let name = kind.rsplit_once(['-', ' ']).map_or("GPU", |(name, _)| name);
-    let capability = if name.to_uppercase().contains("T4") { 7.5 } else { 8.0 };
+    let older = OLDER_CARDS.iter().find(|(older, _)| name.to_uppercase().contains(older));
+    let capability = older.map_or(8.0, |&(_, capability)| capability);
     let card = Card { name: name.to_owned(), total: gpus.room, free: gpus.room, capability, ..Card::default() };
     vec![card; gpus.count as usize]
 }

@@ -11,7 +11,11 @@ pub(crate) fn format_own_command(is_dropped: impl Fn(&str, Option<&str>) -> bool
     let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     while let Some(word) = words.next() {
         if !word.starts_with("--") {
-            command.push(shell::word(&word).into_owned());
+            // Another trainer's override needs no flag.
+            let key = word.split_once('=').map(|(key, _)| key);
+            if key.is_none() || !is_dropped("--set", key) {
+                command.push(shell::word(&word).into_owned());
+            }
             continue;
         }
         let (flag, value) = match word.split_once('=') {
@@ -31,4 +35,9 @@ pub(crate) fn format_own_command(is_dropped: impl Fn(&str, Option<&str>) -> bool
         });
     }
     command.join(" ")
+}
+
+/// Whether a key names the model, in Quorum or in another trainer.
+pub(crate) fn is_model_key(key: &str) -> bool {
+    ["model.path", "actor_rollout_ref.model.path", "worker.actor.model.model_path"].contains(&key)
 }

@@ -58,7 +58,7 @@ pub(crate) fn start_run(
     let http = sockets.http.local_addr()?;
     let takes_learner = options.workers == 0 && prepared.material.sample_only.is_none();
     let run_dir = Some(prepared.dir.path()).filter(|_| takes_learner);
-    let join_lines = JoinLines::write(&prepared.material.config, grpc, http, run_dir)?;
+    let join_lines = JoinLines::write(&prepared.material.config, grpc, http, run_dir, options)?;
     show_start(&progress, &prepared, grpc, http, join_lines.as_ref());
     spawn_progress_ticker(&progress);
 

@@ -1,6 +1,7 @@
 //! The lines that join other machines to a run with `--host`. They hold secrets, so they go to a private file, and to
 //! the screen only if that is a terminal.
 
+use crate::options::RunOptions;
 use quorum_cluster::logging::{is_json, line, notify};
 use quorum_cluster::secret::{SECRET_VARIABLE, SecretRole};
 use quorum_core::RunConfig;
@@ -31,6 +32,7 @@ impl JoinLines {
         grpc: SocketAddr,
         http: SocketAddr,
         run_dir: Option<&Path>,
+        options: &RunOptions,
     ) -> anyhow::Result<Option<Self>> {
         if !config.cluster.uses_secrets() {
             return Ok(None);
@@ -43,7 +45,7 @@ impl JoinLines {
         let authority = Authority::open()?;
         let is_resumed =
             run_dir.is_some_and(|dir| dir.join("metrics.jsonl").metadata().is_ok_and(|file| file.len() > 0));
-        let mut lines = format_member_lines(&authority, config, grpc, run_dir)?;
+        let mut lines = format_member_lines(&authority, config, grpc, run_dir, options.auto.is_some())?;
         lines += &format_viewer_lines(&authority, &PublicAddress::for_dashboard(&config.cluster, http));
         let file = authority.write_private(&name, &lines)?;
 
@@ -70,12 +72,12 @@ impl JoinLines {
 }
 
 /// Announces the lines before a command's first run, unless each of its runs takes another port.
-pub(crate) fn announce_early(config: &RunConfig, run_dir: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) fn announce_early(config: &RunConfig, run_dir: Option<&Path>, options: &RunOptions) -> anyhow::Result<()> {
     // The run reports unusable addresses itself.
     let Ok((grpc, http)) = addresses(&config.cluster) else { return Ok(()) };
     if grpc.port() != 0
         && http.port() != 0
-        && let Some(lines) = JoinLines::write(config, grpc, http, run_dir)?
+        && let Some(lines) = JoinLines::write(config, grpc, http, run_dir, options)?
     {
         lines.announce();
     }
@@ -94,6 +96,7 @@ fn format_member_lines(
     config: &RunConfig,
     grpc: SocketAddr,
     run_dir: Option<&Path>,
+    uses_gpus: bool,
 ) -> anyhow::Result<String> {
     let url = quorum_core::shell::word(&PublicAddress::for_members(&config.cluster, grpc).url()).to_string();
     // While the voters answer, the coordinator takes no learner, and may not listen at all.
@@ -109,8 +112,7 @@ fn format_member_lines(
         lines += &format!("# On the learner's machine, which must have {} mounted at that path:\n", run_dir.display());
         let mut command = format_line(SecretRole::Learner, "learner");
         if config.learner.uses_torch() {
-            lines += "# (for GPUs, add --device cuda)\n";
-            command += " --backend torch";
+            command += if uses_gpus { " --backend torch --device cuda" } else { " --backend torch" };
         }
         let ranks = config.learner.ranks;
         if ranks > 1 {
@@ -119,8 +121,12 @@ fn format_member_lines(
         }
         lines += &format!("{command}\n");
     }
-    lines += "# On each worker's machine (for GPUs, add --device auto):\n";
-    lines += &format!("{}\n", format_line(SecretRole::Worker, "rollout-worker"));
+    let worker = format_line(SecretRole::Worker, "rollout-worker");
+    lines += &if uses_gpus {
+        format!("# On each worker's machine:\n{worker} --device auto\n")
+    } else {
+        format!("# On each worker's machine (for GPUs, add --device auto):\n{worker}\n")
+    };
     Ok(lines)
 }
 

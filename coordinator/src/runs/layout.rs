@@ -68,15 +68,19 @@ fn read_earlier_hook(dir: &Path) -> Option<String> {
 }
 
 /// Gives `options` the `--device auto` of the run in `dir`, unless they name devices or servers themselves.
+/// Its launch command is not taken over, because the run may be someone else's.
 pub(crate) fn inherit_auto(dir: &Path, options: &mut RunOptions) {
     let Some(layout) = read(dir).filter(|layout| layout.is_auto && layout.engine_url.is_empty()) else { return };
     if !options.device.is_empty() || !options.engine_url.is_empty() {
         return;
     }
     options.device = layout.device;
-    options.engine = options.engine.take().or(layout.engine);
-    options.engine_launch = options.engine_launch.take().or(layout.engine_launch);
-    options.engine_dir = options.engine_dir.take().or(layout.engine_dir);
+    if layout.engine_launch.is_some() && options.engine_launch.is_none() {
+        notify(&format!(
+            "note: this run was started with --engine-launch, which is used only if you repeat it; {} has the command",
+            dir.join(FILE).display()
+        ));
+    }
 }
 
 /// Warns if the run had `--exec-on-step` before, and goes on without it.

@@ -46,14 +46,20 @@ pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
     settle(gathered.config, gathered.mistakes)
 }
 
-/// The configuration with further `key=value` overrides.
+/// The configuration with these `key=value` settings, each of which changes only its own key.
 ///
 /// # Errors
 /// As [`load`].
 #[doc(hidden)]
 pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunConfig, ConfigError> {
-    let overlay = Overlay::parse(&to_toml(config)?, "the configuration".to_owned())?;
-    let gathered = gather(BaseSettings::Resolved(overlay), overrides);
+    let known = to_table(&RunConfig::default())?;
+    let mut table = to_table(config)?;
+    let mut mistakes = Mistakes::new();
+    for item in overrides {
+        let Overlay { table: settings, origin } = Overlay::setting(item, &known)?;
+        merge(&mut table, settings, &known, "", &origin, &mut mistakes);
+    }
+    let gathered = finish(table, &known, mistakes);
     settle(gathered.config, gathered.mistakes)
 }
 

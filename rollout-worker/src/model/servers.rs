@@ -97,7 +97,7 @@ impl Model {
         let mut indices = Vec::new();
         for index in 0..options.engine_url.len() {
             match options.cards.get(index) {
-                Some(card) if footprint::server_share(card.total) < needed => {
+                Some(card) if card.server_bytes() < needed => {
                     tracing::warn!("{} is too small for the run's model, and stays idle", card.label());
                 }
                 _ => indices.push(index),
@@ -126,6 +126,15 @@ impl Model {
         FrozenFiles::create_zeros(&self.checkpoint, copies).map(Some)
     }
 
+    /// vLLM sets memory aside for the largest image that its processor takes, so it is told that none is longer than
+    /// the context. Returns 0 if that is no news to it.
+    fn bound_pixels(&self, context_tokens: usize) -> u64 {
+        let images = self.checkpoint.processor.image_processor().filter(|images| images.splits().is_none());
+        let Some(images) = images else { return 0 };
+        let pixels = context_tokens * (images.patch_size * images.merge_size).pow(2);
+        if (images.min_pixels..images.max_pixels).contains(&pixels) { pixels as u64 } else { 0 }
+    }
+
     fn list_needs(&self, config: &RunConfig, options: &Options, adapters: bool) -> Needs {
         let processor = &self.checkpoint.processor;
         let untiled_settings = processor.image_processor().and_then(|images| images.untiled_settings());
@@ -134,9 +143,15 @@ impl Model {
             true => ContextLength::Longest,
             false => choose_context(config, processor.max_positions()),
         };
+        let max_pixels = match (config.data.max_pixels, context) {
+            (0, ContextLength::Tokens(tokens)) if options.server_kind() == ServerKind::Vllm => {
+                self.bound_pixels(tokens)
+            }
+            (given, _) => given,
+        };
         Needs {
             lora_rank: adapters.then_some(config.train.lora.rank),
-            pixels: [config.data.min_pixels, config.data.max_pixels],
+            pixels: [config.data.min_pixels, max_pixels],
             untiled: untiled_settings.is_some(),
             untiled_settings,
             nccl: options.engine_nccl.is_some(),

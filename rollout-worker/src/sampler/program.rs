@@ -218,6 +218,10 @@ fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
     shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
     // The key goes in the environment, because anybody on the machine can read the arguments.
     shell.envs([(KEY_VARIABLE, key), ("SGLANG_ADMIN_API_KEY", key)]);
+    if std::env::var_os("VLLM_API_KEY").is_some() {
+        // vLLM would demand a key that is meant for another server.
+        shell.env("VLLM_API_KEY", key);
+    }
     tracing::info!(command, "starting the engine");
     Child::spawn_group(&mut shell)
 }

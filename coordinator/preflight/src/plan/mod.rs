@@ -84,9 +84,9 @@ pub(crate) struct LoadedInputs {
 
 impl LoadedInputs {
     /// Derives a bound on the pixels as a run would, and returns its note.
-    fn fit_pixels(&mut self, saves_any_row: bool) -> Option<String> {
+    fn fit_pixels(&mut self, fits_images: bool) -> Option<String> {
         let sets = PromptSet::list(&self.config, self.train.as_ref(), self.test.as_ref());
-        let rule = PixelRule { saves_any_row, lowers_bound: false };
+        let rule = PixelRule::new(fits_images);
         fit_pixels(&mut self.config, self.processor.as_mut()?, &sets, rule)
     }
 }
@@ -184,8 +184,8 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         let share = quorum_core::footprint::SERVER_SHARE;
         let model = text::bytes(shapes.elements * demand.panel_bytes);
         plan.notes.push(format!(
-            "vLLM needs --gpu-memory-utilization {share}, which --engine-launch adds. Its own RAM is not counted \
-             here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
+            "vLLM's RAM is not in the table: a sleeping server may keep {model} there. If you start it yourself, give \
+             it --gpu-memory-utilization {share}"
         ));
     }
     plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));

@@ -113,7 +113,10 @@ impl<'a> Ruler<'a> {
     fn suggest_smaller_images(&self, length: &Length, limit: usize) -> &'static str {
         let is_text_short = length.prompt.tokens - length.prompt.image_tokens < limit;
         match self.processor.image_processor().filter(|_| is_text_short).map(|images| images.splits()) {
-            Some(None) => "; data.max_pixels scales its images down",
+            Some(None) if self.config.data.max_pixels > 0 => {
+                "; lower data.max_pixels, or set it to 0 to have it derived"
+            }
+            Some(None) => "; set data.max_pixels to scale its images down",
             Some(Some(true)) => "; data.max_tiles limits the tiles of its images",
             Some(Some(false)) | None => "",
         }

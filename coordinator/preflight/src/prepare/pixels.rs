@@ -16,12 +16,18 @@ const OUTLIER_ROWS: usize = 20;
 const TOKEN_STEP: usize = 64;
 
 /// When a bound is derived.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PixelRule {
-    /// Also if only some rows are too long, as with `--device auto`. Otherwise, only if no row of a data set fits.
-    pub saves_any_row: bool,
-    /// Also if a bound is set, because it is another model's.
-    pub lowers_bound: bool,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PixelRule {
+    /// Only if a data set has no row that fits.
+    AsLastResort,
+    /// As soon as it saves some rows, as with `--device auto`.
+    ForAnyRow,
+}
+
+impl PixelRule {
+    pub fn new(fits_images: bool) -> Self {
+        if fits_images { Self::ForAnyRow } else { Self::AsLastResort }
+    }
 }
 
 /// A data set, and what follows its prompts.
@@ -47,7 +53,8 @@ struct Allowance {
     is_too_long: bool,
 }
 
-/// Gives `config` and `processor` a bound under which the rows fit, if `rule` calls for one. Returns a note if so.
+/// Gives `config` and `processor` a bound under which the rows fit, if they have none and `rule` calls for one. Returns
+/// a note if so.
 pub fn fit_pixels(
     config: &mut RunConfig,
     processor: &mut Processor,
@@ -55,11 +62,11 @@ pub fn fit_pixels(
     rule: PixelRule,
 ) -> Option<String> {
     let images = processor.image_processor().filter(|images| images.splits().is_none())?;
-    if config.data.max_pixels > 0 && !rule.lowers_bound {
+    if config.data.max_pixels > 0 {
         return None;
     }
     let ruler = Ruler::new(config, processor);
-    if !rule.saves_any_row && sets.iter().all(|set| has_usable_row(&ruler, set)) {
+    if rule == PixelRule::AsLastResort && sets.iter().all(|set| has_usable_row(&ruler, set)) {
         return None;
     }
 

@@ -24,8 +24,12 @@ pub struct Stored {
 }
 
 impl Stored {
+    pub(super) fn has_meta(&self, key: &str) -> bool {
+        self.meta.contains_key(key)
+    }
+
     fn is_sample_only(&self) -> bool {
-        self.meta.contains_key(SAMPLE_ONLY)
+        self.has_meta(SAMPLE_ONLY)
     }
 
     /// Refuses to mix the responses of a sample-only run with others.

@@ -1,6 +1,6 @@
 //! The defaults that differ when a server samples, because it cannot do all that Quorum's own engine does.
 
-use quorum_core::config::RunConfig;
+use quorum_core::config::{RunConfig, apply_settings};
 use quorum_data::schema::Schema;
 use std::collections::BTreeSet;
 
@@ -29,6 +29,11 @@ const NO_PROJECTOR_ADAPTER: ServerDefault = ServerDefault {
 };
 
 impl ServerDefault {
+    /// Whether a configuration has this setting already.
+    pub fn holds_for(self, config: &RunConfig) -> bool {
+        apply_settings(config, &[self.setting.to_owned()]).is_ok_and(|changed| changed == *config)
+    }
+
     pub fn to_note(self) -> Option<String> {
         self.effect.map(|effect| format!("note: {effect} ({})", self.setting))
     }

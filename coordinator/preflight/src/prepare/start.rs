@@ -85,10 +85,13 @@ pub async fn prepare_checked(
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
-    let pixel_rule =
-        PixelRule { saves_any_row: request.fits_images, lowers_bound: sample_only.is_some_and(SampleOnly::votes) };
+    let pixel_rule = PixelRule::new(request.fits_images);
     let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings, row_system } =
         open_inputs(config, is_resumed, sample_only, pixel_rule)?;
+    inputs.has_derived_pixels = match &stored {
+        Some(stored) => stored.has_meta(REQUESTED_PIXELS),
+        None => inputs.config.data.max_pixels != requested_pixels,
+    };
     if trains && !is_resumed {
         prompts::check_template(request, &inputs.config, inputs.train()).map_err(PrepareError::Unfit)?;
     }
@@ -122,7 +125,7 @@ pub async fn prepare_checked(
         let (teacher_writes, teacher_note) = teacher_run::import_answers(&inputs, &hashes)?;
         notes.extend(teacher_note);
         let mut writes = make_metadata(&run_id, request, &inputs, hashes, row_system)?;
-        if inputs.config.data.max_pixels != requested_pixels {
+        if inputs.has_derived_pixels {
             writes.push(Write::Meta { key: REQUESTED_PIXELS, value: requested_pixels.to_string() });
         }
         writes.extend(teacher_writes);

@@ -32,6 +32,12 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// An unresponsive child is killed after this long without using CPU time.
 const WATCHED: Duration = Duration::from_secs(2);
 
+/// How a worker's error ends if its inference server has printed the cause.
+const SEE_LOG: &str = "; the log above says why";
+/// Part of a worker's error if its server ended while it started. That takes minutes, and seldom goes better next time.
+const NEVER_ANSWERED: &str = "before it answered";
+const DEATHS_OF_SERVER: usize = 2;
+
 type Tail = Arc<Mutex<VecDeque<String>>>;
 
 enum State {
@@ -200,7 +206,13 @@ impl Child {
             l.starts_with("error") || marks.iter().any(|mark| l.contains(mark))
         };
         let any = tail.iter().rfind(|l| !l.starts_with("---")).filter(|_| status.code().is_some());
-        tail.iter().rev().find(is_error).or(any).map(|l| format!(": {}", message(l))).unwrap_or_default()
+        let Some(error) = tail.iter().rev().find(is_error).or(any).map(|line| message(line)) else {
+            return String::new();
+        };
+        match error.strip_suffix(SEE_LOG).zip(tail.iter().find_map(|line| find_python_error(line))) {
+            Some((failure, cause)) => format!(": {failure}: {cause}"),
+            None => format!(": {error}"),
+        }
     }
 
     pub(super) fn ask_to_stop(&self) {
@@ -233,7 +245,16 @@ fn hopeless(deaths: &VecDeque<Death>, lately: usize) -> Option<String> {
     let message = |death: &Death| death.1.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), ""));
     let last = deaths.back().and_then(message)?;
     let alike = deaths.iter().filter(|death| message(death).as_ref() == Some(&last)).count();
-    (alike >= DEATHS).then(|| format!("ended {alike} times in the same way"))
+    let limit = if last.contains(NEVER_ANSWERED) { DEATHS_OF_SERVER } else { DEATHS };
+    (alike >= limit).then(|| format!("ended {alike} times in the same way"))
+}
+
+/// The exception in a line such as `(EngineCore pid=7) ERROR 01-04 [core.py:9] ValueError: no memory`.
+fn find_python_error(line: &str) -> Option<&str> {
+    let end = line.find("Error: ")?;
+    let start = line[..end].rfind(' ').map_or(0, |space| space + 1);
+    // vLLM also logs the optional imports that fail, as warnings.
+    (!line.contains("WARNING")).then(|| &line[start..])
 }
 
 /// The text of a log line, or the message of a JSON one.

@@ -5,7 +5,7 @@ mod driver;
 mod gradient;
 
 use crate::options::RunOptions;
-use crate::options::auto::Urgency;
+use crate::options::auto::{NO_GPU_REASON, Urgency};
 use crate::runs::scratch::ScratchDir;
 use crate::show::print;
 use check::{Check, Deadline, Finding, map_in_parallel};
@@ -78,8 +78,7 @@ fn place_on_gpus(run: &mut RunOptions) -> Option<Check> {
     let mut place = || {
         let cards = run.choose_cards(Urgency::AtOnce)?;
         if cards.is_empty() {
-            run.stay_on_cpu("it found no GPU");
-            return Ok("no GPU".to_owned());
+            return Ok(None);
         }
         if run.learner_device.is_empty() {
             run.learner_device = (0..cards.len()).map(|gpu| format!("cuda:{gpu}")).collect();
@@ -88,15 +87,18 @@ fn place_on_gpus(run: &mut RunOptions) -> Option<Check> {
             if run.engine_launch.is_none() {
                 gpus::require_vllm().map_err(anyhow::Error::msg)?;
             }
-            run.add_servers(cards.len())?;
+            run.add_servers(&cards)?;
         }
-        anyhow::Ok(gpus::describe_cards(&cards))
+        anyhow::Ok(Some(gpus::describe_cards(&cards)))
     };
     let finding = place().map_err(|error| format!("{error:#}"));
     if run.engine_url.is_empty() {
         run.engine_launch = None;
     }
-    Some(Check::new("--device auto", finding))
+    Some(match finding.transpose() {
+        Some(finding) => Check::new("--device auto", finding),
+        None => Check::skipped("--device auto", NO_GPU_REASON),
+    })
 }
 
 /// The checks so far. Each is printed as it is added, unless the output is JSON.
@@ -141,6 +143,7 @@ fn check_libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<
         }
         let name = format!("{backend} libraries");
         checks.push(match finding {
+            Err(_) if is_optional && wants_torch => Check::skipped(&name, "the torch backend does not need them"),
             Err(why) if is_optional => Check::skipped(&name, &why),
             finding => Check::new(&name, finding),
         });

@@ -98,7 +98,9 @@ pub(super) fn place_on_devices(
         options.note_idle_gpus();
     }
     let stored = match &request.resume {
-        Some(dir) if options.auto.is_some() => Some(config::load_resolved(&dir.join(CONFIG), &[])?),
+        Some(dir) if options.auto.is_some() || !options.engine_url.is_empty() => {
+            Some(config::load_resolved(&dir.join(CONFIG), &[])?)
+        }
         _ => None,
     };
     let setup = options.place_training(&config, stored.as_ref())?;

@@ -1,7 +1,7 @@
 //! Picks the GPUs of `--device auto`, and gives each a server.
 
 use super::super::RunOptions;
-use super::TypedFlags;
+use super::{NO_GPU_REASON, TypedFlags};
 use anyhow::{anyhow, ensure};
 use quorum_cluster::gpus::{self, Card};
 use quorum_cluster::logging::notify;
@@ -30,12 +30,12 @@ impl RunOptions {
         let cards = self.choose_cards(urgency)?;
         if cards.is_empty() {
             if urgency != Urgency::Inherited {
-                self.stay_on_cpu("it found no GPU");
+                self.stay_on_cpu(NO_GPU_REASON);
             }
             return Ok(());
         }
         notify(&format!("--device auto: a vLLM server on each of {}", gpus::describe_cards(&cards)));
-        self.add_servers(cards.len())
+        self.add_servers(&cards)
     }
 
     /// Chooses the GPUs, and shows only those to child processes. The GPUs of `--learner-device` come last.
@@ -49,16 +49,16 @@ impl RunOptions {
         Ok(auto.cards.clone())
     }
 
-    /// Puts a server on each of the first `count` GPUs.
-    pub(crate) fn add_servers(&mut self, count: usize) -> anyhow::Result<()> {
+    /// Puts a server on each of these cards, which are the first that children see.
+    pub(crate) fn add_servers(&mut self, cards: &[Card]) -> anyhow::Result<()> {
         ensure!(
             self.engine_launch.is_some() || self.engine.as_deref() != Some("sglang"),
             "--device auto starts vLLM; for SGLang, add --engine-launch 'python -m sglang.launch_server --model-path \
              {{model}}'"
         );
-        let command = self.engine_launch.take().unwrap_or_else(gpus::format_vllm_command);
+        let command = gpus::format_server_command(self.engine_launch.as_deref(), cards).map_err(anyhow::Error::msg)?;
         self.engine_launch = Some(gpus::assign_gpu(&command, None));
-        self.engine_url = gpus::find_free_urls(count).map_err(anyhow::Error::msg)?;
+        self.engine_url = gpus::find_free_urls(cards.len()).map_err(anyhow::Error::msg)?;
         Ok(())
     }
 }
@@ -105,12 +105,10 @@ fn pick_like_largest(visible: &[Card]) -> Result<Vec<Card>, String> {
             notify(&format!("note: {fault}"));
         } else if card.can_train_with(largest) {
             cards.push(card.clone());
+        } else if card.is_mig || largest.is_mig {
+            notify(&format!("note: {} stays idle, because a MIG instance runs by itself", card.label()));
         } else {
-            notify(&format!(
-                "note: {} stays idle, because it cannot share a run with {}",
-                card.label(),
-                largest.label()
-            ));
+            notify(&format!("note: {} stays idle, because it is unlike {}", card.label(), largest.label()));
         }
     }
     Ok(cards)

@@ -18,6 +18,7 @@ use quorum_server::launcher::{self, Devices};
 use std::path::Path;
 
 pub(crate) const BUNDLED_REASON: &str = "the bundled model is too small to gain from a GPU";
+pub(crate) const NO_GPU_REASON: &str = "it found no GPU (nvidia-smi must list one, within CUDA_VISIBLE_DEVICES)";
 
 /// The state of `--device auto`.
 #[derive(Debug, Clone, Default)]
@@ -59,7 +60,10 @@ impl RunOptions {
 
     fn names_gpus_for_servers(&self) -> bool {
         let are_gpus = !self.device.is_empty() && self.device.iter().all(|name| gpus::parse_ordinal(name).is_some());
-        if !are_gpus || !self.engine_url.is_empty() || gpus::find_cards().is_ok_and(|cards| cards.is_empty()) {
+        if !(are_gpus || self.device == ["cuda"])
+            || !self.engine_url.is_empty()
+            || gpus::find_cards().is_ok_and(|cards| cards.is_empty())
+        {
             return false;
         }
         !launcher::has_native_cuda()
@@ -111,14 +115,14 @@ impl RunOptions {
     /// Checks, before its weights are downloaded, that the servers of `--device auto` can hold this model.
     pub(crate) fn check_servers_hold(&self, model: &str) -> anyhow::Result<()> {
         let Some(auto) = &self.auto else { return Ok(()) };
-        let Some(gpu_bytes) = auto.cards.iter().map(|card| card.free).min() else { return Ok(()) };
+        let Some(server_bytes) = auto.cards.iter().map(Card::server_bytes).min() else { return Ok(()) };
         if auto.typed.engine_launch.is_some() || model.is_empty() {
             return Ok(());
         }
         self.check_vllm()?;
         // A name that cannot be fetched is reported later, under its own flag.
         let Ok(dir) = hub::voter(model, Part::Shapes) else { return Ok(()) };
-        check_sampling(&dir, gpu_bytes).map_err(|reason| anyhow::anyhow!("{model}: {reason}"))
+        check_sampling(&dir, server_bytes).map_err(|reason| anyhow::anyhow!("{model}: {reason}"))
     }
 
     /// Says so if the command computes on the CPU without being told to, while a GPU is free.

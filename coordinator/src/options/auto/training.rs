@@ -1,15 +1,15 @@
 //! Places a training run's ranks and servers, and says what was chosen.
 
 use super::super::RunOptions;
-use super::super::command_line::format_own_command;
+use super::super::command_line::{format_own_command, is_model_key};
 use super::cards::{Urgency, list_ordinals};
-use super::{BUNDLED_REASON, has_bundled_model};
+use super::{BUNDLED_REASON, NO_GPU_REASON, has_bundled_model};
 use anyhow::{bail, ensure};
 use quorum_cluster::gpus::{self, Card};
 use quorum_core::config::{self, RunConfig};
 use quorum_core::shell;
 use quorum_core::text::count;
-use quorum_preflight::plan::auto::{self, AutoRun, Choice, Hardware, LearnerPlace, Shortfall};
+use quorum_preflight::plan::auto::{self, AutoRun, Choice, Hardware, LearnerPlace, Peak, Shortfall};
 use quorum_preflight::plan::machine;
 
 const GIB: f64 = (1u64 << 30) as f64;
@@ -35,18 +35,18 @@ impl RunOptions {
         stored: Option<&RunConfig>,
     ) -> anyhow::Result<TrainingSetup> {
         if self.auto.is_none() {
-            return Ok(self.adapt_training_to_servers(config, !self.engine_url.is_empty()));
+            return Ok(self.adapt_training_to_named_servers(config, stored));
         }
         if stored.is_some_and(|stored| !stored.learner.uses_torch()) {
             self.stay_on_cpu("this run began on Quorum's own engine, and a run cannot change its backend");
-            return Ok(self.adapt_training_to_servers(config, !self.engine_url.is_empty()));
+            return Ok(self.adapt_training_to_named_servers(config, stored));
         }
         if self.workers == 0 {
             return self.place_on_members(config, stored);
         }
         if stored.is_none() && has_bundled_model(config) {
             self.stay_on_cpu(BUNDLED_REASON);
-            return Ok(self.adapt_training_to_servers(config, !self.engine_url.is_empty()));
+            return Ok(self.adapt_training_to_named_servers(config, stored));
         }
 
         let cards = self.choose_cards(if stored.is_some() { Urgency::AfterRun } else { Urgency::AtOnce })?;
@@ -55,8 +55,8 @@ impl RunOptions {
                 !stored.is_some_and(|stored| stored.cluster.colocate),
                 "this run trains on GPUs, and nvidia-smi lists none here; resume it on a machine that has one"
             );
-            self.stay_on_cpu("it found no GPU");
-            return Ok(self.adapt_training_to_servers(config, !self.engine_url.is_empty()));
+            self.stay_on_cpu(NO_GPU_REASON);
+            return Ok(self.adapt_training_to_named_servers(config, stored));
         }
         self.place_on_cards(config, stored, &cards, Some(machine().ram))
     }
@@ -69,7 +69,7 @@ impl RunOptions {
         cards: &[Card],
         ram: Option<u64>,
     ) -> anyhow::Result<TrainingSetup> {
-        let mut setup = self.adapt_training_to_servers(config, true);
+        let mut setup = self.adapt_training_to_servers(config, stored);
         let config = config::apply_settings(config, &setup.settings)?;
         let hardware = self.describe_hardware(cards, ram);
         let given = self.list_given_keys();
@@ -81,7 +81,7 @@ impl RunOptions {
             self.learner_device = (first..first + roles.ranks).map(|gpu| format!("cuda:{gpu}")).collect();
         }
         if self.engine_url.is_empty() {
-            self.add_servers(roles.servers as usize)?;
+            self.add_servers(&cards[..roles.servers as usize])?;
         }
         setup.notes.insert(0, describe_choice(&choice, cards));
         setup.notes.extend(choice.notes);
@@ -106,15 +106,15 @@ impl RunOptions {
     }
 
     fn place_on_members(&self, config: &RunConfig, stored: Option<&RunConfig>) -> anyhow::Result<TrainingSetup> {
-        let mut setup = self.adapt_training_to_servers(config, true);
+        let mut setup = self.adapt_training_to_servers(config, stored);
         let given = self.list_given_keys();
         let settings = auto::choose_for_members(AutoRun { config, given: &given, stored });
         let settings = settings.map_err(anyhow::Error::msg)?;
         setup.notes.insert(
             0,
             format!(
-                "--device auto: the learner and the workers that join bring the GPUs (to use this machine's, add \
-                 --workers 1); {}",
+                "--device auto: the learner and the workers that join bring the GPUs: give the learner --backend torch \
+                 --device cuda, and each worker --device auto (to use this machine's GPUs, add --workers 1 here); {}",
                 settings.join(" ")
             ),
         );
@@ -122,14 +122,23 @@ impl RunOptions {
         Ok(setup)
     }
 
-    /// A run that `--resume` names has its settings already.
-    fn adapt_training_to_servers(&self, config: &RunConfig, has_servers: bool) -> TrainingSetup {
+    fn adapt_training_to_named_servers(&self, config: &RunConfig, stored: Option<&RunConfig>) -> TrainingSetup {
+        if self.engine_url.is_empty() {
+            TrainingSetup::default()
+        } else {
+            self.adapt_training_to_servers(config, stored)
+        }
+    }
+
+    fn adapt_training_to_servers(&self, config: &RunConfig, stored: Option<&RunConfig>) -> TrainingSetup {
         let mut setup = TrainingSetup::default();
-        if has_servers && self.resume.is_none() {
-            for change in self.list_server_defaults(config) {
-                setup.settings.push(change.setting.to_owned());
-                setup.notes.extend(change.to_note());
+        for change in self.list_server_defaults(config) {
+            // A resumed run keeps its settings.
+            if stored.is_some_and(|stored| !change.holds_for(stored)) {
+                continue;
             }
+            setup.settings.push(change.setting.to_owned());
+            setup.notes.extend(change.to_note());
         }
         setup
     }
@@ -144,6 +153,7 @@ impl RunOptions {
         Hardware {
             gpus: cards.len() as u32,
             gpu_bytes: cards.iter().map(|card| card.free).min().unwrap_or(0),
+            server_bytes: cards.iter().map(Card::server_bytes).min().unwrap_or(0),
             has_bf16: cards.iter().all(Card::has_bf16),
             ram,
             can_share: can_sleep && !cards.iter().any(|card| card.is_exclusive),
@@ -164,7 +174,10 @@ fn describe_choice(choice: &Choice, cards: &[Card]) -> String {
         Some(_) if roles.colocate => format!("{ranks} and {servers} take turns on {cards}"),
         Some(_) => format!("{ranks} and {servers} work side by side on {cards}"),
     };
-    let peak = choice.gpu_bytes.map(|bytes| format!(", and training needs up to {:.1} GiB", bytes as f64 / GIB));
+    let peak = choice.peak.map(|Peak { gpu_bytes, ram_bytes }| {
+        let [gpu, ram] = [gpu_bytes, ram_bytes].map(|bytes| bytes as f64 / GIB);
+        format!("; with a margin, training needs {gpu:.1} GiB of each GPU and {ram:.0} GiB of RAM")
+    });
     format!("--device auto: {placement}{}; {}", peak.unwrap_or_default(), choice.settings.join(" "))
 }
 
@@ -179,7 +192,7 @@ fn describe_shortfall(shortfall: &Shortfall, cards: &[Card]) -> String {
 
     let replaces = |key: &str| alternative.settings.iter().any(|setting| setting.split('=').next() == Some(key));
     let mut command = format_own_command(|flag, key| {
-        let names_model = flag == "--model" || key == Some("model.path");
+        let names_model = flag == "--model" || key.is_some_and(is_model_key);
         (names_model && alternative.model.is_some()) || key.is_some_and(replaces)
     });
     if let Some(model) = alternative.model {
@@ -188,5 +201,7 @@ fn describe_shortfall(shortfall: &Shortfall, cards: &[Card]) -> String {
     for setting in &alternative.settings {
         command += &format!(" --set {}", shell::word(setting));
     }
-    format!("{problem}. To start it anyway, add --set cluster.check_memory=false. This run fits:\n  {command}")
+    let shorter =
+        if alternative.model.is_some() { " Shorter responses, as with --short-answers, need less." } else { "" };
+    format!("{problem}.{shorter} To start it anyway, add --set cluster.check_memory=false. This run fits:\n  {command}")
 }

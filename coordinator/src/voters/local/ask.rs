@@ -31,6 +31,10 @@ impl LocalVoter {
         mut config: RunConfig,
         has_reused_ballots: bool,
     ) -> anyhow::Result<Ballots> {
+        if turn.inputs.has_derived_pixels && !self.voter.is_start {
+            // Another model makes another number of tokens of the same pixels, so its run derives its own bound.
+            config.data.max_pixels = 0;
+        }
         let kind = self.choose_run_kind(turn, records, &config);
         align_leases_with_images(&mut config, turn.inputs, kind);
         let run = VoterRun { dir: Path::new(&config.run.dir), kind, inputs: turn.inputs };
@@ -70,7 +74,7 @@ impl LocalVoter {
         data.retain(|record| rows.contains(&record.row));
 
         let sets = [PromptSet { data: &data, followed: Followed::Evaluated }];
-        fit_pixels(&mut config, &mut processor, &sets, PixelRule { saves_any_row: false, lowers_bound: true });
+        fit_pixels(&mut config, &mut processor, &sets, PixelRule::AsLastResort);
 
         // Both calls remove the rows that do not fit the model.
         Ruler::new(&config, &processor).narrow(&mut data, Followed::Evaluated);

@@ -8,7 +8,7 @@ const SHORT_RUN: &str = "train questions.jsonl --model qwen --short-answers --se
 
 #[test]
 fn one_4090_trains_3b_with_lora() {
-    for device in ["auto", "cuda:0"] {
+    for device in ["auto", "cuda", "cuda:0"] {
         let plan = Machine::new("4090").plan(&format!("{LORA_3B} --device {device}"));
         let settings = ["learner.backend=torch", "cluster.colocate=true", "precision=bf16", "checkpointing=true"];
         assert_contains(&plan["chosen"], &settings);
@@ -99,4 +99,33 @@ fn the_recommended_recipes_say_what_differs_on_a_server() {
     }
     let explicit = "train questions.jsonl --model qwen --choices a,b --recipe adapt --set teacher.scores=true";
     assert_contains(machine.refuse(&format!("{explicit} --device auto")), &["only Quorum's own engine scores"]);
+}
+
+#[test]
+fn a_device_that_is_not_understood_is_refused() {
+    let machine = Machine::new("4090");
+    assert_contains(machine.refuse("plan questions.jsonl --model 3b --device auto:1xT4"), &["as in auto:1xT4-15GB"]);
+    assert_contains(machine.refuse("train questions.jsonl --model 3b --device auto:1x24GB"), &["another machine"]);
+    assert_contains(&machine.plan("--model 3b --device auto:1xV100-32GB")["mistakes"], &["compute capability 7.0"]);
+}
+
+#[test]
+fn a_run_on_other_machines_gpus_resumes_under_its_first_command() {
+    let machine = Machine::new("none");
+    let line = "train questions.jsonl --model qwen --choices a,b --recipe adapt --device auto --workers 0 \
+                --set cluster.join_seconds=0.2";
+    for run in ["--out run", "--out run --continue", "--resume run"] {
+        assert_contains(machine.refuse(&format!("{line} {run}")), &["--backend torch --device cuda", "has joined for"]);
+    }
+}
+
+#[test]
+fn a_stored_launch_command_is_not_run_by_asking_the_model() {
+    let machine = Machine::new("4090");
+    machine.succeed(&format!("{SHORT_RUN} --out run"));
+    let layout = r#"{"workers": 1, "device": ["auto"], "learner_device": [], "engine_url": [], "is_auto": true,
+                     "engine_launch": "touch marker"}"#;
+    std::fs::write(machine.dir().join("run/layout.json"), layout).unwrap();
+    assert_contains(machine.refuse("ask run hello"), &["used only if you repeat it"]);
+    assert!(machine.list_started().len() == 1 && !machine.dir().join("marker").exists());
 }

@@ -45,7 +45,7 @@ fn if_some_rows_fit_only_auto_changes_the_images() {
     let machine = make_machine(&mixed);
     assert!(!machine.succeed(TRAIN).contains("scaled down to"));
     let skipped = fs::read_to_string(machine.dir().join("run/set-aside.jsonl")).unwrap();
-    assert_contains(skipped, &["data.max_pixels scales its images down"]);
+    assert_contains(skipped, &["set data.max_pixels to scale its images down"]);
 
     let machine = make_machine(&mixed);
     assert_contains(machine.succeed(&format!("{TRAIN} --device auto")), &["scaled down to"]);

@@ -16,6 +16,7 @@ use std::process::Command;
 const RECORDING_VLLM: &str = r#"#!/bin/sh
 test -s "$2/model.safetensors" && echo "$CUDA_VISIBLE_DEVICES $*" >> "$(dirname "$0")/started"
 sleep 2
+echo "(EngineCore pid=7) ValueError: No available memory for the cache blocks." >&2
 exit 1
 "#;
 

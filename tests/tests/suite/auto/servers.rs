@@ -17,7 +17,7 @@ fn list_gpus(machine: &Machine) -> Vec<String> {
 fn each_usable_card_gets_a_server() {
     let cases = [
         (Machine::new("t4"), &["GPU-0"][..], "1 × Tesla T4"),
-        (Machine::new("unequal"), &["GPU-1"], "cuda:0 (NVIDIA GeForce RTX 3060) stays idle"),
+        (Machine::new("unequal"), &["GPU-1"], "cuda:0 (NVIDIA GeForce RTX 3060) stays idle, because it is unlike"),
         (Machine::new("unequal").with_visible("0"), &["GPU-0"], "1 × NVIDIA GeForce RTX 3060"),
         (Machine::new("in-use"), &["GPU-1"], "cuda:0 (NVIDIA GeForce RTX 4090) is in use"),
         (Machine::new("mig"), &["MIG-0"], "MIG 3g.40gb"),
@@ -37,7 +37,8 @@ fn each_usable_card_gets_a_server() {
 #[test]
 fn a_server_gets_the_context_of_the_longest_prompt_and_response() {
     let machine = Machine::new("4090");
-    machine.refuse(&format!("{ANSWER} --set rollout.max_prompt_tokens=100 --set data.max_pixels=50176"));
+    let log = machine.refuse(&format!("{ANSWER} --set rollout.max_prompt_tokens=100 --set data.max_pixels=50176"));
+    assert_contains(log, &["ended 2 times in the same way", "before it answered: ValueError: No available memory"]);
     let flags = ["--max-model-len 372", "--gpu-memory-utilization 0.8", "--host 127.0.0.1", r#"{"max_pixels":50176}"#];
     assert_contains(&machine.list_started()[0], &flags);
 }

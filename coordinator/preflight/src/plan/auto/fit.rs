@@ -24,8 +24,12 @@ const SERVER_RAM: u64 = 3 << 30;
 /// The adapters of an alternative, and the factor by which their learning rate exceeds that of full training.
 const LORA_RANK: u32 = 16;
 const LORA_RATE_FACTOR: f64 = 10.0;
+/// A rate from this one up is taken to suit adapters already.
+const LEAST_LORA_RATE: f64 = 9e-6;
 /// The prompts per step of an alternative, if the images of a whole step do not fit in RAM.
 const SMALL_STEP: u32 = 32;
+/// The prompt limit of an alternative with smaller images.
+const SHORT_PROMPT: u64 = 1024;
 
 /// The settings that trade speed for memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,10 +95,17 @@ pub struct Alternative {
     pub settings: Vec<String>,
 }
 
+/// The memory that training needs, with a margin and with the servers' part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Peak {
+    /// On each rank's GPU.
+    pub gpu_bytes: u64,
+    pub ram_bytes: u64,
+}
+
 pub(super) struct Fitted {
     pub settings: MemorySettings,
-    /// The peak on a rank's GPU.
-    pub gpu_bytes: u64,
+    pub peak: Peak,
     pub shortfall: Option<Shortfall>,
 }
 
@@ -103,6 +114,8 @@ pub(super) struct Fitter<'a> {
     pub workload: Workload<'a>,
     pub hardware: &'a Hardware,
     pub roles: Roles,
+    /// Whether the user has set `data.max_pixels`.
+    pub has_set_pixels: bool,
 }
 
 /// A model and a configuration to try.
@@ -149,7 +162,7 @@ impl Fitter<'_> {
 
         let capacity = self.hardware.gpu_bytes;
         let server_bytes = torch::least_server_bytes(shapes, &demand);
-        let server_capacity = footprint::server_share(capacity);
+        let server_capacity = self.hardware.server_bytes;
         let ram_bytes = self.count_ram(trial.model, &demand);
         let reason = if demand.learner_elsewhere && gpu_bytes > capacity {
             Some(format!("training needs {} on each GPU, which has {}", bytes(gpu_bytes), bytes(capacity)))
@@ -159,7 +172,8 @@ impl Fitter<'_> {
             let ram = self.hardware.ram.filter(|&ram| ram_bytes > ram);
             ram.map(|ram| format!("training needs {} of RAM, and this machine has {}", bytes(ram_bytes), bytes(ram)))
         };
-        Ok(Fitted { settings, gpu_bytes, shortfall: reason.map(|reason| Shortfall { reason, alternative: None }) })
+        let peak = Peak { gpu_bytes, ram_bytes };
+        Ok(Fitted { settings, peak, shortfall: reason.map(|reason| Shortfall { reason, alternative: None }) })
     }
 
     fn collect_demand(&self, trial: Trial, settings: MemorySettings) -> Result<Demand, String> {
@@ -178,9 +192,10 @@ impl Fitter<'_> {
             // Leases will be sized for the smaller step.
             demand.prompts_per_lease = demand.prompts_per_lease.min(SMALL_STEP.into());
         }
-        if trial.is_other_model {
-            // It makes another number of tokens of the same images, so assume the most.
-            let tokens = demand.prompt.longest_tokens.max(config.rollout.max_prompt_tokens.into());
+        let limit = u64::from(config.rollout.max_prompt_tokens);
+        if trial.is_other_model || config.rollout.max_prompt_tokens != self.workload.config.rollout.max_prompt_tokens {
+            // The images make another number of tokens, so assume the most.
+            let tokens = if limit > 0 { limit } else { demand.prompt.longest_tokens };
             let patches = tokens * model.shapes.vision.map_or(0, |vision| vision.merge);
             demand.prompt = PromptSize {
                 longest_tokens: tokens,
@@ -203,7 +218,17 @@ impl Fitter<'_> {
         own_processes + u64::from(self.roles.servers) * (SERVER_RAM + weights)
     }
 
-    /// Tries the smallest change first: other memory settings than the given ones, then LoRA, then smaller models.
+    /// A lower limit on prompts, if a derived bound on the pixels would keep the rows within it.
+    fn shorten_prompts(&self, model: &Model) -> Option<String> {
+        let prompts = self.workload.prompts?;
+        let can_scale = model.shapes.vision.is_some_and(|vision| vision.tile.is_none()) && !self.has_set_pixels;
+        let text = prompts.tokens.p95.saturating_sub(prompts.image_tokens.p95);
+        let helps = prompts.tokens.max > SHORT_PROMPT && text < SHORT_PROMPT / 2;
+        (can_scale && helps).then(|| format!("rollout.max_prompt_tokens={SHORT_PROMPT}"))
+    }
+
+    /// Tries the smallest change first: other memory settings than the given ones, then LoRA, then smaller images, then
+    /// smaller models.
     fn find_alternative(&self, model: &Model, given: &BTreeSet<String>) -> Option<Alternative> {
         let config = self.workload.config;
         let try_changes = |model: &Model, name: Option<&'static str>, mut settings: Vec<String>| {
@@ -218,7 +243,7 @@ impl Fitter<'_> {
             Some(Alternative { model: name, settings })
         };
 
-        let lora = list_lora_settings(config, given);
+        let lora = list_lora_settings(config);
         let smaller_steps =
             (config.rollout.prompts_per_step > SMALL_STEP).then(|| format!("rollout.prompts_per_step={SMALL_STEP}"));
         let try_with_lora = |model: &Model, name, more: Vec<String>| {
@@ -236,12 +261,13 @@ impl Fitter<'_> {
         };
         try_changes(model, None, Vec::new())
             .or_else(|| try_with_lora(model, None, Vec::new()))
+            .or_else(|| try_with_lora(model, None, vec![self.shorten_prompts(model)?]))
             .or_else(|| list_smaller_models(model).into_iter().find_map(try_smaller))
     }
 }
 
 /// The settings that turn full training into LoRA.
-fn list_lora_settings(config: &RunConfig, given: &BTreeSet<String>) -> Vec<String> {
+fn list_lora_settings(config: &RunConfig) -> Vec<String> {
     if config.train.lora.rank > 0 {
         return Vec::new();
     }
@@ -249,7 +275,7 @@ fn list_lora_settings(config: &RunConfig, given: &BTreeSet<String>) -> Vec<Strin
     if !config.train.freeze.is_empty() {
         settings.push("train.freeze=[]".to_owned());
     }
-    if !given.contains("optim.learning_rate") {
+    if f64::from(config.optim.learning_rate) < LEAST_LORA_RATE {
         settings.push(format!("optim.learning_rate={:.0e}", f64::from(config.optim.learning_rate) * LORA_RATE_FACTOR));
     }
     settings

@@ -34,16 +34,15 @@ pub(super) fn list_smaller_models(than: &Model) -> Vec<KnownModel> {
     models
 }
 
-/// Checks that a server on a GPU of `gpu_bytes` can hold the model whose config.json is in `dir`.
+/// Checks that a server with `capacity` bytes of a GPU can hold the model whose config.json is in `dir`.
 ///
 /// # Errors
 /// It cannot. The message names a model that fits.
-pub fn check_sampling(dir: &Path, gpu_bytes: u64) -> Result<(), String> {
+pub fn check_sampling(dir: &Path, capacity: u64) -> Result<(), String> {
     let config = std::fs::read(dir.join("config.json")).ok().and_then(|json| ModelConfig::from_json(json).ok());
     // The sizes of the other families are read from their weights.
     let Some(config) = config.filter(|config| config.family.arithmetic > Arithmetic::Library) else { return Ok(()) };
     let model = Model::new(config, true);
-    let capacity = footprint::server_share(gpu_bytes);
     let count_bytes = |model: &Model| footprint::server_bytes(model.shapes.elements);
     if count_bytes(&model) <= capacity {
         return Ok(());

@@ -7,7 +7,7 @@ mod roles;
 #[cfg(test)]
 mod tests;
 
-pub use fit::{Alternative, Shortfall};
+pub use fit::{Alternative, Peak, Shortfall};
 pub use known_models::check_sampling;
 pub use roles::{LearnerPlace, Roles};
 
@@ -37,6 +37,8 @@ pub struct Hardware {
     pub gpus: u32,
     /// The free memory of the smallest.
     pub gpu_bytes: u64,
+    /// What a server gets of that.
+    pub server_bytes: u64,
     pub has_bf16: bool,
     /// `None` for a hypothetical machine.
     pub ram: Option<u64>,
@@ -65,8 +67,8 @@ pub struct Choice {
     pub roles: Roles,
     /// As written after `--set`.
     pub settings: Vec<String>,
-    /// The estimated peak on a rank's GPU, if it is known.
-    pub gpu_bytes: Option<u64>,
+    /// `None` if the learner is on the CPU, or its memory is not estimated.
+    pub peak: Option<Peak>,
     pub notes: Vec<String>,
     /// Why the run does not fit. `settings` then needs the least memory.
     pub shortfall: Option<Shortfall>,
@@ -89,6 +91,8 @@ pub fn choose_for_members(run: AutoRun) -> Result<Vec<String>, String> {
     let mut settings = list_first_settings(run)?;
     if run.stored.is_none() {
         settings.extend(MemorySettings::cautious(true).to_settings(run.given));
+        // There are usually as many servers as ranks. If there are more, the scheduler gives each worker its share.
+        settings.extend(size_leases(run.config, run.given, run.config.learner.ranks));
     }
     Ok(settings)
 }
@@ -109,6 +113,7 @@ fn choose_with_inputs(run: AutoRun, hardware: &Hardware, inputs: Option<LoadedIn
     if on_gpu && !hardware.has_bf16 {
         choice.notes.push(describe_missing_bf16(run.config).to_owned());
     }
+    let has_mistakes = inputs.is_none();
     let mut inputs = inputs.filter(|inputs| inputs.model.as_ref().is_some_and(|model| model.shapes.text.count > 0));
     if let Some(inputs) = &mut inputs {
         inputs.fit_pixels(true);
@@ -119,7 +124,9 @@ fn choose_with_inputs(run: AutoRun, hardware: &Hardware, inputs: Option<LoadedIn
 
     let Some(LoadedInputs { model: Some(model), processor, train, test, .. }) = &inputs else {
         choice.settings.extend(MemorySettings::cautious(on_gpu && hardware.has_bf16).to_settings(run.given));
-        choice.notes.push("this model's memory is not estimated, so the settings are cautious".to_owned());
+        if !has_mistakes {
+            choice.notes.push("this model's memory is not estimated, so the settings are cautious".to_owned());
+        }
         return Ok(choice);
     };
     let config = apply(&config, &choice.settings)?;
@@ -132,9 +139,10 @@ fn choose_with_inputs(run: AutoRun, hardware: &Hardware, inputs: Option<LoadedIn
         prompts: prompts.as_ref(),
         batch: None,
     };
-    let fitted = Fitter { workload, hardware, roles }.fit(model, run.given)?;
+    let has_set_pixels = run.config.data.max_pixels > 0;
+    let fitted = Fitter { workload, hardware, roles, has_set_pixels }.fit(model, run.given)?;
     choice.settings.extend(fitted.settings.to_settings(run.given));
-    choice.gpu_bytes = on_gpu.then_some(fitted.gpu_bytes);
+    choice.peak = on_gpu.then_some(fitted.peak);
     choice.shortfall = fitted.shortfall;
     Ok(choice)
 }

@@ -4,6 +4,7 @@ use super::*;
 const RTX_4090: Hardware = Hardware {
     gpus: 1,
     gpu_bytes: 24_080 << 20,
+    server_bytes: 19_650 << 20,
     has_bf16: true,
     ram: Some(64 << 30),
     can_share: true,
@@ -11,8 +12,15 @@ const RTX_4090: Hardware = Hardware {
     named_servers: None,
     launches_servers: true,
 };
-const COLAB_T4: Hardware = Hardware { gpu_bytes: 15_095 << 20, has_bf16: false, ram: Some(12_900 << 20), ..RTX_4090 };
-const EIGHT_H100: Hardware = Hardware { gpus: 8, gpu_bytes: 81_000 << 20, ram: Some(1 << 40), ..RTX_4090 };
+const COLAB_T4: Hardware = Hardware {
+    gpu_bytes: 15_095 << 20,
+    server_bytes: 12_288 << 20,
+    has_bf16: false,
+    ram: Some(12_900 << 20),
+    ..RTX_4090
+};
+const EIGHT_H100: Hardware =
+    Hardware { gpus: 8, gpu_bytes: 81_000 << 20, server_bytes: 65_000 << 20, ram: Some(1 << 40), ..RTX_4090 };
 const LORA: &str = "recipe=mm_upt_lora";
 
 fn try_choosing(model: &str, set: &[&str], hardware: Hardware, stored: Option<&RunConfig>) -> Result<Choice, String> {
@@ -46,13 +54,13 @@ fn lora_on_3b_fits_one_4090() {
     for setting in ["learner.backend=torch", "train.precision=bf16", "train.checkpointing=true"] {
         assert!(has(&choice, setting), "{choice:?}");
     }
-    assert!(choice.shortfall.is_none() && choice.gpu_bytes.unwrap() < RTX_4090.gpu_bytes);
+    assert!(choice.shortfall.is_none() && choice.peak.unwrap().gpu_bytes < RTX_4090.gpu_bytes);
 }
 
 #[test]
 fn spare_memory_buys_speed_and_a_lack_of_it_smaller_batches() {
     assert!(has(&choose_for("256M", &[LORA], RTX_4090), "train.checkpointing=false"));
-    let needed = choose_for("3B", &[LORA], RTX_4090).gpu_bytes.unwrap();
+    let needed = choose_for("3B", &[LORA], RTX_4090).peak.unwrap().gpu_bytes;
     let choice = choose_for("3B", &[LORA], Hardware { gpu_bytes: needed - 1, ..RTX_4090 });
     assert!(choice.shortfall.is_none() && has(&choice, "train.micro_batch_tokens=4096"), "{choice:?}");
 }
