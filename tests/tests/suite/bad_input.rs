@@ -94,8 +94,9 @@ fn a_device_that_the_build_lacks_is_refused_with_the_build_command() {
     let scratch = tempfile::tempdir().expect("scratch");
     let dir = scratch.path().join("run");
     let dir_setting = format!("run.dir={}", dir.display());
-    for (device, word) in [("cuda:9", "--features cuda"), ("cpu,gpu", "no device is called")] {
-        fails_with(&["--workers", "1", "--device", device, "--set", &dir_setting], &[device, word]);
+    for (device, word) in [("cuda:9", "--features cuda"), ("cpu,gpu", "no device is called \"gpu\"")] {
+        let named = device.trim_start_matches("cpu,");
+        fails_with(&["--workers", "1", "--device", device, "--set", &dir_setting], &[named, word]);
         assert!(!dir.exists(), "{device} left a run directory behind");
     }
 }
