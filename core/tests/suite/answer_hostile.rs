@@ -105,6 +105,10 @@ proptest! {
 
     #[test]
     fn rationals_are_exact(n in -9999i64..9999, d in 1i64..9999, k in 1i64..99) {
+        // `10/1998` is read as a month, and `2017/18` as a season.
+        let years = 1900..2100;
+        prop_assume!(!((10..=12).contains(&n) && years.contains(&d)));
+        prop_assume!(!(years.contains(&n) && d == (n + 1) % 100));
         let a = format!("{n}/{d}");
         let scaled = format!("\\frac{{{}}}{{{}}}", n * k, d * k);
         let sum = format!("({n}+{k})/{d} - \\frac{{{k}}}{{{d}}}");
