@@ -191,7 +191,7 @@
   function show() {
     $('subject').textContent = run.model + ' · ' + (run.method || 'answering questions');
     $('run').textContent = 'run ' + run.run_id + ' · ' + run.run_dir;
-    const told = [run.halted, run.note].filter(Boolean).join(' ');
+    const told = [run.halted || (run.drift_advice && 'The model has drifted, and ' + run.drift_advice), run.note].filter(Boolean).join(' ');
     $('note').hidden = !told;
     $('note').textContent = told;
     verdict(); tiles(); waiting(); fleet(); accuracy();
@@ -218,8 +218,10 @@
       if (rewound) for (const column of Object.values(Q.columns)) column.length = 0;
       const fresh = rewound || Q.columns.step.length < run.committed;
       if (fresh) Q.add(await Q.api('steps?from=' + (Q.columns.step.length + 1) + '&keys=' + Q.keys.join(',')));
-      const moved = JSON.stringify(Q.runs[0].evaluations) !== JSON.stringify(run.evaluations || {});
+      const moved = JSON.stringify(Q.runs[0].evaluations) !== JSON.stringify(run.evaluations || {})
+        || Q.runs[0].driftChecks?.length !== run.drift_checks?.length;
       Q.runs[0].evaluations = run.evaluations || {};
+      Q.runs[0].driftChecks = run.drift_checks;
       if (fresh && Q.columns.step.length && !asked) await voters();
       if (fresh || moved) { Q.curves(); tiles(); }
       if (fresh && stream && (!$('list').children.length || $('list').scrollTop === 0)) Q.list();
@@ -235,6 +237,7 @@
       const other = { name: name(names[i], i), path: 'runs/' + i + '/', columns: { step: [] }, evaluations: {} };
       const [about, steps] = await Promise.all([Q.api(other.path + 'run'), Q.api(other.path + 'steps?keys=' + Q.keys.join(','))]);
       other.evaluations = about.evaluations || {};
+      other.driftChecks = about.drift_checks;
       Q.add(steps, other);
       Q.runs.push(other);
       Q.samples ||= other.columns.entropy_sampled?.some((v) => v !== null);
@@ -268,6 +271,7 @@
     $('browsing').textContent = Q.samples ? 'Groups' : 'What was trained on';
     Q.add(steps);
     Q.runs[0].evaluations = first.evaluations || {};
+    Q.runs[0].driftChecks = first.drift_checks;
     news(first);
     Q.looking($('looking'));
     await others();

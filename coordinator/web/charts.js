@@ -41,6 +41,7 @@ const CHARTS = [
   ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
   ['Agreement by field', 'agreement_by_field/', 'Share of a group that gives a field’s majority value. A field that stays low is one that the model cannot read.', ratio],
   ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
+  ['Drift', 'drift', 'Share of the start model’s clear answers that the policy no longer gives. It needs no labels. From 20 %, unless the answers are few, the model has probably become worse. A low share does not show a gain.', ratio],
   ['Held-out accuracy by set', 'sets', 'Greedy accuracy on each test set.', ratio],
   ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
   ['KL to the initial model', [['kl', 'nats per token']], 'KL divergence from the initial model. It should grow slowly; if it rises steeply, lower the learning rate or raise objective.beta. With distillation, it is the divergence from the teacher and should fall.'],
@@ -63,11 +64,11 @@ Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ra
   'pseudo_label_accuracy', 'response_accuracy'];
 // A series that is a prefix stands for a column for each field of a schema, or for each part of a reward.
 const family = (run, prefix) => Object.keys(run.columns).filter((key) => key.startsWith(prefix)).map((key) => [key, key.slice(prefix.length)]);
-const isEvaluated = (series) => series === 'evaluations' || series === 'sets';
+const isEvaluated = (series) => ['evaluations', 'sets', 'drift'].includes(series);
 // The charts that are hidden in a run that has nothing for them.
-const OPTIONAL = ['Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out accuracy by set'];
+const OPTIONAL = ['Drift', 'Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out accuracy by set'];
 // What a run without rollouts shows of them.
-const WITHOUT_ROLLOUTS = ['Held-out accuracy', 'Held-out accuracy by set', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
+const WITHOUT_ROLLOUTS = ['Drift', 'Held-out accuracy', 'Held-out accuracy by set', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
 const OF_VOTES = ['Reward', 'Accuracy on the training questions', 'Vote agreement', 'Agreement by field'];
 const ONLY_OF_ROLLOUTS = ['policy_loss', 'kl_loss', 'sample_seconds', 'wait_seconds', 'train_seconds'];
 
@@ -117,6 +118,12 @@ const seconds = (run) => { let at = 0; return (run.columns.run_seconds || run.co
 // [x, [[label, values]…]] of one run. Steps are counted from 1; version v is the policy after v steps.
 function curves(run, series) {
   const at = view.time ? seconds(run) : null;
+  if (series === 'drift') {
+    const checks = run.driftChecks || [];
+    const x = checks.map((check) => (at ? at[check.step - 1] || 0 : check.step));
+    const lost = checks.map((check) => (check.compared ? check.lost / check.compared : null));
+    return [[0, ...x], checks.length ? [['clear answers lost', [0, ...lost]]] : []];
+  }
   if (isEvaluated(series)) {
     const versions = Object.keys(run.evaluations).map(Number).sort((a, b) => a - b);
     const get = (key) => versions.map((v) => run.evaluations[v][key]);

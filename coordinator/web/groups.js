@@ -94,7 +94,8 @@
     h('td', { class: 'n' }, String(r.sample + 1)), h('td', null, r.answer === null ? '–' : r.answer),
     h('td', { class: r.reward > 0 ? 'n paid' : 'n' }, Q.number(r.reward)), h('td', { class: 'n' }, r.tokens === null ? '–' : String(r.tokens)),
     h('td', { class: 'n', title: 'sum over the response, nats' }, r.logprob === null ? '–' : r.logprob.toFixed(2)),
-    h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'truncated') : null));
+    h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'truncated') : null,
+      r.order ? h('span', { class: 'chip', title: 'the answer column has the letter of the question above' }, r.order) : null));
 
   const visit = (v) => h('button', { type: 'button', 'aria-current': v.step + '/' + v.slot === open, title: OUTCOMES[v.outcome] ? OUTCOMES[v.outcome][0] : v.outcome, onclick: () => Q.open(v.step, v.slot) },
     'step ' + v.step, bar(v), h('span', { class: 'quiet' }, (v.majority === null ? '–' : v.majority) + ' '), v.majority === null ? null : judged(v.right));

@@ -11,6 +11,8 @@ pub mod config;
 mod correction;
 mod deprecated;
 pub mod digest;
+#[doc(hidden)]
+pub mod drift;
 pub mod durable;
 pub mod footprint;
 pub mod fusion;

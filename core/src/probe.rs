@@ -9,8 +9,11 @@
 //! | `few_teach` | fewer than 1 in 10 groups have different rewards, and no other rule explains it |
 //! | `unsure` | most majorities are within sampling noise, so another group could vote differently |
 //! | `blind` | 8 in 10 questions get the same majority when their images are blanked |
+//! | `positions` | the greedy answer keeps its option in fewer than half of the pairs of rotations |
 
 mod advice;
+#[doc(hidden)]
+pub mod votes;
 
 use crate::config::RunConfig;
 use crate::health::{Level, Point, Reason, assess};

@@ -1,6 +1,7 @@
 //! Tasks and their kinds. All kind-specific behaviour is defined here, so that callers need not match on the kind.
 
 use crate::config::{AugmentationSection, RunConfig};
+use crate::drift::list_start_votes;
 use crate::types::Sampling;
 use crate::vote::Truncated;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,10 @@ pub enum TaskKind {
     /// A question with choices that the start model answers freely, to show how it spells an answer.
     /// Not rewarded or trained on.
     Spell,
+    /// An anchor that the start model votes on, for the check for drift.
+    AnchorVote,
+    /// An anchor with a clear majority that the policy answers greedily, for the check for drift.
+    AnchorGreedy,
 }
 
 /// One unit of leased work.
@@ -41,7 +46,9 @@ pub struct Task {
 }
 
 impl TaskKind {
-    /// Every kind, in the order of their keys.
+    /// The kinds of the check for drift, whose keys follow those of [`Self::ALL`].
+    const DRIFT: [Self; 2] = [Self::AnchorVote, Self::AnchorGreedy];
+    /// Every other kind, in the order of their keys.
     pub const ALL: [Self; 8] = [
         Self::Train,
         Self::EvalGreedy,
@@ -55,6 +62,18 @@ impl TaskKind {
     /// The kinds that an evaluation runs for every question.
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
+    /// Every kind, in the order of their keys.
+    #[doc(hidden)]
+    pub fn list() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain(Self::DRIFT)
+    }
+
+    /// Whether the task belongs to the check for drift.
+    #[doc(hidden)]
+    pub fn checks_drift(self) -> bool {
+        Self::DRIFT.contains(&self)
+    }
+
     /// The kind's number in random keys, which must never change. The wire value is one higher.
     pub fn key(self) -> u8 {
         match self {
@@ -66,6 +85,8 @@ impl TaskKind {
             Self::Blind => 5,
             Self::Anchor => 6,
             Self::Spell => 7,
+            Self::AnchorVote => 8,
+            Self::AnchorGreedy => 9,
         }
     }
 
@@ -80,12 +101,14 @@ impl TaskKind {
             Self::Blind => "blind",
             Self::Anchor => "anchor",
             Self::Spell => "spell",
+            Self::AnchorVote => "anchor_vote",
+            Self::AnchorGreedy => "anchor_greedy",
         }
     }
 
     /// Parses a kind from its name in the ledger.
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
+        Self::list().find(|kind| kind.name() == name)
     }
 
     /// Whether groups of this kind are trained on.
@@ -98,7 +121,9 @@ impl TaskKind {
             | Self::Teach
             | Self::Blind
             | Self::Anchor
-            | Self::Spell => false,
+            | Self::Spell
+            | Self::AnchorVote
+            | Self::AnchorGreedy => false,
         }
     }
 
@@ -108,6 +133,7 @@ impl TaskKind {
         match self {
             Self::Train | Self::Blind | Self::Anchor => true,
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Spell => false,
+            Self::AnchorVote | Self::AnchorGreedy => false,
         }
     }
 
@@ -117,22 +143,29 @@ impl TaskKind {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
             Self::Train | Self::Teach | Self::Blind | Self::Anchor | Self::Spell => false,
+            Self::AnchorVote | Self::AnchorGreedy => false,
         }
     }
 
     /// The kind whose sampling settings apply.
     /// Self-training has no rollout settings, so it samples anchors with the teacher's.
     fn settings_kind(self, config: &RunConfig) -> Self {
-        if self == Self::Anchor && config.imitates() { Self::Teach } else { self }
+        match self {
+            Self::Anchor | Self::AnchorVote if config.imitates() => Self::Teach,
+            _ => self,
+        }
     }
 
     /// (sample index, augmentation index) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
+        if self == Self::AnchorVote {
+            return list_start_votes(if config.imitates() { config.teacher.views } else { config.view.count });
+        }
         match self.settings_kind(config) {
-            Self::Train | Self::Blind | Self::Anchor => {
+            Self::Train | Self::Blind | Self::Anchor | Self::AnchorVote => {
                 (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
             }
-            Self::EvalGreedy | Self::Spell => vec![(0, 0)],
+            Self::EvalGreedy | Self::Spell | Self::AnchorGreedy => vec![(0, 0)],
             Self::EvalSampled | Self::EvalCool => (0..config.eval.samples).map(|i| (i, 0)).collect(),
             Self::Teach => (0..config.teacher.samples).map(|i| (i, i % config.teacher.views.max(1))).collect(),
         }
@@ -144,7 +177,7 @@ impl TaskKind {
         let eval = &config.eval;
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
         match self.settings_kind(config) {
-            Self::Train | Self::Blind | Self::Anchor => Sampling {
+            Self::Train | Self::Blind | Self::Anchor | Self::AnchorVote => Sampling {
                 temperature: rollout.temperature,
                 top_p: rollout.top_p,
                 top_k: rollout.top_k,
@@ -153,6 +186,7 @@ impl TaskKind {
             Self::EvalGreedy | Self::Spell => plain(0.0),
             Self::EvalSampled => plain(eval.temperature),
             Self::EvalCool => plain(eval.cool_temperature),
+            Self::AnchorGreedy => Sampling { max_new_tokens: rollout.max_new_tokens, ..plain(0.0) },
             Self::Teach => Sampling { max_new_tokens: rollout.max_new_tokens, ..plain(config.teacher.temperature) },
         }
     }
@@ -169,7 +203,7 @@ impl TaskKind {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
             Self::Train | Self::Blind | Self::Anchor | Self::Spell => 1.0,
-            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
+            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::AnchorVote | Self::AnchorGreedy => 1.0,
         };
         AugmentationSection {
             shift: shift * strength,
@@ -187,7 +221,7 @@ mod tests {
 
     #[test]
     fn keys_and_names_are_told_apart() {
-        for (at, kind) in TaskKind::ALL.into_iter().enumerate() {
+        for (at, kind) in TaskKind::list().enumerate() {
             assert_eq!(usize::from(kind.key()), at);
             assert_eq!(TaskKind::named(kind.name()), Some(kind));
         }

@@ -17,6 +17,8 @@ pub struct Scene {
     settings: AugmentationConfig,
     seed: u64,
     paraphrases: Vec<String>,
+    /// The texts of augmentation 1, 2 and so on, if the augmentations rotate the question's options.
+    rotated_texts: Vec<String>,
 }
 
 impl Scene {
@@ -37,16 +39,37 @@ impl Scene {
             settings: AugmentationConfig::from(&kind.augmentation(config, step)),
             seed: augmentation::seed_of(augmentation_seed(seed, if config.view.fixed { 0 } else { step }), row),
             paraphrases: config.data.paraphrases.clone(),
+            rotated_texts: Vec::new(),
         })
+    }
+
+    /// Makes these texts the augmentations, unless there are none. The images then stay unchanged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_rotated_texts(self, texts: &[String]) -> Self {
+        Self { rotated_texts: texts.to_vec(), ..self }
+    }
+
+    /// Whether every augmentation has the same images.
+    #[doc(hidden)]
+    pub fn keeps_images(&self) -> bool {
+        !self.rotated_texts.is_empty()
     }
 
     /// All images under one augmentation. Augmentation 0 leaves them unchanged.
     pub fn augmented(&self, augmentation: u32) -> Vec<RgbImage> {
+        if self.keeps_images() {
+            return self.images.clone();
+        }
         self.images.iter().map(|image| augmentation::apply(image, augmentation, &self.settings, self.seed)).collect()
     }
 
-    /// The prompt's text, paraphrased for one augmentation. Augmentation 0 leaves it unchanged.
+    /// The prompt's text, rotated or paraphrased for one augmentation. Augmentation 0 leaves it unchanged.
     pub fn text<'a>(&self, text: &'a str, augmentation: u32) -> Cow<'a, str> {
-        paraphrase(text, augmentation, &self.paraphrases)
+        let rotated = (augmentation as usize).checked_sub(1).and_then(|index| self.rotated_texts.get(index));
+        match rotated {
+            Some(rotated) => Cow::Owned(rotated.clone()),
+            None => paraphrase(text, augmentation, &self.paraphrases),
+        }
     }
 }

@@ -129,6 +129,16 @@ groups:
           summary: "The run collapses or cannot learn"
           description: "The verdict was collapsing or failing for sentinel.patience steps, one after the other."
           runbook: deploy/runbook.md#sentineltripped
+      - alert: ModelDrifted
+        expr: >-
+          max by (job) (quorum_drift_lost_ratio) and max by (job) (quorum_drift_detected) == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The policy has lost {{ $value | humanizePercentage }} of the start model's clear answers"
+          description: "The model has probably become worse."
+          runbook: deploy/runbook.md#modeldrifted
       - alert: UnparsedAnswersHigh
         expr: >-
           sum by (job) (rate(quorum_vote_unparsed_answers_total[15m])) / sum by (job) (rate(quorum_reward_value_count[15m])) > 0.5

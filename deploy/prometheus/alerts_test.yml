@@ -443,6 +443,35 @@ tests:
       - eval_time: 20m
         alertname: SentinelTripped
         exp_alerts: []
+  - name: ModelDrifted fires
+    interval: 1m
+    input_series:
+      - series: 'quorum_drift_lost_ratio{job="quorum"}'
+        values: '0.4x10'
+      - series: 'quorum_drift_detected{job="quorum"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ModelDrifted
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: quorum
+            exp_annotations:
+              summary: "The policy has lost 40% of the start model's clear answers"
+              description: "The model has probably become worse."
+              runbook: deploy/runbook.md#modeldrifted
+  - name: ModelDrifted is silent
+    interval: 1m
+    input_series:
+      - series: 'quorum_drift_lost_ratio{job="quorum"}'
+        values: '0.22x10'
+      - series: 'quorum_drift_detected{job="quorum"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ModelDrifted
+        exp_alerts: []
   - name: UnparsedAnswersHigh fires
     interval: 1m
     input_series:

@@ -15,7 +15,7 @@ use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::kernels::threads::share_slices;
 use crate::plan::batch::Sharing;
-use crate::schedule::{packs_within, side_by_side};
+use crate::schedule::{packs_sharing_images, packs_within, side_by_side};
 use crate::types::{AdamW, OptimState, Pack, PackScores, PolicyDist, StepStats};
 use quorum_core::footprint::ROWS;
 use std::ops::Range;
@@ -93,7 +93,21 @@ impl Trainer {
         policy: &PolicyDist,
         objective: &Objective,
     ) -> Result<Vec<PackScores>, EngineError> {
-        let result = self.try_accumulate(weights, packs, policy, objective);
+        self.accumulate_by_question(weights, packs, None, policy, objective)
+    }
+
+    /// As [`Trainer::accumulate`]. If `questions` names the question of each pack, the adjacent packs of a question go
+    /// to one lane, where the CPU computes their images and their common text once.
+    #[doc(hidden)]
+    pub fn accumulate_by_question(
+        &mut self,
+        weights: &[f32],
+        packs: &[Pack],
+        questions: Option<&[usize]>,
+        policy: &PolicyDist,
+        objective: &Objective,
+    ) -> Result<Vec<PackScores>, EngineError> {
+        let result = self.try_accumulate(weights, packs, questions, policy, objective);
         if result.is_err() {
             self.clear();
         }
@@ -104,10 +118,14 @@ impl Trainer {
         &mut self,
         weights: &[f32],
         packs: &[Pack],
+        questions: Option<&[usize]>,
         policy: &PolicyDist,
         objective: &Objective,
     ) -> Result<Vec<PackScores>, EngineError> {
         let count = self.lanes.len();
+        let lane_of = assign_lanes(packs.len(), questions, count);
+        let busy_lanes = lane_of.iter().max().map_or(0, |last| last + 1);
+        let list_members = |lane: usize| Vec::from_iter((0..packs.len()).filter(|&pack| lane_of[pack] == lane));
         self.used = self.used.max(count.min(packs.len()));
         let engine = &self.engine;
         let policy = Policy::new(policy, engine.plan.head.n_out)?;
@@ -116,26 +134,33 @@ impl Trainer {
         if let Backend::Candle(backend) = &engine.backend {
             let ask = |i: usize, s: &PackScores| checked(i, objective(i, s), s);
             let mut done = Vec::with_capacity(count);
-            for (lane, buffer) in self.lanes.iter_mut().enumerate().take(packs.len()) {
-                let members: Vec<usize> = (lane..packs.len()).step_by(count).collect();
+            for (lane, buffer) in self.lanes.iter_mut().enumerate().take(busy_lanes) {
+                let members = list_members(lane);
                 let call = Call { engine, packs, members: &members, policy: &policy, last };
                 let scores = backend.accumulate(weights, &call, self.checkpointing, &ask, buffer)?;
                 done.push(scores.into_iter());
             }
-            return Ok((0..packs.len()).filter_map(|i| done[i % count].next()).collect());
+            return Ok(lane_of.iter().filter_map(|&lane| done[lane].next()).collect());
         }
         let panels = engine.pool.panels(&engine.plan, weights, engine.threads)?;
         let w = panels.weights(weights);
         let rope = engine.pool.rope(&engine.plan, last);
         let lanes: Vec<Mutex<&mut Buffer>> = self.lanes.iter_mut().map(Mutex::new).collect();
-        let done = side_by_side(engine.threads, count.min(packs.len()), |lane| {
+        let sharing =
+            if questions.is_some() && self.sharing == Sharing::Stems { Sharing::Images } else { self.sharing };
+        let done = side_by_side(engine.threads, busy_lanes, |lane| {
             let mut buffer = lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
             let mut grads = Grads::new(&mut buffer);
-            let order: Vec<usize> = (lane..packs.len()).step_by(count).collect();
+            let order = list_members(lane);
+            let parts = if sharing == Sharing::Images {
+                packs_sharing_images(&engine.plan, &Vec::from_iter(order.iter().map(|&i| packs[i].clone())), ROWS)
+            } else {
+                packs_within(packs, &order, sharing, ROWS)
+            };
             let mut all = Vec::with_capacity(order.len());
-            for part in packs_within(packs, &order, self.sharing, ROWS) {
+            for part in parts {
                 let members = &order[part];
-                let (batch, mut scores) = engine.batch(packs, members, self.sharing, &rope);
+                let (batch, mut scores) = engine.batch(packs, members, sharing, &rope);
                 let ask = |k: usize, s: &PackScores| checked(members[k], objective(members[k], s), s);
                 let train = |ws: &mut _| {
                     engine.plan.train(&w, &batch, &policy, &mut scores, &ask, &mut grads, self.checkpointing, ws)
@@ -146,7 +171,7 @@ impl Trainer {
             Ok(all)
         })?;
         let mut done: Vec<_> = done.into_iter().map(Vec::into_iter).collect();
-        Ok((0..packs.len()).filter_map(|i| done[i % count].next()).collect())
+        Ok(lane_of.iter().filter_map(|&lane| done[lane].next()).collect())
     }
 
     /// The gradient so far, lanes summed in order.
@@ -263,6 +288,20 @@ impl Trainer {
         self.clear();
         Ok(())
     }
+}
+
+/// The lane of each pack. The packs take turns, or their questions do.
+fn assign_lanes(packs: usize, questions: Option<&[usize]>, lanes: usize) -> Vec<usize> {
+    let mut lane_of = Vec::with_capacity(packs);
+    let mut turn = 0;
+    for pack in 0..packs {
+        let follows_own_question = pack > 0 && questions.is_some_and(|of| of.get(pack) == of.get(pack - 1));
+        if pack > 0 && !follows_own_question {
+            turn += 1;
+        }
+        lane_of.push(turn % lanes);
+    }
+    lane_of
 }
 
 /// Adds lanes `1..used` to the first, in order, and zeroes them.

@@ -59,9 +59,11 @@ impl Learner<'_> {
 
         // A rank that has nothing to add still calls the backend, where the other ranks may wait for it.
         let inputs = if batch.is_finite() { reference::packs(batch.packs, Reader::Policy) } else { Vec::new() };
+        let questions = Vec::from_iter(batch.packs.iter().map(|pack| pack.slot));
         let (backend, cx) = self.backend_and_context();
-        let backend_result =
-            batch.with_objective(|objective| backend.backward(cx, &inputs, objective)).map_err(objective_error)?;
+        let backend_result = batch
+            .with_objective(|objective| backend.backward(cx, &inputs, &questions, objective))
+            .map_err(objective_error)?;
         let scores = backend_result?;
 
         if !batch.is_finite() {

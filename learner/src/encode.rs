@@ -45,7 +45,18 @@ pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
             packs.extend(assign_packs(prompt_index, item, config).map(|(name, _)| name));
         }
     }
-    Outline { packs: packs.into_iter().collect(), prompts: batch.items.len(), counted, tokens: None }
+    Outline {
+        packs: packs.into_iter().collect(),
+        prompts: batch.items.len(),
+        counted,
+        tokens: None,
+        by_question: keeps_questions_together(config),
+    }
+}
+
+/// Whether the packs of a question go to one lane, so that the orders of its options share their beginning.
+pub(crate) fn keeps_questions_together(config: &RunConfig) -> bool {
+    config.view.rotate_options && !config.learner.uses_torch()
 }
 
 /// Yields each of an item's sequences, in sample order, with the name of its pack.
@@ -124,6 +135,7 @@ fn encode_item(
     }
     let scene = Scene::new(images, config, TaskKind::Train, (config.run.seed, step, item.prompt.row))
         .map_err(|e| invalid(e.to_string()))?;
+    let scene = scene.with_rotated_texts(&item.prompt.rotated_texts);
     let mut encoder = PromptEncoder { prompt: &item.prompt, scene, processor, cache: BTreeMap::new() };
 
     let mut packs: BTreeMap<PackName, TrainPack> = BTreeMap::new();
@@ -163,7 +175,8 @@ impl PromptEncoder<'_> {
             text: &text,
             prefill: self.prompt.prefill.as_deref(),
         };
-        let encoded = self.processor.encode_turns(turns, &images).map_err(|e| e.to_string())?;
+        let earlier = self.cache.values().next().filter(|_| self.scene.keeps_images()).map(Arc::as_ref);
+        let encoded = self.processor.encode_turns_after(earlier, turns, &images).map_err(|e| e.to_string())?;
         let encoded = Arc::new(encoded);
         self.cache.insert(augmentation, encoded.clone());
         Ok(encoded)

@@ -142,11 +142,25 @@ impl Processor {
     /// As for [`Self::encode_prompt`].
     #[doc(hidden)]
     pub fn encode_turns(&self, turns: Turns, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
+        self.encode_turns_after(None, turns, images)
+    }
+
+    /// As [`Self::encode_turns`]. An `earlier` prompt must have the same images, which are then not resized again.
+    ///
+    /// # Errors
+    /// As for [`Self::encode_prompt`].
+    #[doc(hidden)]
+    pub fn encode_turns_after(
+        &self,
+        earlier: Option<&EncodedPrompt>,
+        turns: Turns,
+        images: &[RgbImage],
+    ) -> Result<EncodedPrompt, ModelError> {
         if self.is_contrastive() {
             return self.image_alone(images);
         }
         let messages = self.conversation(turns, images.len())?;
-        self.encode_messages(&messages, images)
+        self.encode_messages_after(earlier, &messages, images)
     }
 
     /// The text that [`Self::encode_prompt_with_system`] tokenizes, with one image token for each of the `images`.
@@ -219,12 +233,24 @@ impl Processor {
     /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is
     /// too long.
     pub fn encode_messages(&self, messages: &Value, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
+        self.encode_messages_after(None, messages, images)
+    }
+
+    fn encode_messages_after(
+        &self,
+        earlier: Option<&EncodedPrompt>,
+        messages: &Value,
+        images: &[RgbImage],
+    ) -> Result<EncodedPrompt, ModelError> {
         let ids = self.conversation_ids(messages)?;
         if let Some(tokens) = self.own_tokens {
             return self.unexpanded(ids, images, tokens);
         }
         let ids = self.expand(&ids, &self.crops(images.iter().map(RgbImage::dimensions))?)?;
-        let images = self.encode_images(images)?;
+        let images = match earlier {
+            Some(earlier) => earlier.images.clone(),
+            None => self.encode_images(images)?,
+        };
         let grids: Vec<[usize; 3]> = images.iter().map(|i| i.grid).collect();
         if ids.is_empty() {
             return Err(ModelError::Prompt("it has no tokens; the chat template wrote nothing".to_owned()));

@@ -307,6 +307,7 @@ impl Generator {
         let sampling: Sampling = grant.sampling.ok_or(PromptError::Lease("sampling settings"))?.into();
         let images = work.images.iter().map(|bytes| &bytes[..]);
         let scene = Scene::new(images, &self.config, kind, (grant.seed, grant.step, prompt.row))?;
+        let scene = scene.with_rotated_texts(&prompt.rotated_texts);
 
         let mut augmentations: BTreeMap<u32, AugmentedPrompt> = BTreeMap::new();
         for spec in &grant.samples {
@@ -322,7 +323,8 @@ impl Generator {
                 text: &text,
                 prefill: prompt.prefill.as_deref(),
             };
-            let prompt = self.checkpoint.processor.encode_turns(turns, &images)?;
+            let earlier = augmentations.values().next().filter(|_| scene.keeps_images()).map(|first| &first.prompt);
+            let prompt = self.checkpoint.processor.encode_turns_after(earlier, turns, &images)?;
             if !self.sampler.reads_images() {
                 images.clear();
             }

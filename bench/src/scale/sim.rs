@@ -80,6 +80,8 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
         refill: 0,
         blind: 0,
         anchors: Default::default(),
+        drift: Default::default(),
+        clear_anchors: 0,
         spelled: 0,
         questions: 0,
         eval_every: 0,

@@ -114,6 +114,7 @@ pub fn settle(
         return Ok(objects::settle(inputs, schema, task, record, group, &answers));
     }
 
+    inputs.restore_answers(task.purpose, record, &group.completions, &mut answers);
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         // A response that was cut off must not become a label.
         answers = vote::counted(&group.completions, answers, vote::Truncated::Punish);
@@ -145,15 +146,17 @@ pub fn settle(
         TaskKind::Teach if inputs.config.imitates() => {
             let rewards = teacher_rewards(&inputs.config, &due);
             let is_random = inputs.config.rollout.reward == RewardSource::Random;
-            let answer = TeacherAnswer::with_response(group.vote, &group.completions, &rewards, is_random);
+            let responses = inputs.restore_responses(record, group.completions);
+            let answer = TeacherAnswer::with_response(group.vote, &responses, &rewards, is_random);
             Ok(Checked::Taught(answer, tokens))
         }
-        TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor => {
+        TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor | TaskKind::AnchorVote | TaskKind::AnchorGreedy => {
             Ok(Checked::Taught(TeacherAnswer::from_vote(group.vote), tokens))
         }
         TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
-            let graded = Graded::by(&grader, &group, answers, label);
+            let mut graded = Graded::by(&grader, &group, answers, label);
+            inputs.break_tie(task.purpose, record, &group, &mut graded);
             Ok(Checked::Eval(keep_response(inputs, task, &group, graded)))
         }
     }
@@ -235,7 +238,7 @@ fn check_address(task: Task, version: u64, row: u64, group: &Group) -> Result<()
 /// Checks that the group has the responses that its lease asks for, and that the model can have sampled them.
 fn check_shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
     check_address(task, version, row, group)?;
-    let expected = task.purpose.samples(&inputs.config);
+    let expected = inputs.list_samples(task)?;
     let given: Vec<(u32, u32)> = group.completions.iter().map(|c| (c.sample, c.view)).collect();
     if given != expected {
         return Err(Wrong::Samples { given, wanted: expected });

@@ -1,6 +1,7 @@
 //! A run's inputs: questions, images, labels and the model's side files.
 //! Maps tasks to rows as a pure function of configuration and data.
 
+use crate::drift::DriftAnchors;
 use crate::known::{AnswersInUse, EarlierRow, KnownLabel, ListedNames};
 use crate::prompt_order::{OrderCache, count_refill_prompts, list_anchors, list_teacher_questions};
 use crate::replay::Replay;
@@ -91,6 +92,8 @@ pub struct RunInputs {
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
+    #[doc(hidden)]
+    pub drift: DriftAnchors,
     /// Grey images and drawn pages, which are added when a prompt first has them.
     later_blobs: Mutex<HashMap<String, ImageBytes>>,
     pub(super) scoring: Scoring,
@@ -133,6 +136,7 @@ impl RunInputs {
             config_digest: quorum_core::config::digest(&config),
             questions_by_teacher: list_teacher_questions(&config, &train),
             anchor_indices: list_anchors(&config, train_len, anchors.all as usize),
+            drift: DriftAnchors::new(&config, train_len),
             scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
             schema: Schema::from_section(&config.data),
             config,
@@ -311,6 +315,9 @@ impl RunInputs {
 
     /// Number of evaluation questions; 0 if there is no evaluation.
     pub fn questions(&self) -> u32 {
+        if self.is_probe() {
+            return self.config.rollout.prompts_per_step;
+        }
         let limit = self.config.eval.questions;
         let all = self.test.as_ref().map_or(0, |t| u32::try_from(t.len()).unwrap_or(u32::MAX));
         if limit == 0 { all } else { all.min(limit) }
@@ -355,6 +362,7 @@ impl RunInputs {
                 let anchor = self.anchors.at_index(task.step, task.slot)?;
                 prompts.get(*self.anchor_indices.get(anchor)?)
             }
+            TaskKind::AnchorVote | TaskKind::AnchorGreedy => prompts.get(self.drift.find_index(task)?),
             TaskKind::Teach => {
                 let questions = self.questions_by_teacher.get(&task.step)?;
                 self.train.get(*questions.get(slot)?)
@@ -363,6 +371,9 @@ impl RunInputs {
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 if task.slot >= self.questions() {
                     return None;
+                }
+                if self.is_probe() {
+                    return self.find_record(Task { purpose: TaskKind::Train, ..task });
                 }
                 self.test()?.get(slot)
             }
@@ -407,6 +418,7 @@ impl RunInputs {
             system: record.system.clone(),
             images,
             prefill: record.prefill.clone(),
+            rotated_texts: self.render_rotations(task.purpose, record),
         })
     }
 

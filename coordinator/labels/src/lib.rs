@@ -11,6 +11,8 @@ mod checked;
 pub mod choices;
 pub mod comparison;
 mod deprecated;
+#[doc(hidden)]
+pub mod drift;
 pub mod evaluate;
 mod fields;
 pub mod forgetting;
@@ -47,6 +49,8 @@ mod supervised;
 mod table;
 pub mod teacher;
 pub mod teacher_answer;
+#[doc(hidden)]
+pub mod views;
 pub mod vocabulary;
 
 pub use deprecated::{lesson, material, pay, payer};

@@ -32,6 +32,8 @@ impl fmt::Display for Subject {
         let Task { purpose: kind, step, .. } = self.task;
         if kind.grades() {
             write!(f, "evaluation at step {step}, row {} of data.test", self.row)
+        } else if kind.checks_drift() {
+            write!(f, "check for drift at step {step}, row {}", self.row)
         } else if kind == TaskKind::Teach {
             write!(f, "labelling at step {step}, row {}", self.row)
         } else {

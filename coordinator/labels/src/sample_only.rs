@@ -9,7 +9,7 @@ pub enum SampleOnly {
     Evaluation,
     /// The groups of all steps, on `data.train`.
     Rollouts,
-    /// The same, with the warnings that a training run would print.
+    /// The same, with the warnings that a training run would print, and an evaluation of the first step's questions.
     Probe,
     /// The greedy response to each question of `data.train`.
     Greedy,
@@ -25,8 +25,8 @@ impl SampleOnly {
     /// The task kinds sampled for each question outside of steps.
     pub fn task_kinds(self) -> &'static [TaskKind] {
         match self {
-            Self::Evaluation => &TaskKind::EVALUATION,
-            Self::Rollouts | Self::Probe => &[],
+            Self::Evaluation | Self::Probe => &TaskKind::EVALUATION,
+            Self::Rollouts => &[],
             Self::Greedy | Self::Ballots => &[TaskKind::EvalGreedy],
             Self::Vote | Self::SampledBallots => &[TaskKind::EvalGreedy, TaskKind::EvalSampled],
         }

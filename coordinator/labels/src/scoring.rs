@@ -137,7 +137,7 @@ pub fn field_list(question: &FieldQuestion) -> Vec<Vec<String>> {
 }
 
 /// The options of the row itself, from a column or from the question's text.
-pub(crate) fn own_options(record: &Record, data: &DataSection) -> Choices {
+pub fn own_options(record: &Record, data: &DataSection) -> Choices {
     const LETTERS: usize = 26;
     let options = &record.choices;
     if !data.schema.is_empty() {

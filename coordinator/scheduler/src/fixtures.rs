@@ -15,6 +15,8 @@ pub(super) fn terms() -> Terms {
         refill: 0,
         blind: 0,
         anchors: Default::default(),
+        drift: Default::default(),
+        clear_anchors: 0,
         spelled: 0,
         questions: 2,
         eval_every: 2,

@@ -40,7 +40,7 @@ fn resume_run(is_sampled: bool) -> RunState {
     let terms = Terms { questions: 0, ..terms() };
     let done = terms.tasks(Phase::Sample { step: 1 }).into_iter().filter(|_| is_sampled).collect();
     let digests = [(0, digest(0)), (1, digest(1))].into();
-    RunState::new(terms, Recovered { epoch: 2, committed: 1, digests, done })
+    RunState::new(terms, Recovered { epoch: 2, committed: 1, digests, done, clear_anchors: 0 })
 }
 
 /// Lets the run lose every member but `survivors` at `now`.

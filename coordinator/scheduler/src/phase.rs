@@ -1,6 +1,7 @@
 //! The phases of a run. The next phase is a function of the committed steps and the finished evaluations.
 
 use quorum_core::anchor::Anchors;
+use quorum_core::drift::DriftSchedule;
 use quorum_core::{Task, TaskKind, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -19,6 +20,11 @@ pub struct Terms {
     /// Number of prompts at the start of each step that are also sampled without their images.
     pub blind: u32,
     pub anchors: Anchors,
+    #[doc(hidden)]
+    pub drift: DriftSchedule,
+    /// The rows of each check for drift. The run's state sets it once the start model has voted.
+    #[doc(hidden)]
+    pub clear_anchors: u32,
     /// Number of questions that the start model answers freely before any choices are scored.
     pub spelled: u32,
     /// Questions per evaluation; 0 = no evaluation.
@@ -53,11 +59,14 @@ impl Terms {
     /// Returns the next phase, given `committed` finished steps and the finished per-version phases in `answered`.
     pub fn phase(&self, committed: u64, answered: &BTreeSet<Phase>) -> Phase {
         let evaluate = Phase::Evaluate { version: committed };
+        let check = Phase::CheckDrift { version: committed };
         let teach = Phase::Teach { version: committed };
         if committed == 0 && self.spelled > 0 && !answered.contains(&Phase::Spell) {
             Phase::Spell
         } else if self.evaluates(committed) && !answered.contains(&evaluate) {
             evaluate
+        } else if self.drift.checks(committed) && !answered.contains(&check) {
+            check
         } else if self.lessons.contains_key(&committed) && !answered.contains(&teach) {
             teach
         } else if committed < self.steps {
@@ -80,7 +89,7 @@ impl Terms {
     /// Tasks of later steps that may be sampled during `phase`. Stops at the first step that needs new teacher answers.
     pub(super) fn tasks_ahead(&self, phase: Phase) -> Vec<Task> {
         let (open_step, first_ahead) = match phase {
-            Phase::Evaluate { version } => (version, version),
+            Phase::Evaluate { version } | Phase::CheckDrift { version } => (version, version),
             Phase::Sample { step } | Phase::Train { step } => (step, step + 1),
             Phase::Spell | Phase::Teach { .. } | Phase::Answer | Phase::Complete => return Vec::new(),
         };
@@ -110,6 +119,10 @@ impl Terms {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
                 enumerate_tasks(TaskKind::Teach, version, questions).collect()
             }
+            Phase::CheckDrift { version: 0 } => enumerate_tasks(TaskKind::AnchorVote, 0, self.drift.rows).collect(),
+            Phase::CheckDrift { version } => {
+                enumerate_tasks(TaskKind::AnchorGreedy, version, self.clear_anchors).collect()
+            }
             Phase::Spell => enumerate_tasks(TaskKind::Spell, 0, self.spelled).collect(),
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
@@ -138,13 +151,15 @@ pub enum Phase {
     Answer,
     /// Precedes all other phases: the start model answers a few questions freely, to show how it spells choices.
     Spell,
+    /// The start model votes on the anchors, or a later version answers the clear ones greedily.
+    CheckDrift { version: u64 },
 }
 
 impl Phase {
     /// The open step, or the version that is answering; `None` once the run is complete.
     pub fn number(self) -> Option<u64> {
         match self {
-            Phase::Evaluate { version } | Phase::Teach { version } => Some(version),
+            Phase::Evaluate { version } | Phase::Teach { version } | Phase::CheckDrift { version } => Some(version),
             Phase::Sample { step } | Phase::Train { step } => Some(step),
             Phase::Spell | Phase::Answer => Some(0),
             Phase::Complete => None,
@@ -158,6 +173,7 @@ impl Phase {
             Phase::Teach { version } => ("teach", Some(("version", version))),
             Phase::Sample { step } => ("sample", Some(("step", step + 1))),
             Phase::Train { step } => ("train", Some(("step", step + 1))),
+            Phase::CheckDrift { version } => ("check_drift", Some(("version", version))),
             Phase::Spell => ("spell", None),
             Phase::Answer => ("answer", None),
             Phase::Complete => ("complete", None),
@@ -167,7 +183,9 @@ impl Phase {
     /// Whether the phase's questions belong to no step, so that each answer counts on its own.
     pub fn asks(self) -> bool {
         match self {
-            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::Answer => true,
+            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::CheckDrift { .. } | Phase::Answer => {
+                true
+            }
             Phase::Sample { .. } | Phase::Train { .. } | Phase::Complete => false,
         }
     }
@@ -179,6 +197,8 @@ impl Phase {
             Phase::Teach { version } => format!("labelling with {}", model_after(version)),
             Phase::Sample { step } => format!("sampling step {}", step + 1),
             Phase::Train { step } => format!("training step {}", step + 1),
+            Phase::CheckDrift { version: 0 } => "finding the start model's clear answers".into(),
+            Phase::CheckDrift { version } => format!("checking {} for drift", model_after(version)),
             Phase::Spell => "checking the model's answer format".into(),
             Phase::Answer => "answering".into(),
             Phase::Complete => "complete".into(),
@@ -202,4 +222,7 @@ pub struct Recovered {
     pub done: HashSet<Task>,
     /// Fencing epoch of this coordinator.
     pub epoch: u64,
+    /// As [`Terms::clear_anchors`].
+    #[doc(hidden)]
+    pub clear_anchors: u32,
 }

@@ -89,7 +89,7 @@ impl RunState {
             queued: Vec::new(),
             ended: Vec::new(),
             turns: None,
-            terms,
+            terms: Terms { clear_anchors: recovered.clear_anchors, ..terms },
         };
         state.advance(0.0);
         state
@@ -105,6 +105,12 @@ impl RunState {
 
     pub fn terms(&self) -> &Terms {
         &self.terms
+    }
+
+    /// Sets the rows of each check for drift, before the first step is committed.
+    #[doc(hidden)]
+    pub fn set_clear_anchors(&mut self, count: u32) {
+        self.terms.clear_anchors = count;
     }
 
     /// Newest version the store holds.
@@ -189,7 +195,9 @@ impl RunState {
                 self.open_answer_phase();
                 false
             }
-            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } => self.finished_phases.insert(self.phase),
+            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::CheckDrift { .. } => {
+                self.finished_phases.insert(self.phase)
+            }
             Phase::Sample { .. } if self.phase_tasks().len() > self.board.phase_len() => true,
             Phase::Sample { step } => {
                 self.phase = Phase::Train { step };

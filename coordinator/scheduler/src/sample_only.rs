@@ -19,7 +19,8 @@ impl RunState {
         }
 
         // With no steps to train and version 0 in the store, the run does not wait for a learner.
-        let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
+        let mut state =
+            Self::new(Terms { steps: 0, drift: Default::default(), ..terms }, Recovered { committed: 0, ..recovered });
         state.queued = tasks;
         state.served = Some(0);
         state.stored = [0].into();

@@ -175,6 +175,7 @@ fn describe_task(task: Task) -> String {
     let phase = match task.purpose {
         kind if kind.is_of_step() => format!("step {}", task.step + 1),
         TaskKind::Teach => format!("the labelling with {}", model_after(task.step)),
+        kind if kind.checks_drift() => format!("the check for drift of {}", model_after(task.step)),
         _ => format!("the evaluation of {}", model_after(task.step)),
     };
     format!("slot {} of {phase}", task.slot)

@@ -11,6 +11,7 @@ use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step}
 use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::compared::Comparisons;
 use quorum_store::rundir::forgetting::find_forgetting;
+use quorum_store::rundir::list_saved_steps;
 use std::path::Path;
 
 /// Collects the facts for the model card.
@@ -53,6 +54,7 @@ pub(super) fn collect_facts(
         gain,
         compared: Comparisons::shown(run).find_outcomes(weights_sha256),
         forgetting: find_forgetting(run, weights_sha256),
+        drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
         pool_steps: None,

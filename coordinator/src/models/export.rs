@@ -109,6 +109,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         checkpoint.save_with(&to, &merged_weights, &save_options)?;
     }
 
+    warn_of_drift(run, &facts);
     if is_for_user {
         warn_of_regressions(&facts);
     }
@@ -133,6 +134,15 @@ fn make_documents(config: &RunConfig, facts: &Facts) -> Vec<(&'static str, Strin
     let mut documents = vec![("README.md", card(config, facts))];
     documents.extend(schema_files(config));
     documents
+}
+
+fn warn_of_drift(run: &Path, facts: &Facts) {
+    if let Some(drift) = &facts.drift
+        && let Some(check) = drift.find_drift_near(facts.steps)
+    {
+        let has = if check.step == facts.steps { "has" } else { "may have" };
+        notify(&format!("warning: this model {has} drifted: {}; {}", check.describe(), drift.advise_with_command(run)));
+    }
 }
 
 /// Warns if the model learned nothing, or was measured as worse than the start model on any questions.

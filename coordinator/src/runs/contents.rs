@@ -34,6 +34,7 @@ pub(crate) fn load_run(run_dir: &Path, data: Option<&Path>, labels: Option<&Path
     let (mut inputs, data_error) = looked_at(config, super::stored::data_digest(&history))?;
     quorum_store::rundir::reviewed::restore(run_dir, &history, &mut inputs)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
+    inputs.drift.lock_log().clone_from(&recovery.drift);
 
     let note = data_error.map(|error| {
         format!(

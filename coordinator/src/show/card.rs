@@ -101,6 +101,9 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
     );
+    if let Some(check) = facts.drift.as_ref().and_then(|drift| drift.find_drift_near(facts.steps)) {
+        let _ = writeln!(out, "**Its run drifted:** {}.\n", check.describe());
+    }
     let _ = writeln!(
         out,
         "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use \

@@ -163,6 +163,7 @@ fn describe_phase(status: &Value) -> String {
     let version = read_count(status, "/doing/version");
     match read_text(status, "/doing/phase") {
         "evaluate" => Phase::Evaluate { version }.describe() + &done,
+        "check_drift" => Phase::CheckDrift { version }.describe() + &done,
         "teach" => Phase::Teach { version }.describe() + &done,
         "sample" => format!("sampling step {step}{done}"),
         "train" => format!("training step {step}"),

@@ -181,7 +181,13 @@ impl Progress {
         state.is_voter = kind.votes();
         state.noun = noun;
 
-        let questions = count(start.train + start.questions, noun);
+        let mut rows = start.train + start.questions;
+        if kind == SampleOnly::Probe {
+            // Its groups are further tasks on the same questions.
+            rows = start.questions;
+            state.tasks_per_question += start.train.div_ceil(rows.max(1)) as usize;
+        }
+        let questions = count(rows, noun);
         match start.train_aside + start.questions_aside {
             0 if state.is_voter => {}
             0 => self.print(&format!("answering {questions} …")),
@@ -214,7 +220,7 @@ impl Progress {
             stages::announce(&format!("{work} …"));
         } else if self.style == Style::Plain
             && phase.asks()
-            && !matches!(phase, Phase::Answer | Phase::Spell)
+            && !matches!(phase, Phase::Answer | Phase::Spell | Phase::CheckDrift { version: 1.. })
             && !state.is_voter
         {
             line(&format!("{} …", phase.describe()));

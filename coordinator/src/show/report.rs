@@ -2,6 +2,7 @@
 //! forgetting, so it can be regenerated at any time.
 
 use quorum_core::config;
+use quorum_core::drift::Drift;
 use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, NoSignal, assess_with_fields};
 use quorum_labels::evaluate::{BestStep, EvalMetrics, Gains};
@@ -83,6 +84,9 @@ pub struct Report {
     /// With `checkpoint.keep_best`: the saved step with the highest held-out greedy accuracy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub best: Option<BestStep>,
+    /// How many of the start model's clear answers the policy lost. Absent unless the run learns from its own vote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drift: Option<Drift>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -123,6 +127,7 @@ pub fn report(
     let no_signal = NoSignal::find(&recovery.points, &config);
     let dir = Path::new(run_dir);
     let saved_steps = quorum_store::rundir::list_saved_steps(dir, &recovery.checkpoints);
+    let drift = recovery.assess_drift(&config, &saved_steps);
     Ok(Report {
         best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| config.checkpoint.keep_best),
         outcome: Comparisons::shown(dir)
@@ -130,7 +135,8 @@ pub fn report(
             .with_no_signal(no_signal),
         forgetting: find_forgetting(dir, &weights_sha256),
         warnings: of_fields.map(|reason| reason.text.clone()).collect(),
-        verdict: describe_health(health),
+        verdict: describe_health(health.with_drift(drift.as_ref())),
+        drift,
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before, after, gain },
         steps,

@@ -4,6 +4,7 @@ use super::card::fields::rows_by_field;
 use super::line::wrap_words;
 use super::measures::MEASURES;
 use super::report::{EvalReport, Report};
+use quorum_core::drift::Drift;
 use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::FieldAccuracy;
 use std::fmt::Write;
@@ -13,17 +14,35 @@ const WIDTH: usize = 80;
 
 /// The table as text.
 pub fn table(report: &Report) -> String {
-    let outcome = report.outcome.clone().in_run(report.run_dir.as_ref());
+    let mut outcome = report.outcome.clone();
+    if let Some(drift) = report.drift.as_ref().filter(|drift| drift.has_drifted() && drift.good_step > 0) {
+        outcome.next =
+            outcome.next.replacen("compare RUN_DIR", &format!("compare RUN_DIR --step {}", drift.good_step), 1);
+    }
+    let outcome = outcome.in_run(report.run_dir.as_ref());
     let mut lines = outcome.lines();
     lines.splice(1..1, report.warnings.iter().map(|warning| format!("warning: {warning}")));
     let outcome_lines: Vec<String> = lines.iter().flat_map(|line| wrap_words(line, WIDTH)).collect();
     // Writing to a String cannot fail, so the parts ignore the result of `writeln!`.
-    let mut out = outcome_lines.join("\n") + "\n\n";
+    let mut out = String::new();
+    write_drift_warning(&mut out, report);
+    out += &(outcome_lines.join("\n") + "\n\n");
     write_accuracy(&mut out, &report.eval);
     write_training_summary(&mut out, report);
     write_skipped(&mut out, report);
     write_paths(&mut out, report);
     out
+}
+
+/// Says first of all that the model has drifted, and what to use instead.
+fn write_drift_warning(out: &mut String, report: &Report) {
+    let Some(drift) = report.drift.as_ref().filter(|drift| drift.has_drifted()) else { return };
+    write_paragraph(out, &format!("drifted: {}", drift.line));
+    write_paragraph(out, drift.advise());
+    if let Some(command) = drift.format_export_command(report.run_dir.as_ref()) {
+        let _ = writeln!(out, "  {command}");
+    }
+    let _ = writeln!(out);
 }
 
 fn write_accuracy(out: &mut String, eval: &EvalReport) {
@@ -63,11 +82,15 @@ fn write_training_summary(out: &mut String, report: &Report) {
     if let Some(known) = &report.known_labels {
         write_paragraph(out, &known.line());
     }
-    if !report.verdict.is_empty() && !report.outcome.nothing_learned {
+    let is_said_first = report.drift.as_ref().is_some_and(|drift| report.verdict.ends_with(&drift.line));
+    if !report.verdict.is_empty() && !report.outcome.nothing_learned && !is_said_first {
         write_paragraph(out, &format!("training stability: {}", report.verdict));
     }
+    if let Some(drift) = report.drift.as_ref().filter(|drift| !drift.has_drifted()) {
+        write_paragraph(out, &format!("drift check: {}", drift.line));
+    }
     if !report.halted.is_empty() {
-        write_paragraph(out, &report.halted);
+        write_with_commands(out, &report.halted);
     }
 
     let _ = writeln!(
@@ -80,6 +103,21 @@ fn write_training_summary(out: &mut String, report: &Report) {
     if !report.extended_from.is_empty() {
         let from: Vec<String> = report.extended_from.iter().map(u64::to_string).collect();
         let _ = writeln!(out, "extended after step {}: docs/resume.md says what that means", from.join(", "));
+    }
+}
+
+/// Gives each command of a text a line of its own, so that it can be pasted. A command follows a colon, and ends at a
+/// semicolon.
+fn write_with_commands(out: &mut String, mut text: &str) {
+    while let Some(colon) = text.find(": quorum ") {
+        write_paragraph(out, &text[..=colon]);
+        let rest = &text[colon + ": ".len()..];
+        let (command, after) = rest.split_once("; ").unwrap_or((rest, ""));
+        let _ = writeln!(out, "  {command}");
+        text = after;
+    }
+    if !text.is_empty() {
+        write_paragraph(out, text);
     }
 }
 
@@ -98,7 +136,9 @@ fn write_paths(out: &mut String, report: &Report) {
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() && !report.outcome.nothing_learned {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
-        let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
+        if !report.drift.as_ref().is_some_and(Drift::has_drifted) {
+            let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
+        }
         if let Some(best) = report.best {
             let _ = writeln!(out, "best step      {}, with {:.1} % greedy", best.step, 100.0 * best.greedy);
             let _ = writeln!(out, "               quorum export {quoted_dir} --step best --to DIR");
@@ -153,6 +193,7 @@ mod tests {
         let report = Report {
             warnings: Vec::new(),
             best: None,
+            drift: None,
             known_labels: None,
             forgetting: None,
             eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },

@@ -1,6 +1,6 @@
 //! The possible answers to one question, as a table that maps each spelling to the name of its choice.
 
-use super::options::letter;
+use super::options::{LETTERS, letter};
 use super::pattern::{group, pattern};
 use super::prose::{option, tidy};
 use super::{Answer, Grader, MAX_BYTES};
@@ -89,6 +89,12 @@ impl Choices {
 
     pub fn is_empty(&self) -> bool {
         self.spellings.is_empty()
+    }
+
+    /// The texts of the options, if their names are the letters from A to at most Z.
+    pub(super) fn list_options(&self) -> Option<Vec<String>> {
+        let has_letters = self.lettered && self.spellings.len() <= LETTERS;
+        has_letters.then(|| self.spellings.iter().map(|spelling| spelling.text.trim().to_owned()).collect())
     }
 
     /// The letter of the option with this index, counted from 0.

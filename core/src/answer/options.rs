@@ -2,9 +2,10 @@
 //! Readers of data and the grader both use this.
 
 use super::pattern::pattern;
+use std::ops::Range;
 
 /// The number of options that have a letter, A to Z.
-const LETTERS: usize = 26;
+pub(super) const LETTERS: usize = 26;
 
 /// What stands before and after an option's letter. The three together are its marker, such as `(B)`.
 struct MarkerStyle {
@@ -121,6 +122,59 @@ fn find_marker(line: &str, marker: &str) -> Option<usize> {
 fn looks_like_option(item: &str) -> bool {
     let last_word = item.rsplit(' ').next();
     !item.is_empty() && !item.ends_with('?') && !matches!(last_word, Some("and" | "or"))
+}
+
+/// Finds each place where the text lists these options under their letters. Returns the bytes of each option's text.
+pub(super) fn find_lists(text: &str, options: &[String]) -> Vec<Vec<Range<usize>>> {
+    let mut lists: Vec<Vec<Range<usize>>> = Vec::new();
+    let mut searched = 0;
+    for (start, _) in text.match_indices(['A', '(', '（']) {
+        if start < searched {
+            continue;
+        }
+        if let Some(list) = MARKER_STYLES.iter().find_map(|style| locate_list(text, start, options, style)) {
+            searched = list.last().map_or(start, |last| last.end);
+            lists.push(list);
+        }
+    }
+    lists
+}
+
+/// The bytes of each option's text, if a list of this style begins at `start`.
+fn locate_list(text: &str, start: usize, options: &[String], style: &MarkerStyle) -> Option<Vec<Range<usize>>> {
+    let is_separator = |c: char| c.is_whitespace() || matches!(c, ',' | ';' | '；');
+    let mut places: Vec<Range<usize>> = Vec::new();
+    let mut rest = &text[start..];
+    for (index, option) in options.iter().enumerate() {
+        let marked = style.strip_marker(rest.trim_start_matches(is_separator), &letter(index))?.trim_start();
+        rest = marked.strip_prefix(option.as_str())?;
+        places.push(text.len() - marked.len()..text.len() - rest.len());
+    }
+    // The list goes on after a line that was not understood, or its last option is wrapped.
+    let next_marker = style.format_marker(options.len());
+    let has_more_options = rest.lines().take(3).any(|line| line.trim_start().starts_with(&next_marker));
+    if has_more_options || pattern!(r"^ *\r?\n *\p{Ll}").is_match(rest) {
+        return None;
+    }
+
+    let (last, others) = options.split_last()?;
+    let last_place = places.last_mut()?;
+    if !text[start..last_place.start].contains('\n') {
+        last_place.end = last_place.start + find_end_of_option(last, others)?;
+    }
+    Some(places)
+}
+
+/// In a list on one line, the `last` option runs on into any instruction after it. `None` if its end is in doubt.
+fn find_end_of_option(last: &str, others: &[String]) -> Option<usize> {
+    const SLACK_CHARS: usize = 12;
+
+    let instruction =
+        pattern!(r"(?:\.? |。 ?)(?:(?:Answer|Please|Choose|Select|Give|Respond|Reply|Output|Think|Explain|Put)\b|请)");
+    let is_usual = others.iter().any(|option| instruction.is_match(option));
+    let end = instruction.find(last).filter(|_| !is_usual).map_or(last.len(), |found| found.start());
+    let longest = others.iter().map(|option| option.chars().count()).max()?;
+    (last[..end].chars().count() <= 2 * longest + SLACK_CHARS).then_some(end)
 }
 
 /// Options on lines of their own, anywhere in the text; empty unless there are two or more, lettered from A on.

@@ -38,7 +38,7 @@ pub fn digest(config: &RunConfig) -> String {
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
     c.checkpoint = CheckpointSection::default();
     // The sentinel may be reconfigured on resume; its earlier actions are in the ledger.
-    c.sentinel = SentinelSection::default();
+    c.sentinel = SentinelSection { drift: false, ..SentinelSection::default() };
     c.cache = CacheSection::default();
     c.forgetting = ForgettingSection::default();
     // The replayed questions and their answers are stored in the ledger.

@@ -13,6 +13,7 @@ mod load;
 mod merge;
 mod methods;
 mod overlay;
+mod own_vote;
 mod presets;
 mod prompt_files;
 mod recipes;
@@ -132,6 +133,7 @@ impl RunConfig {
             TaskKind::Teach => self.imitates(),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => false,
             TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => false,
+            TaskKind::AnchorVote | TaskKind::AnchorGreedy => false,
         };
         rewarded && self.rollout.reward.rule().judged.is_some()
     }
@@ -172,7 +174,8 @@ impl RunConfig {
         let is_first_or_last = version == 0 || version >= self.run.steps;
         let evaluates = self.has_test() && version.is_multiple_of(self.eval.every);
         let begins_round = self.teacher_rounds().iter().any(|round| round.start == version);
-        samples_in_steps || is_first_or_last || evaluates || begins_round
+        let checks_drift = crate::drift::DriftSchedule::from_config(self, usize::MAX).checks(version);
+        samples_in_steps || is_first_or_last || evaluates || begins_round || checks_drift
     }
 
     /// The most tokens of any response that a worker generates.

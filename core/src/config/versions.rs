@@ -10,6 +10,8 @@ pub fn keep_stored_versions(config: &mut RunConfig, stored: &RunConfig) {
     config.data.rules = rules::data::version_to_resume(config.data.rules, stored.data.rules);
     config.vote.rules = config.vote.rules.min(stored.vote.rules);
     config.pool.rules = config.pool.rules.min(stored.pool.rules);
+    // The start model's votes cannot be taken later.
+    config.sentinel.drift &= stored.sentinel.drift;
 }
 
 impl DataSection {

@@ -116,6 +116,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("run.report_to", "[]"), ("run.project", "''"), ("run.name", "''")],
     &[("rollout.reward_functions", "[]"), ("rollout.reward_kwargs", "''"), ("rollout.ground_truth", "'label'")],
     &[("optim.warmup_ratio", "0.0")],
+    &[("view.rotate_options", "false")],
+    &[("sentinel.drift", "false")],
 ];
 
 /// Parses a legacy value.

@@ -60,7 +60,7 @@
 //!   - Collapsing: with `rollout.blind_share`: half of the majorities or more are the same without the images, 30
 //!     points more than at the start.
 //!   - Watch: 15 points more than at the start.
-//! - `drift`
+//! - `drift`, which the check of the module `drift` also reports
 //!   - Collapsing: with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities are retained than
 //!     at the start (taken as 75 % at least), and 3 standard errors.
 //!   - Watch: 10 points and 2 standard errors; neither applies if labels, a program or another run supply the signal.
@@ -102,6 +102,7 @@ mod tests;
 mod trend;
 
 use crate::config::RunConfig;
+use crate::drift::Drift;
 use crate::text::count;
 use fields::FieldShares;
 #[doc(hidden)]
@@ -172,6 +173,23 @@ pub struct Health {
     /// A one-line summary for users.
     pub line: String,
     pub reasons: Vec<Reason>,
+}
+
+impl Health {
+    /// Adds the result of the check for drift. It leads unless the run is failing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_drift(mut self, drift: Option<&Drift>) -> Self {
+        let Some(reason) = drift.and_then(Drift::to_reason) else { return self };
+        if reason.level >= self.level {
+            self.level = reason.level;
+            self.line.clone_from(&reason.text);
+        }
+        self.reasons.retain(|other| other.rule != reason.rule);
+        let graver = self.reasons.partition_point(|other| other.level > reason.level);
+        self.reasons.insert(graver, reason);
+        self
+    }
 }
 
 /// Assumed standard deviation of a per-group metric, used to estimate the noise of its mean.

@@ -59,7 +59,7 @@ impl Rollbacks {
     }
 
     /// Whether a rollback discarded this version.
-    fn abandoned(&self, version: u64) -> bool {
+    pub(crate) fn abandoned(&self, version: u64) -> bool {
         self.0.iter().any(|rollback| rollback.to < version && version <= rollback.steps.start)
     }
 

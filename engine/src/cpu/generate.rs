@@ -312,6 +312,19 @@ mod tests {
             let score = |packs| engine.score(&weights, packs, &policy).unwrap();
             assert_eq!(score(&packs[..]), Vec::from_iter(packs.chunks(1).flat_map(score)), "{family}");
 
+            let compute_gradient = |questions| {
+                let mut trainer = crate::Trainer::new(engine.clone(), 2, crate::AdamW::default());
+                let weigh = |pack: usize, _: &crate::PackScores| vec![vec![1.0 + pack as f32; 3], vec![-1.0; 3]];
+                let scores = trainer.accumulate_by_question(&weights, &packs, questions, &policy, &weigh).unwrap();
+                assert_eq!(scores, score(&packs[..]), "{family}");
+                trainer.gradient().to_vec()
+            };
+            let apart = compute_gradient(None);
+            let shared = compute_gradient(Some(&[0, 0, 0, 1, 2]));
+            let norm: f32 = apart.iter().map(|a| a * a).sum();
+            let error: f32 = apart.iter().zip(&shared).map(|(a, b)| (a - b).powi(2)).sum();
+            assert!(error > 0.0 && error < 1e-9 * norm, "{family}: {error} of {norm}");
+
             let requests = prompts.each_ref().map(|prompt| GenRequest {
                 prompt,
                 samples: vec![SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 }],

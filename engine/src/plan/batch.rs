@@ -30,7 +30,7 @@ pub enum Sharing {
     /// Also the tokens that they begin with alike.
     /// Such a batch has [`PackRows::forks`], which the exact backend alone reads.
     Stems,
-    /// Also the images, and the text around them, that adjacent prompts begin with. For the forward pass only.
+    /// Also the images, and the text around them, that adjacent prompts begin with.
     Images,
 }
 

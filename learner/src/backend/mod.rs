@@ -28,11 +28,12 @@ pub(crate) trait Backend {
     fn score(&mut self, cx: Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError>;
 
     /// Scores `packs`, asks `objective` for dL/dlogp of each, and adds the gradient.
-    /// Numbers that are not finite are [`EngineError::NotFinite`].
+    /// Numbers that are not finite are [`EngineError::NotFinite`]. `questions` has the prompt index of each pack.
     fn backward(
         &mut self,
         cx: Context<'_>,
         packs: &[Pack],
+        questions: &[usize],
         objective: &Objective,
     ) -> Result<Vec<PackScores>, LearnerError>;
 

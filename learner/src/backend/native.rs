@@ -138,9 +138,11 @@ impl Backend for Native {
         &mut self,
         cx: Context<'_>,
         packs: &[Pack],
+        questions: &[usize],
         objective: &Objective,
     ) -> Result<Vec<PackScores>, LearnerError> {
-        let scores = self.trainer.accumulate(&self.weights, packs, cx.policy, objective);
+        let questions = crate::encode::keeps_questions_together(cx.config).then_some(questions);
+        let scores = self.trainer.accumulate_by_question(&self.weights, packs, questions, cx.policy, objective);
         if let Some(bytes) = self.trainer.engine().gpu_memory() {
             metrics::gpu_memory(cx.group.share().rank, bytes);
         }

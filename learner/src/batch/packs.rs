@@ -34,6 +34,9 @@ pub struct Outline {
     /// Estimated tokens of each pack, if packs are balanced across ranks by size.
     /// `None` if ranks are assigned whole lanes.
     pub tokens: Option<Vec<usize>>,
+    /// Whether whole questions take turns among the lanes, instead of single packs.
+    #[doc(hidden)]
+    pub by_question: bool,
 }
 
 impl Outline {
@@ -51,6 +54,10 @@ impl Outline {
     pub(crate) fn owners(&self, packs: &Range<usize>, share: Share) -> Vec<usize> {
         match self.tokens.as_ref().and_then(|tokens| tokens.get(packs.clone())) {
             Some(tokens) => balance(tokens, share.world),
+            None if self.by_question => {
+                let questions = self.packs.get(packs.clone()).unwrap_or_default().chunk_by(|a, b| a.0 == b.0);
+                questions.enumerate().flat_map(|(i, question)| vec![share.owner(i); question.len()]).collect()
+            }
             None => (0..packs.len()).map(|i| share.owner(i)).collect(),
         }
     }

@@ -9,7 +9,7 @@ use quorum_learner::share::Share;
 /// Two packs per prompt, except for the prompt indices in `without`.
 fn outline(prompts: usize, without: &[usize]) -> Outline {
     let packs = (0..prompts).filter(|s| !without.contains(s)).flat_map(|s| [(s, 0, 0), (s, 1, 0)]).collect();
-    Outline { packs, prompts, counted: (0..prompts).map(|s| (s, s + 1)).collect(), tokens: None }
+    Outline { packs, prompts, counted: (0..prompts).map(|s| (s, s + 1)).collect(), ..Outline::default() }
 }
 
 #[test]
@@ -93,4 +93,15 @@ fn packs_that_are_dealt_by_tokens_give_ranks_equal_work() {
     };
     assert_eq!(work(&by_lane), [3000, 1000]);
     assert_eq!(work(&Outline { tokens: Some(tokens.into()), ..by_lane }), [2000, 2000]);
+}
+
+#[test]
+fn the_orders_of_a_question_go_to_one_rank() {
+    let outline = Outline { by_question: true, ..outline(4, &[1]) };
+    let list_own = |rank| {
+        let share = Share { rank, world: 2, lanes: 2 };
+        Vec::from_iter(own_packs(&outline, &gradient_batches(&outline, 1, share), share))
+    };
+    assert_eq!(list_own(0), [(0, 0, 0), (0, 1, 0), (3, 0, 0), (3, 1, 0)]);
+    assert_eq!(list_own(1), [(2, 0, 0), (2, 1, 0)]);
 }

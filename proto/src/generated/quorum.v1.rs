@@ -460,6 +460,9 @@ pub struct PromptSpec {
     /// The beginning of the assistant's turn, which the model continues.
     #[prost(string, optional, tag = "5")]
     pub prefill: ::core::option::Option<::prost::alloc::string::String>,
+    /// The text with its options rotated, for view 1, 2 and so on. If there are any, no view changes the images.
+    #[prost(string, repeated, tag = "6")]
+    pub rotated_texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SampleSpec {
@@ -861,6 +864,8 @@ pub enum Purpose {
     Blind = 6,
     Anchor = 7,
     Spell = 8,
+    AnchorVote = 9,
+    AnchorGreedy = 10,
 }
 impl Purpose {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -878,6 +883,8 @@ impl Purpose {
             Self::Blind => "PURPOSE_BLIND",
             Self::Anchor => "PURPOSE_ANCHOR",
             Self::Spell => "PURPOSE_SPELL",
+            Self::AnchorVote => "PURPOSE_ANCHOR_VOTE",
+            Self::AnchorGreedy => "PURPOSE_ANCHOR_GREEDY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -892,6 +899,8 @@ impl Purpose {
             "PURPOSE_BLIND" => Some(Self::Blind),
             "PURPOSE_ANCHOR" => Some(Self::Anchor),
             "PURPOSE_SPELL" => Some(Self::Spell),
+            "PURPOSE_ANCHOR_VOTE" => Some(Self::AnchorVote),
+            "PURPOSE_ANCHOR_GREEDY" => Some(Self::AnchorGreedy),
             _ => None,
         }
     }

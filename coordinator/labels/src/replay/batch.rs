@@ -87,6 +87,7 @@ impl RunInputs {
         let name_blob =
             |hash: &String| self.blobs.get(hash).map_or_else(|| hash.clone(), |image| self.name_blob(image));
         let prompt = v1::PromptSpec {
+            rotated_texts: Vec::new(),
             row: n,
             text: row.question.clone(),
             system: row.system.clone(),

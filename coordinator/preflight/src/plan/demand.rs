@@ -10,6 +10,9 @@ use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
 
+/// The options of a multiple-choice question, each of whose rotations is a prompt of its own.
+const USUAL_OPTIONS: u32 = 4;
+
 /// A run's settings, and what is known of its data.
 pub(super) struct Workload<'a> {
     pub config: &'a RunConfig,
@@ -39,7 +42,8 @@ fn collect_sizes(workload: &Workload, cores: u64, workers: u64) -> Demand {
     let r = &c.rollout;
     let t = &c.teacher;
     let sampled = c.objective.kind.samples();
-    let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
+    let orders = if c.view.rotate_options { USUAL_OPTIONS.min(r.group_size) } else { 1 };
+    let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(orders)) } else { (1, 1) };
     let group = u64::from(group);
     // The responses of two teacher generations are held at once.
     let teacher_responses =

@@ -200,7 +200,8 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
             OnTrip::Stop => 2,
             OnTrip::Rollback => 3,
         };
-        let keep = u64::from(settings.keep) + lasting + guarded;
+        let before_drift = u64::from(quorum_core::drift::DriftSchedule::from_config(c, usize::MAX).rows > 0);
+        let keep = u64::from(settings.keep) + lasting + guarded.max(before_drift);
         let tokens = u64::from(c.rollout.max_new_tokens);
         let copies = 3 + u64::from(c.objective.averages() || c.teacher.averages());
         let mut need =

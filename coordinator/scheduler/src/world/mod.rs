@@ -265,6 +265,7 @@ impl World {
             committed: self.committed,
             done: self.durable.keys().filter(open).copied().collect(),
             epoch: self.epoch,
+            clear_anchors: 0,
         };
         self.state = RunState::new(self.state.terms().clone(), recovered);
         assert_eq!(self.state.committed(), self.committed);

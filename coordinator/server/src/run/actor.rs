@@ -91,8 +91,10 @@ pub fn terms_of(inputs: &RunInputs) -> Terms {
         refill: inputs.refill(),
         blind: inputs.blind(),
         anchors: inputs.anchors,
+        drift: inputs.drift.schedule,
+        clear_anchors: 0,
         spelled: inputs.spelled(),
-        questions: if c.eval.enabled { inputs.questions() } else { 0 },
+        questions: if c.eval.enabled || inputs.is_probe() { inputs.questions() } else { 0 },
         eval_every: c.eval.every,
         lessons: inputs.questions_by_teacher(),
         lease_seconds: c.lease_seconds(),
@@ -128,6 +130,7 @@ pub fn start(parts: Parts) -> Handle {
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
     let mut recovery = parts.recovery;
     parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
+    *parts.material.drift.lock_log() = std::mem::take(&mut recovery.drift);
     recovery.spelled.drain(..).for_each(|(prompt_index, response)| parts.material.add_spelled(prompt_index, response));
     if let Some(second) = recovery.checkpoints.get(1) {
         parts.material.teacher.forget_responses_before(second.steps);
@@ -193,6 +196,7 @@ impl Actor {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         self.recall_without_signal().await;
+        self.recall_drift();
         self.react().await;
         self.end_if_lost().await;
         let arrivals = self.answers.arrivals();

@@ -75,6 +75,7 @@ impl Actor {
             TaskKind::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => return false,
             TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => return false,
+            TaskKind::AnchorVote | TaskKind::AnchorGreedy => return false,
         };
         // Refill prompts do not count.
         task.slot < prompt_count && self.given_up.count(task) >= prompt_count && prompt_count > 1
@@ -95,6 +96,11 @@ impl Actor {
             }
             // The other rows reveal the spelling, and this row fails again when it is scored.
             TaskKind::Spell => {
+                return Ok(vec![self.empty_vote(task)?]);
+            }
+            // The check for drift changes no weight, so it must not make the run skip a row.
+            TaskKind::AnchorVote | TaskKind::AnchorGreedy => {
+                tracing::info!(row, ?reasons, "the check for drift leaves out a row");
                 return Ok(vec![self.empty_vote(task)?]);
             }
             // The prompt itself is not at fault, so it is not skipped.

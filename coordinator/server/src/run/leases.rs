@@ -208,6 +208,9 @@ impl Actor {
             if task.purpose == TaskKind::Teach && self.state.phase() != (Phase::Teach { version: task.step }) {
                 self.announce_teacher(task.step);
             }
+            if task.purpose.checks_drift() && self.state.phase() != (Phase::CheckDrift { version: task.step }) {
+                self.announce_drift(task.step).await;
+            }
         }
         self.react().await;
     }

@@ -4,6 +4,7 @@ mod actor;
 mod answers;
 mod command;
 mod counts;
+mod drift;
 mod epoch;
 mod error;
 mod failures;

@@ -74,6 +74,7 @@ impl Actor {
         tally.quarantined = recovery.quarantined;
         tally.rewinds += 1;
         self.evaluations = recovery.evaluations;
+        *inputs.drift.lock_log() = recovery.drift;
         self.given_up = GivenUp::new(recovery.bad_rows);
         self.sound = None;
         inputs.teacher.forget_after(history.committed());

@@ -36,7 +36,7 @@ impl Actor {
     }
 
     /// The action to take if the sentinel trips now.
-    fn on_trip(&self) -> OnTrip {
+    pub(super) fn on_trip(&self) -> OnTrip {
         let config = &self.inputs.config;
         let sentinel = &self.guard.sentinel;
         match config.sentinel.on_trip {
@@ -55,6 +55,7 @@ impl Actor {
         let under_way =
             sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
         let tripped = sentinel.bad().is_some_and(|(held, _)| held >= config.sentinel.patience);
+        let tripped = tripped || self.find_drift().is_some();
         let begins = tripped && step == self.state.committed() && self.on_trip() == OnTrip::Rollback;
         under_way.map(|r| r.to).or_else(|| begins.then(|| self.way_back()))
     }
@@ -82,11 +83,15 @@ impl Actor {
     pub(super) async fn end_if_lost(&mut self) {
         let config = &self.inputs.config;
         let committed = self.state.committed();
-        let Some((held, reason)) = self.guard.sentinel.bad() else { return };
-        let stops = self.on_trip() == OnTrip::Stop && held >= config.sentinel.patience;
-        if !stops || committed >= self.state.terms().steps || self.ended() {
+        if self.on_trip() != OnTrip::Stop || committed >= self.state.terms().steps || self.ended() {
             return;
         }
+        let drift = self.find_drift().and_then(|drift| drift.to_reason());
+        let (held, reason) = match (&drift, self.guard.sentinel.bad()) {
+            (Some(reason), _) => (None, reason),
+            (None, Some((held, reason))) if held >= config.sentinel.patience => (Some(held), reason),
+            (None, _) => return,
+        };
         let good = self.good_checkpoint();
         let halt = HaltPoint { committed, held, rollbacks: self.rollbacks_before(committed) };
         let why = explain_halt(self.dir.path(), config, halt, reason, good);
@@ -101,12 +106,18 @@ impl Actor {
 
     /// The step count of the newest checkpoint from before the run began to degrade.
     fn good_checkpoint(&self) -> Option<u64> {
+        if let Some(drift) = self.find_drift() {
+            return (drift.good_step > 0).then_some(drift.good_step);
+        }
         self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
     }
 
     /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings
     /// differed when it was due.
     fn way_back(&self) -> u64 {
+        if let Some(drift) = self.find_drift() {
+            return drift.good_step;
+        }
         let target = self.guard.sentinel.last_good();
         if target == 0 || self.there().any(|c| c.steps == target) {
             target
@@ -120,6 +131,7 @@ impl Actor {
     pub(super) fn guarded(&self) -> Vec<u64> {
         let sentinel = &self.guard.sentinel;
         let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
+        steps.extend(self.assess_drift().map(|drift| drift.good_step));
         match self.inputs.config.sentinel.on_trip {
             OnTrip::Note => {}
             OnTrip::Stop => {
@@ -153,8 +165,8 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
 struct HaltPoint {
     /// Committed steps.
     committed: u64,
-    /// Steps for which the condition has held.
-    held: u32,
+    /// Steps for which the condition has held. A check for drift needs no patience.
+    held: Option<u32>,
     rollbacks: u32,
 }
 
@@ -163,13 +175,11 @@ fn explain_halt(dir: &Path, config: &RunConfig, halt: HaltPoint, reason: &Reason
     let run = shell::path(dir);
     let tried =
         if halt.rollbacks == 0 { String::new() } else { format!(" and {}", count(halt.rollbacks.into(), "rollback")) };
-    let why = format!(
-        "the sentinel ended the run after step {}{tried}: {} for {}: {}",
-        halt.committed,
-        reason.level.word(),
-        count(halt.held.into(), "step"),
-        reason.text
-    );
+    let condition = match halt.held {
+        Some(held) => format!("{} for {}", reason.level.word(), count(held.into(), "step")),
+        None => reason.rule.to_owned(),
+    };
+    let why = format!("the sentinel ended the run after step {}{tried}: {condition}: {}", halt.committed, reason.text);
     let way = match good {
         Some(steps) => {
             let to = shell::path(Path::new(&format!("{}-step-{steps}", dir.display())));
@@ -184,7 +194,7 @@ fn explain_halt(dir: &Path, config: &RunConfig, halt: HaltPoint, reason: &Reason
             let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
             format!(
                 "the last good checkpoint is that of step {steps}; start a new run from it with: quorum export {run} \
-                 --step {steps} --to {to} && quorum train --config {run}/config.resolved.toml --model {to} --set \
+                 --step {steps} --to {to} --dtype f32 && quorum train --config {run}/config.resolved.toml --model {to} --set \
                  run.dir={mirror}{slower}"
             )
         }
@@ -203,7 +213,7 @@ mod tests {
     #[test]
     fn the_end_says_why_and_how_to_go_on() {
         let reason = |level| Reason { rule: "kl", level, text: "it is lost".into(), keys: &["objective.beta"] };
-        let halt = |rollbacks| HaltPoint { committed: 70, held: 5, rollbacks };
+        let halt = |rollbacks| HaltPoint { committed: 70, held: Some(5), rollbacks };
         let mut config = RunConfig::default();
         let message = |config: &RunConfig, level, good| {
             explain_halt(Path::new("runs/x y"), config, halt(0), &reason(level), good)
@@ -211,7 +221,7 @@ mod tests {
         let text = message(&config, Level::Collapsing, Some(50));
         for part in [
             "after step 70: collapsing for 5 steps: it is lost;",
-            "quorum export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
+            "quorum export 'runs/x y' --step 50 --to 'runs/x y-step-50' --dtype f32 && ",
             "--model 'runs/x y-step-50' --set run.dir= --set optim.learning_rate=5e-7;",
             "quorum resume 'runs/x y' --set sentinel.on_trip=note",
         ] {

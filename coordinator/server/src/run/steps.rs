@@ -256,6 +256,10 @@ impl Actor {
         if let Some(ratio) = anchors.share() {
             measured.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
         }
+        let checks = self.inputs.drift.lock_log().list_checks();
+        if let Some(check) = checks.iter().find(|check| check.step == step) {
+            measured.extend([("drift_lost_ratio".into(), check.lost_share())]);
+        }
         let record = self.observed.tally.record(&self.epoch, &self.inputs, &groups, measured, request);
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);

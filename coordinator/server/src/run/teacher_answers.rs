@@ -34,6 +34,10 @@ impl Actor {
             (TaskKind::Spell, TeacherAnswer { response: Some(response), .. }) => {
                 self.inputs.add_spelled(task.slot, response)
             }
+            (TaskKind::AnchorVote, answer) => self.inputs.drift.lock_log().add_start_vote(task.slot, &answer.vote),
+            (TaskKind::AnchorGreedy, answer) => {
+                self.inputs.drift.lock_log().add_greedy_answer(task.step, task.slot, &answer.vote);
+            }
             _ => {}
         }
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })

@@ -57,7 +57,10 @@ impl RolloutService {
         let Task { purpose: kind, step, slot: prompt_index } = grant.task;
         let prompt = inputs.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
         let scored = inputs.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
-        let samples = if scored.is_some() { vec![(0, 0)] } else { kind.samples(&inputs.config) };
+        let samples = match scored {
+            Some(_) => vec![(0, 0)],
+            None => inputs.list_samples(grant.task).map_err(|e| Status::internal(e.to_string()))?,
+        };
         let samples = samples.into_iter().map(|(sample, augmentation)| v1::SampleSpec { sample, view: augmentation });
         let candidates =
             scored.iter().flat_map(|all| &all.prefixes).map(|(tokens, _)| v1::Candidate { tokens: tokens.clone() });

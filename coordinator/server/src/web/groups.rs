@@ -183,6 +183,7 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
                 "tokens": completion.map(|c| c.tokens.len()),
                 "logprob": logprob,
                 "view": completion.map(|c| c.view),
+                "order": completion.and_then(|c| source.inputs.describe_order(row.prompt, c.view)),
                 "finish": completion.map(|c| if c.finish() == v1::Finish::Length { "length" } else { "stop" }),
             })
         })

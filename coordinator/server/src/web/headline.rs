@@ -24,6 +24,8 @@ pub(super) fn describe_method(config: &RunConfig) -> String {
         "the voters' labels".to_owned()
     } else if config.teacher.votes() {
         "a teacher's majority".to_owned()
+    } else if config.view.rotate_options {
+        "each group's majority across the orders of the options".to_owned()
     } else if config.view.count > 1 {
         format!("each group's majority across {} views", config.view.count)
     } else {

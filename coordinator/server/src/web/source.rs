@@ -11,6 +11,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
+use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{Health, NoSignal, Probe, assess_with_fields};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Outcome;
@@ -204,9 +205,22 @@ impl Source {
     pub async fn judged(self: &Arc<Self>, evaluations: Value) -> Result<(usize, String, Health), ApiError> {
         self.read(move |source| {
             let columns = source.columns()?;
-            Ok((columns.len(), columns.digest().to_owned(), judge(&columns, &evaluations, &source.inputs.config)))
+            let drift = source.inputs.assess_drift(&Rollbacks::from_points(columns.points()), &[]);
+            let health = judge(&columns, &evaluations, &source.inputs.config).with_drift(drift.as_ref());
+            Ok((columns.len(), columns.digest().to_owned(), health))
         })
         .await
+    }
+
+    /// Which model to use instead, if the run has drifted.
+    fn advise_on_drift(&self) -> Result<Option<String>, ApiError> {
+        let dir = Path::new(&self.run_dir);
+        let checkpoints = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
+        let read_step = |entry: std::fs::DirEntry| entry.file_name().to_str()?.strip_prefix("step-")?.parse().ok();
+        let saved_steps = Vec::from_iter(checkpoints.filter_map(read_step));
+        let rollbacks = Rollbacks::from_points(self.columns()?.points());
+        let drift = self.inputs.assess_drift(&rollbacks, &saved_steps).filter(|drift| drift.has_drifted());
+        Ok(drift.map(|drift| drift.advise_with_command(dir)))
     }
 
     /// What these evaluations alone show. This reads nothing from the disk.
@@ -267,6 +281,12 @@ impl Source {
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
         let (steps, digest, health) = self.judged(evaluations.clone()).await?;
         let outcome = self.find_outcome(&evaluations, &status).await?;
+        let drift_checks = self.inputs.drift.lock_log().list_checks();
+        let drift_advice = if health.reasons.iter().any(|reason| reason.rule == "drift") {
+            self.read(|source| source.advise_on_drift()).await?
+        } else {
+            None
+        };
         let now = status.get("reason").filter(|_| status.get("state").is_some_and(|state| state == "halted"));
         let halted = now.and_then(Value::as_str).or(self.halted.as_deref());
         Ok(json!({
@@ -289,6 +309,8 @@ impl Source {
             "note": self.note,
             "halted": halted,
             "evaluations": evaluations,
+            "drift_checks": drift_checks,
+            "drift_advice": drift_advice,
             "status": status,
         }))
     }

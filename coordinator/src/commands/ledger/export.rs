@@ -22,7 +22,9 @@ struct ResponseRow<'a> {
     in_step: bool,
     record: Option<&'a Record>,
     image: Option<String>,
-    answer: Option<&'a str>,
+    /// The question and the answer have the options in the order that the response saw.
+    question: Option<String>,
+    answer: Option<String>,
     /// Responses of the group with the same answer.
     votes: Option<u64>,
     /// None once it was pruned.
@@ -134,7 +136,14 @@ fn list_rows<'a>(
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
         let completion = entry.response(sample);
+        let rotated =
+            record.zip(completion).and_then(|(record, seen)| run.inputs.show_as_seen(record, seen.view, answer));
+        let (question, answer) = match rotated {
+            Some((question, answer)) => (Some(question), answer),
+            None => (record.map(|record| record.question.clone()), answer.map(str::to_owned)),
+        };
         ResponseRow {
+            question,
             entry,
             input_row,
             sample,
@@ -162,8 +171,8 @@ fn make_columns(rows: &[ResponseRow<'_>]) -> [(&'static str, Cells); 17] {
         ("slot", whole(|row| row.in_step.then_some(row.entry.prompt_index.into()))),
         ("sample", whole(|row| Some(row.sample as u64))),
         ("row", whole(|row| Some(row.input_row))),
-        ("question", text(|row| row.record.map(|record| record.question.clone()))),
-        ("answer", text(|row| row.answer.map(str::to_owned))),
+        ("question", text(|row| row.question.clone())),
+        ("answer", text(|row| row.answer.clone())),
         ("votes", whole(|row| row.votes)),
         ("outcome", text(|row| Some(row.entry.vote.outcome.label().to_owned()))),
         ("reward", real(|row| row.entry.rewards.get(row.sample).map(|reward| f64::from(*reward)))),

@@ -41,7 +41,7 @@ pub(super) fn format_group(run: &RecordedRun, step: u64, prompt_index: u32) -> a
         write_field_votes(&mut out, run, &entry);
     }
     if !config.imitates() {
-        write_responses(&mut out, &entry);
+        write_responses(&mut out, run, &entry);
     } else if !entry.rewards.is_empty() {
         for taught in entry.responses.iter().flatten() {
             write_lines(&mut out, "\ntrained on: ", &taught.text);
@@ -64,7 +64,7 @@ fn write_question(out: &mut String, run: &RecordedRun, row: u64) {
     }
 }
 
-fn write_responses(out: &mut String, entry: &GroupEntry) {
+fn write_responses(out: &mut String, run: &RecordedRun, entry: &GroupEntry) {
     if entry.responses.is_none() {
         line!(
             out,
@@ -73,7 +73,7 @@ fn write_responses(out: &mut String, entry: &GroupEntry) {
         );
     }
     for (sample, answer) in entry.vote.answers().into_iter().enumerate() {
-        write_response(out, entry, sample, answer);
+        write_response(out, run, entry, sample, answer);
     }
 }
 
@@ -187,7 +187,7 @@ fn write_pseudo_label(out: &mut String, teacher_answer: &TeacherAnswer, reason: 
     }
 }
 
-fn write_response(out: &mut String, entry: &GroupEntry, sample: usize, answer: Option<&str>) {
+fn write_response(out: &mut String, run: &RecordedRun, entry: &GroupEntry, sample: usize, answer: Option<&str>) {
     let reward = entry.reward(sample);
     let answer = answer.map_or("no answer".to_owned(), |answer| format!("answer {}", excerpt(answer)));
     let _ = write!(out, "\nresponse {sample}: {answer}, reward {reward}");
@@ -203,7 +203,9 @@ fn write_response(out: &mut String, entry: &GroupEntry, sample: usize, answer: O
     for span in &completion.spans {
         let _ = write!(spans, ", version {} from token {}", span.version, span.start + 1);
     }
-    line!(out, ", {end} after {tokens}, log-prob {logprob:.2}, view {}{spans}", completion.view);
+    let order = run.inputs.describe_order(entry.row, completion.view);
+    let view = order.unwrap_or_else(|| format!("view {}", completion.view));
+    line!(out, ", {end} after {tokens}, log-prob {logprob:.2}, {view}{spans}");
     write_lines(out, "  | ", &completion.text);
 }
 

@@ -1,10 +1,11 @@
 //! `quorum probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A
 //! sample-only run in a temporary directory samples groups for some questions, then for the same questions with blank
-//! images.
+//! images. It also compares votes with and without views to the greedy answers.
 
 mod result;
 mod setup;
 mod text;
+mod votes;
 
 use crate::options::RunOptions;
 use crate::runs::scratch::ScratchDir;

@@ -6,6 +6,7 @@ use prost::Message;
 use quorum_core::anchor::Anchors;
 use quorum_core::group::Group;
 use quorum_core::health::Point;
+use quorum_core::probe::votes::VoteKnowledge;
 use quorum_core::probe::{Forecast, Sampled, forecast};
 use quorum_labels::reward::{Use, use_of};
 use quorum_proto::v1;
@@ -28,6 +29,7 @@ pub(super) struct ProbeResult {
     pub group_size: u32,
     /// Accuracy of the majority answer in labelled groups with non-zero advantage.
     pub right: Option<f64>,
+    pub votes: VoteKnowledge,
     /// Number of steps in a real run on all of the data.
     pub steps: u64,
     pub prompts_per_step: u32,
@@ -63,13 +65,18 @@ pub(super) fn read(run_dir: &Path, setup: &ProbeSetup) -> anyhow::Result<ProbeRe
     let ledger = run_dir.join(LEDGER);
     let browser = Browser::new(&ledger);
     let groups = read_groups(&browser, setup)?;
-    let meta = Ledger::inspect(&ledger)?.meta;
-    let measured: f64 = meta.get(SAMPLING_SECONDS).context("the probe's sampling time was not recorded")?.parse()?;
-    let seconds_per_group = measured / f64::from(groups.total.max(1));
+    let history = Ledger::inspect(&ledger)?;
+    let measured = history.meta.get(SAMPLING_SECONDS).context("the probe's sampling time was not recorded")?;
+    // Each question was voted on twice more. Its greedy answer shares the work of a vote.
+    let sampled_groups = groups.total as usize + 2 * groups.original.len();
+    let seconds_per_group = measured.parse::<f64>()? / sampled_groups.max(1) as f64;
 
     let workload = estimate_workload(setup, !groups.blind.is_empty());
-    let (forecast, right) = compute_forecast(&groups, setup)?;
+    let (mut forecast, right) = compute_forecast(&groups, setup)?;
+    let votes = super::votes::compare_with_greedy(&history, setup)?;
+    votes.amend(&mut forecast, &setup.real);
     Ok(ProbeResult {
+        votes,
         forecast,
         group_size: setup.config.rollout.group_size,
         right,

@@ -3,7 +3,7 @@
 use crate::runs::scratch::{make_loopback_cluster, make_rendered_data_section, make_run_section};
 use anyhow::Context;
 use quorum_core::RunConfig;
-use quorum_core::config::{AugmentationSection, CheckpointSection, ObjectiveKind, TeacherSection};
+use quorum_core::config::{AugmentationSection, CheckpointSection, EvalSection, ObjectiveKind, TeacherSection};
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
 use quorum_data::decode::Limits;
@@ -34,6 +34,8 @@ pub(super) struct ProbeSetup {
     pub real: RunConfig,
     /// What each row of the probe's data set asks.
     pub prompts: Vec<ProbePrompt>,
+    /// The sampled questions, with their labels.
+    pub records: Vec<Record>,
     /// Number of questions that have images but no text.
     pub wordless: usize,
     /// Number of questions in the full data set.
@@ -65,7 +67,8 @@ impl ProbeSetup {
         quorum_data::writer::write_parquet(&data, &written)?;
         let images = written.iter().any(|r| !r.images.is_empty());
         let config = make_probe_config(config, &data, &dir.join(RUN_DIR), prompt_count, images);
-        Ok(Self { config, real, prompts: probe_prompts, wordless, questions: train.len() as u64 })
+        let records = records.into_iter().cloned().collect();
+        Ok(Self { config, real, prompts: probe_prompts, records, wordless, questions: train.len() as u64 })
     }
 }
 
@@ -126,9 +129,23 @@ fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, 
     config.pool = Default::default();
     // Use GRPO whatever the real objective is, so that groups vote on their own responses.
     config.objective.kind = ObjectiveKind::Grpo;
-    config.eval.enabled = false;
     config.cluster = make_loopback_cluster(&real.cluster);
+    set_up_comparison(&mut config);
     config
+}
+
+/// The probe's evaluation gives the greedy answers, and votes like a group's with and without views.
+fn set_up_comparison(probe: &mut RunConfig) {
+    let temperature = probe.rollout.temperature;
+    let samples = probe.rollout.group_size;
+    probe.eval = EvalSection { samples, temperature, cool_temperature: temperature, ..EvalSection::default() };
+    // It has no held-out rows.
+    probe.eval.enabled = false;
+    if probe.view == AugmentationSection::default() {
+        // The views of the recipe `mm_upt_views`, which suit text and diagrams too.
+        probe.view.rotate = 3.0;
+        probe.view.crop = false;
+    }
 }
 
 /// Applies the teacher's sampling settings, because in self-training only the teacher samples.
@@ -212,7 +229,7 @@ mod tests {
         );
         assert_eq!((probe.run.dir.as_str(), probe.run.mirror.as_str(), probe.run.steps), ("/t/run", "", 2));
         assert!(!probe.teacher.votes());
-        assert!(!probe.eval.enabled);
+        assert_eq!((probe.eval.samples, probe.data.test.as_str()), (6, ""));
         assert!(probe.cluster.listen.ends_with(":0"));
         // Self-training is probed with the teacher's sampling settings.
         let own = config(&["preset=digits"]);

@@ -1,6 +1,7 @@
 //! Formats a probe's result as human-readable text.
 
 use super::result::ProbeResult;
+use quorum_core::probe::votes::VoteKnowledge;
 use quorum_core::probe::{Forecast, Outlook};
 use quorum_core::text::{count, duration, hanging};
 use std::fmt::Write;
@@ -15,6 +16,7 @@ pub(super) fn format_result(result: &ProbeResult, width: usize) -> String {
     let mut out = format!("{questions}, {responses} each\n\n");
     write_histogram(&mut out, &result.forecast);
     write_measures(&mut out, result);
+    write_votes(&mut out, &result.votes);
     write_duration(&mut out, result);
     write_outlook(&mut out, &result.forecast, width);
     out
@@ -48,6 +50,33 @@ fn write_measures(out: &mut String, result: &ProbeResult) {
     if let Some(right) = result.right {
         row("pseudo-label accuracy (non-zero advantage)", percent(right));
     }
+}
+
+/// Where a vote differs from the greedy answer, it has something to teach, for better or worse.
+fn write_votes(out: &mut String, votes: &VoteKnowledge) {
+    let _ = writeln!(out, "\nthe vote differs from the greedy answer");
+    let views = if votes.option_orders.is_some() { "across orders" } else { "across views" };
+    for (name, contrast) in [("without views", votes.without_views), (views, votes.with_views)] {
+        if contrast.rows == 0 {
+            continue;
+        }
+        let _ = write!(out, "  {name:<15}in {} of {}", contrast.differs, count(contrast.rows.into(), "row"));
+        if contrast.labelled > 0 {
+            let _ =
+                write!(out, "; it is right in {}, the greedy answer in {}", contrast.vote_right, contrast.greedy_right);
+        }
+        out.push('\n');
+    }
+    if let Some(effect) = votes.option_orders {
+        let _ = writeln!(
+            out,
+            "with the options of {} rotated, {:.0} % of the answers keep their option, and {:.0} % their letter",
+            count(effect.rows as u64, "row"),
+            100.0 * effect.same_option,
+            100.0 * effect.same_letter
+        );
+    }
+    let _ = writeln!(out, "none of this predicts a gain");
 }
 
 fn write_duration(out: &mut String, result: &ProbeResult) {

@@ -6,6 +6,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::member::{Credentials, Link, LinkOptions};
 use quorum_cluster::secret::SecretRole;
+use quorum_core::drift::Drift;
 use quorum_labels::outcome::Outcome;
 use quorum_proto::v1::StatusRequest;
 use quorum_server::authority::{locate_folder, locate_secret};
@@ -138,7 +139,10 @@ fn describe_finished_run(dir: &Path) -> RunFinished {
     let dir = dir.display().to_string();
     let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
     let mut complete = format!("the run in {dir} is finished: open it with `quorum view {quoted_dir}`");
-    if !outcome.as_ref().is_some_and(|outcome| outcome.nothing_learned) {
+    let drift: Option<Drift> = report.get("drift").and_then(|found| serde_json::from_value(found.clone()).ok());
+    if let Some(drift) = drift.filter(Drift::has_drifted) {
+        complete += &format!("\ndrifted: {}\n{}", drift.line, drift.advise_with_command(dir.as_ref()));
+    } else if !outcome.as_ref().is_some_and(|outcome| outcome.nothing_learned) {
         complete += &format!(
             ", export its model with `quorum export {quoted_dir} --to DIR`, or add steps with `quorum extend \
              {quoted_dir} --steps N`"

@@ -36,6 +36,9 @@ pub struct Facts {
     pub compared: Vec<Outcome>,
     /// What these weights changed on other questions, if that was checked.
     pub forgetting: Option<Forgetting>,
+    /// The run's checks for drift.
+    #[doc(hidden)]
+    pub drift: Option<quorum_core::drift::Drift>,
     /// How the voters were weighed, in a run that had any.
     pub fusion: Option<Fusion>,
     /// What a person's labels did, in a run that had any.

@@ -2,8 +2,10 @@
 
 use crate::ledger::{CheckpointRow, EvalRow, History, LedgerError, Write};
 use quorum_core::config::{MOST_LAG, RunConfig};
+use quorum_core::drift::{Drift, DriftLog};
 use quorum_core::health::Point;
 use quorum_core::health::fields::FieldShares;
+use quorum_core::health::rollback::Rollbacks;
 use quorum_core::task::TaskKind;
 use quorum_labels::evaluate::{Evaluation, Graded};
 use quorum_labels::fusion::Fusion;
@@ -115,6 +117,8 @@ pub struct Recovery {
     pub points: Vec<Point>,
     #[doc(hidden)]
     pub field_shares: Vec<FieldShares>,
+    #[doc(hidden)]
+    pub drift: DriftLog,
     /// Steps of the last good checkpoint of a run that the sentinel ended.
     pub good_checkpoint: Option<u64>,
     pub seconds: f64,
@@ -162,6 +166,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
         recovery.restore_task(row)?;
     }
+    recovery.restore_drift(history)?;
     for answer in history.teacher_answers() {
         recovery.taught.push((answer.version, answer.row, answer.read()?));
     }
@@ -169,6 +174,34 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
 }
 
 impl Recovery {
+    /// Judges the checks for drift.
+    #[doc(hidden)]
+    pub fn assess_drift(&self, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
+        self.assess_drift_after(self.points.len(), config, saved_steps)
+    }
+
+    /// As [`Self::assess_drift`], as if there were no rollback after this many steps.
+    #[doc(hidden)]
+    pub fn assess_drift_after(&self, steps: usize, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
+        // Before the first step, the start model's votes may be incomplete.
+        if self.points.is_empty() {
+            return None;
+        }
+        Drift::assess(config, &self.drift, &Rollbacks::from_points(self.points.get(..steps)?), saved_steps)
+    }
+
+    fn restore_drift(&mut self, history: &History) -> Result<(), Contradiction> {
+        let list_rows = |kind: TaskKind| history.evals.iter().filter(move |row| row.purpose == kind.name());
+        for row in list_rows(TaskKind::AnchorVote) {
+            self.drift.add_start_vote(row.slot, &row.read::<TeacherAnswer>()?.vote);
+        }
+        for row in list_rows(TaskKind::AnchorGreedy) {
+            self.drift.add_greedy_answer(row.version, row.slot, &row.read::<TeacherAnswer>()?.vote);
+        }
+        self.recovered.clear_anchors = self.drift.count_asked_rows();
+        Ok(())
+    }
+
     /// Restores the digest of every version and the metrics of every step. The steps must have no gaps.
     fn restore_steps(&mut self, history: &History) -> Result<(), Contradiction> {
         if let Some(digest) = history.meta.get("start_weights") {
@@ -208,8 +241,8 @@ impl Recovery {
         if kind.grades() || kind.trains() {
             let outcome: Graded = row.read()?;
             self.evaluations.entry(row.version).or_default().add(row.slot, row.row, kind, outcome);
-        } else if kind != TaskKind::Teach {
-            // Answers that are not kept are read too, so that damage is found. `recover` reads the teacher's.
+        } else if kind != TaskKind::Teach && !kind.checks_drift() {
+            // Answers that are not kept are read too, so that damage is found. `recover` reads the others.
             let answer: TeacherAnswer = row.read()?;
             if kind == TaskKind::Spell
                 && let Some(response) = answer.response

@@ -3,9 +3,9 @@
 use super::manifest::{Entry, FORMAT, Manifest, name};
 use super::store::Store;
 use super::{Bucket, LONGEST_COPY, MirrorError, claim};
-use crate::ledger::{CheckpointRow, Ledger};
-use crate::rundir::RunDir;
+use crate::ledger::{CheckpointRow, Ledger, recover};
 use crate::rundir::reviewed::{JOURNAL, UNDONE};
+use crate::rundir::{RunDir, list_saved_steps};
 use quorum_core::metric;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -212,6 +212,16 @@ impl Uploader {
     }
 }
 
+/// The checkpoint that the run would advise instead of its `newest`, if it may be drifting.
+fn find_checkpoint_before_drift(dir: &Path, newest: &CheckpointRow) -> Option<CheckpointRow> {
+    let history = Ledger::inspect(&dir.join(crate::rundir::LEDGER)).ok()?;
+    let config = quorum_core::config::from_toml(history.meta.get("config")?, "the ledger").ok()?;
+    let recovery = recover(&history, None).ok()?;
+    let drift = recovery.assess_drift(&config, &list_saved_steps(dir, &recovery.checkpoints))?;
+    let good = recovery.checkpoints.into_iter().find(|checkpoint| checkpoint.steps == drift.good_step)?;
+    (good != *newest && drift.has_begun()).then_some(good)
+}
+
 /// Stages a copy's files so that pruning and writes cannot affect them.
 /// Returns (path in the run directory, staged file).
 fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, String> {
@@ -222,7 +232,6 @@ fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, Stri
     }
     std::fs::create_dir_all(&stage).map_err(|e| describe(&stage, e))?;
     let mut files = Vec::new();
-    let from = dir.join("checkpoints").join(&row.name);
     let mut keep = |relative: String, source: &Path| -> Result<(), String> {
         let to = stage.join(relative.replace('/', "~"));
         std::fs::hard_link(source, &to)
@@ -231,9 +240,12 @@ fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, Stri
         files.push((relative, to));
         Ok(())
     };
-    for entry in std::fs::read_dir(&from).map_err(|e| describe(&from, e))?.flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        keep(format!("checkpoints/{}/{name}", row.name), &entry.path())?;
+    for checkpoint in std::iter::once(row.clone()).chain(find_checkpoint_before_drift(dir, row)) {
+        let from = dir.join("checkpoints").join(&checkpoint.name);
+        for entry in std::fs::read_dir(&from).map_err(|e| describe(&from, e))?.flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            keep(format!("checkpoints/{}/{name}", checkpoint.name), &entry.path())?;
+        }
     }
     // Run files are replaced, never modified in place, so a hard link preserves their content.
     for entry in std::fs::read_dir(dir).map_err(|e| describe(dir, e))?.flatten() {

@@ -12,7 +12,7 @@ use quorum_labels::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 50] = [
+pub const METRICS: [&str; 51] = [
     "agreement_mean",
     "anchor_groups",
     "anchor_kept_ratio",
@@ -24,6 +24,7 @@ pub const METRICS: [&str; 50] = [
     "common_answer_ratio",
     "distinct_answers_mean",
     "distinct_majorities",
+    "drift_lost_ratio",
     "entropy",
     "entropy_sampled",
     "grad_clipped",

@@ -71,7 +71,7 @@ pub struct RolloutSection {
     pub blind_share: f32,
     /// Extra prompts, as a share of each step's, that cycle through 256 questions first answered by the initial model.
     /// The sentinel detects drift from `anchor_kept_ratio`, the share of clear majorities that still hold. Anchors are
-    /// never trained on; with `imitation` they use the teacher's settings.
+    /// never trained on; with `imitation` they use the teacher's settings. `sentinel.drift` does the same for less.
     pub anchor_share: f32,
     /// Allow a prompt twice in a step that spans two epochs.
     pub repeats: bool,
@@ -130,11 +130,25 @@ pub struct AugmentationSection {
     pub crop: bool,
     /// Each epoch uses the same views, so that a frozen tower's cache serves them.
     pub fixed: bool,
+    /// Show a multiple-choice question with its options in every rotation, and count the votes for options, not
+    /// letters. Such a question gets no other views, whatever `view.count` is. This applies to groups, teachers, the
+    /// samples of evaluations and `answer --samples`. Their sizes are rounded down to a multiple of the rotations.
+    pub rotate_options: bool,
 }
 
 impl Default for AugmentationSection {
     fn default() -> Self {
-        Self { count: 1, shift: 0.04, rotate: 8.0, scale: 0.08, contrast: 0.1, ramp_steps: 0, crop: true, fixed: false }
+        Self {
+            count: 1,
+            shift: 0.04,
+            rotate: 8.0,
+            scale: 0.08,
+            contrast: 0.1,
+            ramp_steps: 0,
+            crop: true,
+            fixed: false,
+            rotate_options: false,
+        }
     }
 }
 

@@ -25,10 +25,13 @@ pub struct SentinelSection {
     pub on_trip: OnTrip,
     /// Consecutive steps with the verdict *collapsing* or *failing* before it trips, not counting the starting phase.
     pub patience: u32,
+    /// In a run that learns from its own vote, check at intervals how many of the start model's clear answers the
+    /// policy has lost. If they are many, the sentinel trips at once. A run that began without it stays without it.
+    pub drift: bool,
 }
 
 impl Default for SentinelSection {
     fn default() -> Self {
-        Self { on_trip: OnTrip::default(), patience: 5 }
+        Self { on_trip: OnTrip::default(), patience: 5, drift: true }
     }
 }

@@ -23,6 +23,7 @@ const CHECKS: &[fn(&RunConfig, &mut Need)] = &[
     reward::check_functions,
     rollout::check_vote,
     rollout::check_augmentation,
+    rollout::check_option_orders,
     teacher::check_teacher,
     pool::check_pool,
     pool::check_choices,

@@ -109,6 +109,12 @@ pub(super) fn check_augmentation(config: &RunConfig, need: &mut Need) {
     );
 }
 
+pub(super) fn check_option_orders(config: &RunConfig, need: &mut Need) {
+    if let Some(obstacle) = config.find_obstacle_to_rotation() {
+        need(!config.view.rotate_options, &format!("view.rotate_options does not work with {obstacle}; remove one"));
+    }
+}
+
 pub(super) fn check_judge(config: &RunConfig, need: &mut Need) {
     let judge = &config.judge;
     need(

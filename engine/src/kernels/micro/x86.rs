@@ -11,6 +11,8 @@ pub const fn shape(isa: Isa, m: usize) -> (usize, usize) {
     match (isa, m) {
         (Isa::Avx512, 1..=3) | (Isa::Avx2, 1) => (m, 4),
         (Isa::Avx2, 2 | 3) => (m, 2),
+        // Two even tiles, because a rest of up to three rows would take as long as one of four.
+        (Isa::Avx2, 7..=9) => (m.div_ceil(2), 1),
         (Isa::Avx512 | Isa::Baseline, _) => (12, 2),
         (Isa::Avx2, _) => (6, 1),
     }

@@ -169,6 +169,7 @@ impl Backend for Torch {
         &mut self,
         mut cx: Context<'_>,
         packs: &[Pack],
+        _questions: &[usize],
         objective: &Objective,
     ) -> Result<Vec<PackScores>, LearnerError> {
         let scores: Option<Vec<PackScores>> = self.run_passes(&mut cx, packs, Some(objective))?.into_iter().collect();

@@ -1,5 +1,6 @@
 //! Warns of valid settings that are probably unintended for the model and data. Each warning names the key to change.
 
+mod option_orders;
 mod origin;
 mod pictures;
 #[cfg(test)]
@@ -45,6 +46,7 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
         found.extend(response_limit(c, known));
         found.extend(learning_rate(c, known.parameters));
         found.extend(pictures::turned(c, known.train));
+        found.extend(option_orders::check(c, known.train));
     }
     found.extend(without_effect(c));
     found.extend(seen_clearly(c, known));

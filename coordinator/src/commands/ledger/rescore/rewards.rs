@@ -118,11 +118,16 @@ impl Rescorer<'_> {
         let rule = &self.rule.vote;
         // Without the data, only the recorded clusters know a question's choices.
         let lacks_choices = rule.behaviours().resolves_choices && self.run.inputs.training_record(entry.row).is_none();
-        let is_readable = self.extracts_again || !lacks_choices;
+        let lacks_orders = lacks_choices && self.run.inputs.config.view.rotate_options;
+        let is_readable = (self.extracts_again && !lacks_orders) || !lacks_choices;
         match &entry.responses {
             Some(responses) if is_readable && !rule.by_program() => {
-                let prefill = self.run.inputs.prompt_record(entry.row).and_then(|record| record.prefill.as_deref());
-                let answers = vote::answers_after(prefill, responses, rule, self.rule.rollout.truncated);
+                let record = self.run.inputs.prompt_record(entry.row);
+                let prefill = record.and_then(|record| record.prefill.as_deref());
+                let mut answers = vote::answers_after(prefill, responses, rule, self.rule.rollout.truncated);
+                if let Some(record) = record {
+                    self.run.inputs.restore_answers(TaskKind::Train, record, responses, &mut answers);
+                }
                 vote::vote_with(&answers, rule, grader)
             }
             _ => entry.vote.recounted(rule),
