@@ -37,7 +37,7 @@ CHART_QUESTIONS = 256
 RESAMPLES = 10_000
 
 COMMON = ["cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0", "data.image_root=/"]
-TRAINING = ["run.epochs=1", "forgetting.check=false", "objective.skip_flat_groups=true"]
+TRAINING = ["run.epochs=1", "forgetting.check=false", "sentinel.drift=false", "objective.skip_flat_groups=true"]
 PLAIN = ["view.count=1"]
 VARIANTS = {
     "scienceqa": ["view.count=1", "view.rotate_options=true", "teacher.samples=60", "teacher.temperature=0.7"],
@@ -79,8 +79,8 @@ class Workspace:
     def answer(self, name: str, data: Path, run: Path | None, options: list[str]) -> list[dict[str, Any]]:
         """The rows that `quorum answer` writes for a run's model, or for the start model."""
         answers = self.out / f"{name}.answers.jsonl"
-        model = [str(run)] if run else [f"--model={MODEL}", "--int8", "--short-answers", "--set=data.tiles=false"]
-        self.run(f"{name}.answers", ["answer", *model, f"--data={data}", f"--to={answers}", *options], [])
+        model = [str(run)] if run else [f"--model={MODEL}", "--short-answers", "--set=data.tiles=false"]
+        self.run(f"{name}.answers", ["answer", *model, "--int8", f"--data={data}", f"--to={answers}", *options], [])
         return [json.loads(line) for line in answers.read_text().splitlines()]
 
     def score(self, name: str, questions: list[Question], run: Path | None) -> list[float]:
