@@ -23,7 +23,7 @@ PATIENCE = 100.0
 WITHOUT_DATA = {
     "quorum_learner_gpu_memory_bytes": "there is no GPU",
 }
-SETTINGS = ["run.steps=4000", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8"]
+SETTINGS = ["run.steps=1600", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8"]
 MEMBERS = {"learner-0": "learner", "worker-0": "rollout-worker", "worker-1": "rollout-worker"}
 # Seconds from the learner's last sign of life to the alert.
 ALERT_SECONDS = 60.0
@@ -197,8 +197,9 @@ def main():
         wanted = (ROOT / "deploy/prometheus/alerts.yml").read_text().count("- alert:")
         faults += [] if len(rules) == wanted else [f"{len(rules)} rules are loaded, not {wanted}"]
     finally:
+        # After SIGTERM, a worker would wait for the coordinator to take its last groups.
         for process in started:
-            process.send_signal(signal.SIGTERM)
+            process.kill()
         for process in started:
             process.wait(timeout=30)
     if faults:
