@@ -8,6 +8,15 @@ from string import ascii_uppercase
 
 LONGEST_PROMPT = 450
 """Characters. Longer ScienceQA questions are left out, since they would take most of the time."""
+CHART_INSTRUCTIONS = (
+    "Follow these instructions for the question below:\n"
+    "-Use as few words as possible in the answer.\n"
+    "-Answer a yes-or-no question with Yes or No.\n"
+    "-Leave all units out of the answer.\n"
+    "-Name an entity by its full label in the chart.\n"
+    "Question: "
+)
+"""With a shorter instruction, SmolVLM answers in sentences, and training would gain by teaching it to be brief."""
 CHART_TOLERANCE = 0.05
 """The relative error that ChartQA allows in a number."""
 
@@ -34,7 +43,7 @@ def read_questions(data: Path, name: str, split: str) -> list[Question]:
         if "choices" in row:
             prompts = rotate_options(row["question"], row["choices"], row["answer"])
         else:
-            prompts = (Prompt(f"{row['question']}\nGive a very brief answer.", row["answer"]),)
+            prompts = (Prompt(CHART_INSTRUCTIONS + row["question"], row["answer"]),)
         if len(prompts[0].text) < LONGEST_PROMPT:
             questions.append(Question(row["id"], (data / name / row["image"]).resolve(), prompts))
     return questions
