@@ -92,6 +92,8 @@ pub enum DataError {
     Format { path: PathBuf, format: &'static str, reason: String },
     #[error("{path} has changed or vanished since the data set was opened ({reason}); put it back as it was")]
     Changed { path: PathBuf, reason: String },
+    #[error("{reason}")]
+    Unrenderable { reason: String },
     #[error("data set {path}: there is no subset `{subset}`; there are: {available}")]
     NoSubset { path: PathBuf, subset: String, available: String },
     #[error(

@@ -9,8 +9,10 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 const PAGE_MARK: &str = "#page=";
 /// A PDF's header may follow this many other bytes.
 const PDF_PREAMBLE: usize = 1024;
+const NO_RENDERER: &str = "only the command `quorum` can draw its pages; convert it to PNG or JPEG";
 
 static RENDERER: OnceLock<Renderer> = OnceLock::new();
+static INSPECTOR: OnceLock<Inspector> = OnceLock::new();
 static CACHE: Mutex<Option<CacheSection>> = Mutex::new(None);
 
 /// The formats that a [`Renderer`] turns into images.
@@ -99,6 +101,14 @@ pub fn split_page_name(name: &str) -> Option<(&str, u32)> {
     Some((document, number.parse().ok()?))
 }
 
+/// Splits a name such as `scan.pdf#page=2` or `scan.pdf#page=1-3,last` into the document and its pages.
+#[doc(hidden)]
+pub fn split_range_name(name: &str) -> Option<(&str, PageSelection)> {
+    let (document, pages) = name.rsplit_once(PAGE_MARK)?;
+    let selection = PageSelection::parse(pages).ok().filter(|selection| !selection.ranges.is_empty())?;
+    Some((document, selection))
+}
+
 /// A document, and what to draw of it.
 pub struct PageRequest<'a> {
     pub bytes: &'a [u8],
@@ -109,6 +119,34 @@ pub struct PageRequest<'a> {
     pub max_pixels: u64,
     /// Whether a PDF's forms and annotations get the checks of `data.rules=7`, which refuse more pages.
     pub is_strict: bool,
+    /// Whether installed fonts stand in for missing ones, and grey TIFFs may have alpha.
+    #[doc(hidden)]
+    pub renders_more: bool,
+}
+
+/// What is known of a document before any page is drawn.
+#[doc(hidden)]
+pub enum Inspection {
+    Opened {
+        page_count: u32,
+        /// The numbers of the selected pages. There is at least one.
+        selected: Vec<u32>,
+        unclear_fields: Vec<UnclearField>,
+    },
+    /// None of its pages can be drawn.
+    Refused {
+        reason: String,
+        /// `None` if it cannot even be opened.
+        page_count: Option<u32>,
+    },
+}
+
+/// A field of a PDF form that may be drawn with another text than its value.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct UnclearField {
+    pub page: u32,
+    pub name: String,
 }
 
 pub struct DrawnDocument {
@@ -116,6 +154,8 @@ pub struct DrawnDocument {
     pub page_count: u32,
     /// The selected ones. There is at least one.
     pub pages: Vec<DrawnPage>,
+    #[doc(hidden)]
+    pub unclear_fields: Vec<UnclearField>,
 }
 
 pub struct DrawnPage {
@@ -126,10 +166,14 @@ pub struct DrawnPage {
 }
 
 /// A page as a PNG or JPEG file.
+#[derive(Clone)]
 pub struct PageFile {
     pub path: PathBuf,
     pub size: u64,
     pub dimensions: (u32, u32),
+    /// The name and a digest of each installed font that it was drawn with.
+    #[doc(hidden)]
+    pub fonts: Vec<String>,
 }
 
 /// Its error says what is wrong with the whole document.
@@ -138,6 +182,16 @@ pub type Renderer = fn(&PageRequest) -> Result<DrawnDocument, String>;
 /// Lets this process read documents. Only the first call counts.
 pub fn install_renderer(renderer: Renderer) {
     RENDERER.get_or_init(|| renderer);
+}
+
+/// It fails if the document has none of the selected pages, or for a reason that is not the document's fault.
+#[doc(hidden)]
+pub type Inspector = fn(&PageRequest) -> Result<Inspection, String>;
+
+/// Lets this process open documents without drawing them. Only the first call counts.
+#[doc(hidden)]
+pub fn install_inspector(inspector: Inspector) {
+    INSPECTOR.get_or_init(|| inspector);
 }
 
 /// Has this process draw pages into the cache of a command's configuration.
@@ -153,7 +207,11 @@ pub fn locate_cache() -> Option<PathBuf> {
 }
 
 pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
-    RENDERER.get().ok_or("only the command `quorum` can draw its pages; convert it to PNG or JPEG")?(request)
+    RENDERER.get().ok_or(NO_RENDERER)?(request)
+}
+
+pub(crate) fn inspect(request: &PageRequest) -> Result<Inspection, String> {
+    INSPECTOR.get().ok_or(NO_RENDERER)?(request)
 }
 
 #[cfg(test)]

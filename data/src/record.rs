@@ -1,6 +1,6 @@
 //! One question with its images, and the names of the columns it is read from.
 
-use crate::dataset::{Page, StoredImage};
+use crate::dataset::{Demand, Page, StoredImage};
 use crate::decode::{DecodeError, Limits, dimensions};
 use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
@@ -27,7 +27,7 @@ impl ImageBytes {
         Self { bytes: bytes.into(), path, stored: None }
     }
 
-    /// The encoded bytes. No other method reads the disk.
+    /// The encoded bytes. No other method reads the disk, unless a page is drawn on demand.
     ///
     /// # Errors
     /// The image was left on disk and is not there any more as it was.
@@ -62,6 +62,21 @@ impl ImageBytes {
         self.page().is_some()
     }
 
+    /// Whether it is a page that is drawn only when its pixels or dimensions are asked for.
+    #[doc(hidden)]
+    pub fn is_drawn_on_demand(&self) -> bool {
+        self.page().is_some_and(|page| page.deferred.is_some())
+    }
+
+    /// Draws it now with the other pages of its document, if it is drawn on demand.
+    ///
+    /// # Errors
+    /// It cannot be drawn whole.
+    #[doc(hidden)]
+    pub fn ensure_drawn(&self) -> Result<(), DataError> {
+        self.page().and_then(|page| page.draw_on_demand(Demand::AllPages)).transpose().map(drop)
+    }
+
     /// What the data names: the document that it is a page of, or else the image itself.
     #[doc(hidden)]
     pub fn original(&self) -> &Self {
@@ -78,6 +93,9 @@ impl ImageBytes {
     /// # Errors
     /// As [`dimensions`].
     pub fn dimensions(&self, limits: &Limits) -> Result<(u32, u32), DecodeError> {
+        if let Some(file) = self.page().and_then(|page| page.draw_on_demand(Demand::OnePage)) {
+            return file.map(|file| file.dimensions).map_err(|error| DecodeError::Unreadable(error.to_string()));
+        }
         self.stored.as_ref().map_or_else(|| dimensions(&self.bytes, limits), |stored| Ok(stored.dimensions))
     }
 

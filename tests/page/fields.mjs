@@ -34,7 +34,9 @@ await inBrowser(shots, async (page, complaints, shot) => {
     await keyboard.type('<b>Pen</b>');
     await press('Tab', 'Tab');
     await keyboard.type('2 or 3');
-    await press('Tab', 'Enter');
+    await press('Enter');
+    check(await page.locator(':focus.disputed').count() === 1, 'Enter goes to the next dispute');
+    await page.locator('#confirm-form').click();
     await page.locator('#error').waitFor();
     check(await focused() === '2 or 3', 'a refused cell gets the focus');
     await keyboard.type('2.50');
@@ -50,12 +52,17 @@ await inBrowser(shots, async (page, complaints, shot) => {
     await shot(`form-${name}-edited`);
 
     await press('Enter');
+    check(await page.locator(':focus.disputed').count() === 1, 'after the last dispute, Enter goes to one that was passed over');
+    await page.locator('#confirm-form').click();
     await page.getByText('6 of 6 fields checked, 1 corrected').waitFor();
     await press('Control+z');
     await page.getByText('0 of 6 fields checked').waitFor();
     check(await page.locator('.list tbody tr').count() === 6, 'Undo brings back what was typed');
     await page.getByLabel('number').press('ArrowDown');
     check(await focused() !== '', 'an arrow does not empty a value on which all agree');
+    const disputes = await page.locator('#fields .disputed:not([tabindex="-1"])').count();
+    await press(...Array(disputes).fill('Enter'));
+    check(await page.getByText('0 of 6 fields checked').isVisible(), 'Enter confirms nothing before the last dispute');
     await press('Enter');
     await page.getByText('6 of 6 fields checked, 1 corrected').waitFor();
     await page.locator('#finish').press('Enter');

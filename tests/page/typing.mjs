@@ -33,7 +33,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await labelled(0);
   await shot('typing-number');
   check(await box() === '3.99', 'the most doubtful document comes first');
-  await press('Enter');
+  await press('Enter', 'Enter', 'Enter');
   await labelled(3);
   await press('Control+z');
   await labelled(0);

@@ -1,14 +1,17 @@
-//! Whether the vote stays above a plain majority, and right known labels do no harm, on many simulated panels.
+//! Whether the vote stays above a plain majority, and whether right known labels do no harm and find a better
+//! voter, on many simulated panels.
 
 mod draw;
 mod trial;
 
 use draw::{AnswerKind, Dice, Panel, VoterKind};
-use trial::{Blanks, MEASURES};
+use trial::{Blanks, MEASURES, PanelResult};
 
 /// The points of accuracy that a family may lose on average: against a plain majority, and through known labels.
 const BELOW_MAJORITY: f64 = 0.5;
 const COST_OF_LABELS: f64 = 0.3;
+/// The points by which the result may stay below a voter that random labels clearly show to be better, on average.
+const BELOW_BETTER_VOTER: f64 = 2.0;
 
 /// Arguments of `panels`.
 #[derive(clap::Args)]
@@ -33,21 +36,34 @@ pub struct PanelsArgs {
 /// The results of some panels.
 struct Family {
     name: String,
-    panels: Vec<[f64; MEASURES.len()]>,
+    panels: Vec<PanelResult>,
+}
+
+fn average(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+/// Prints the mean of some panels' values, with its 95 % interval.
+fn print_mean(family: &str, measure: &str, values: &[f64]) {
+    let panels = values.len() as f64;
+    let mean = average(values);
+    let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (panels - 1.0);
+    let margin = 1.96 * (variance / panels).sqrt();
+    println!("{family},{measure},{panels},{mean:.2},{:.2},{:.2}", mean - margin, mean + margin);
 }
 
 impl Family {
+    fn list_values(&self, measure: usize) -> Vec<f64> {
+        self.panels.iter().map(|panel| panel.measures[measure]).collect()
+    }
+
     fn average(&self, measure: usize) -> f64 {
-        self.panels.iter().map(|panel| panel[measure]).sum::<f64>() / self.panels.len() as f64
+        average(&self.list_values(measure))
     }
 
     fn print(&self) {
-        let panels = self.panels.len() as f64;
         for (at, measure) in MEASURES.iter().enumerate() {
-            let mean = self.average(at);
-            let variance = self.panels.iter().map(|panel| (panel[at] - mean).powi(2)).sum::<f64>() / (panels - 1.0);
-            let margin = 1.96 * (variance / panels).sqrt();
-            println!("{},{measure},{panels},{mean:.2},{:.2},{:.2}", self.name, mean - margin, mean + margin);
+            print_mean(&self.name, measure, &self.list_values(at));
         }
     }
 
@@ -79,12 +95,20 @@ pub fn run(args: &PanelsArgs) -> anyhow::Result<()> {
     let is_held_out = |voters: &VoterKind| matches!(voters, VoterKind::Partial | VoterKind::Seeing);
     let is_named = |voters: &VoterKind| format!("{voters:?}").contains(&args.only);
     let mut failures = Vec::new();
+    let mut above_better_voter = Vec::new();
     println!("answers,voters,measure,n,mean,low,high");
     for voters in VoterKind::ALL.into_iter().filter(is_named).filter(|voters| !(args.tuning && is_held_out(voters))) {
         for answers in AnswerKind::ALL {
             let family = measure_family(&blanks, answers, voters, args)?;
             family.print();
             failures.extend(family.list_failures());
+            above_better_voter.extend(family.panels.iter().filter_map(|panel| panel.above_better_voter));
+        }
+    }
+    if above_better_voter.len() > 1 {
+        print_mean("All,All", "above a clearly better voter", &above_better_voter);
+        if average(&above_better_voter) < -BELOW_BETTER_VOTER {
+            failures.push(format!("{:.2} points from a clearly better voter", average(&above_better_voter)));
         }
     }
     anyhow::ensure!(failures.is_empty(), "some families lose too much: {}", failures.join("; "));

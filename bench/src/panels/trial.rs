@@ -16,6 +16,8 @@ use serde_json::json;
 /// What is measured on each panel, in points of accuracy. The first is the gain over a plain majority. The others are
 /// what right known labels do to the rows without one.
 pub const MEASURES: [&str; 5] = ["vote", "random labels", "corrections", "one label", "review"];
+/// In a sign test on random labels, a voter is clearly better than the vote at this many standard errors.
+const CLEAR: f64 = 3.0;
 /// A person gives one of these numbers of labels, but labels at most half of the rows.
 const LABELS: [usize; 3] = [10, 30, 100];
 /// The share of random rows in a review, as in the command.
@@ -26,6 +28,16 @@ const BATCHES: usize = 3;
 /// Images with a field for each kind of answer.
 pub struct Blanks {
     inputs: RunInputs,
+}
+
+/// What was measured on one panel.
+#[derive(Clone)]
+pub struct PanelResult {
+    /// One value for each of [`MEASURES`].
+    pub measures: [f64; MEASURES.len()],
+    /// If the random labels clearly show a voter to be better than the vote: the points by which the rows without a
+    /// label are then above that voter.
+    pub above_better_voter: Option<f64>,
 }
 
 /// A panel's rows as cells of its field.
@@ -53,8 +65,7 @@ impl Blanks {
         Ok(Self { inputs: RunInputs::new(config, String::new(), data, None, Model::default()) })
     }
 
-    /// One value for each of [`MEASURES`].
-    pub fn measure(&self, panel: &Panel, kind: AnswerKind, dice: &mut Dice) -> anyhow::Result<[f64; MEASURES.len()]> {
+    pub fn measure(&self, panel: &Panel, kind: AnswerKind, dice: &mut Dice) -> anyhow::Result<PanelResult> {
         let cells = self.choose_cells(panel, kind, dice);
         let mut review = self.label(panel, kind, &cells)?;
         let rows = panel.truth.len();
@@ -77,7 +88,12 @@ impl Blanks {
             review.decide(&labels);
             cells.measure_others(&review, &was_right)
         });
-        Ok([gain, random, corrections, one, queue])
+        let (labelled, others) = order.split_at(wanted);
+        let above_better_voter = find_better_voter(panel, &was_right, labelled).map(|votes| {
+            let lead = |&row: &usize| was_right[row] - f64::from(votes[row] == Some(panel.truth[row]));
+            random + 100.0 * others.iter().map(lead).sum::<f64>() / others.len() as f64
+        });
+        Ok(PanelResult { measures: [gain, random, corrections, one, queue], above_better_voter })
     }
 
     /// Other panels get other images, whose contents break ties.
@@ -115,6 +131,23 @@ impl Blanks {
         let labelled = pooled_and_fused(&self.inputs, &config, &answered)?;
         Ok(Review::new(&self.inputs, &config, &answered, &labelled.lessons, labelled.fusion.as_ref())?)
     }
+}
+
+/// The answers of the voter that beats the vote most clearly on the `labelled` rows, if any clearly does.
+fn find_better_voter<'a>(panel: &'a Panel, was_right: &[f64], labelled: &[usize]) -> Option<&'a [Option<u64>]> {
+    let mut clearest = CLEAR;
+    let mut found = None;
+    for votes in &panel.votes {
+        let lead = |&row: &usize| f64::from(votes[row] == Some(panel.truth[row])) - was_right[row];
+        let net_lead: f64 = labelled.iter().map(lead).sum();
+        let differing: f64 = labelled.iter().map(lead).map(f64::abs).sum();
+        let standard_errors = net_lead / differing.max(1.0).sqrt();
+        if standard_errors >= clearest {
+            clearest = standard_errors;
+            found = Some(votes.as_slice());
+        }
+    }
+    found
 }
 
 fn name_answer(kind: AnswerKind, answer: u64) -> String {

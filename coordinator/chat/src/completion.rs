@@ -3,7 +3,7 @@
 use super::failure::{Event, Failure};
 use quorum_cluster::foreign::printable;
 use quorum_labels::reply::strip_markup;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// How a `finish_reason` begins if a filter ended the reply, in lower case.
 const FILTER_REASONS: [&str; 6] =
@@ -82,6 +82,42 @@ pub(crate) fn read_completion(status: u16, body: &Value) -> Result<Completion, F
             _ => Err(Failure::new(Event::Empty, "gave an empty reply")),
         },
     }
+}
+
+/// The text of a reply that another program has stored, from the chat completions or the Responses API. The error says
+/// why there is none.
+///
+/// # Errors
+/// The request failed, was refused or was cut off.
+#[doc(hidden)]
+pub fn read_stored_completion(status: u16, body: &Value) -> Result<String, String> {
+    // A program may have asked for the fields as the arguments of a tool.
+    let choice = &body["choices"][0];
+    if let Some([call]) = choice["message"]["tool_calls"].as_array().map(Vec::as_slice)
+        && let Some(arguments) = call["function"]["arguments"].as_str()
+        && choice["finish_reason"] != "length"
+    {
+        return Ok(arguments.to_owned());
+    }
+    match read_completion(status, convert_response(body).as_ref().unwrap_or(body)) {
+        Ok(Completion::Text(text)) => Ok(text),
+        Ok(Completion::Refusal(why)) => Err(format!("it refused: {why}")),
+        Err(failure) => Err(format!("the endpoint {}", failure.description)),
+    }
+}
+
+/// A body of OpenAI's Responses API as a chat completion.
+fn convert_response(body: &Value) -> Option<Value> {
+    let message = body["output"].as_array()?.iter().rfind(|item| item["type"] == "message");
+    let content = message.map_or(&Value::Null, |message| &message["content"]);
+    let refusal = content.as_array().into_iter().flatten().find_map(|part| part["refusal"].as_str());
+    let finish_reason = match body["incomplete_details"]["reason"].as_str() {
+        Some("content_filter") => "content_filter",
+        _ if body["status"] == "incomplete" => "length",
+        _ => "stop",
+    };
+    let choice = json!({"finish_reason": finish_reason, "message": {"content": content, "refusal": refusal}});
+    Some(json!({"error": body["error"], "choices": [choice]}))
 }
 
 /// A model that is held to a schema cannot end its thinking, so some servers take its answer for thoughts. An object

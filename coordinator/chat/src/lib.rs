@@ -11,7 +11,7 @@ mod http;
 #[cfg(test)]
 mod tests;
 
-pub use completion::{Completion, Usage};
+pub use completion::{Completion, Usage, read_stored_completion};
 pub use failure::{Action, Failure};
 pub use fields::Fields;
 pub use http::is_loopback;

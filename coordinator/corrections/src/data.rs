@@ -4,9 +4,10 @@ use quorum_core::config::DataSection;
 use quorum_data::{DataError, Dataset, OpenOptions};
 use std::path::Path;
 
-/// Opens a data set and leaves its images on disk.
+/// Opens a data set for a model, and leaves its images on disk. All pages are drawn at once.
 pub fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
-    open_within_memory(path, section, OpenOptions::default().cell_bytes)
+    let section = DataSection { render_on_demand: false, ..section.clone() };
+    open_within_memory(path, &section, OpenOptions::default().cell_bytes)
 }
 
 /// The same for a command that needs this many bytes for each cell of a schema.

@@ -1,12 +1,14 @@
 //! A table with a column for each field of a schema: a voter's file, or a person's labels.
 
-use super::matching::{Matches, RowKeys, match_lines, read_keys};
+use super::matching::{FoundKeys, Matches, RowKeys, find_keys, match_lines, read_keys};
 use super::paths::file_of;
 use quorum_cluster::foreign::printable;
+use quorum_core::text::count;
+use quorum_data::Dataset;
 use quorum_data::dataset::FieldValues;
 use quorum_data::schema::Schema;
-use quorum_data::{DataError, Dataset};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub struct FieldTable<'a> {
@@ -23,38 +25,78 @@ impl<'a> FieldTable<'a> {
     /// # Errors
     /// It cannot be read, has none of the fields, or is about none of the images.
     pub fn read(source: &str, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
-        Self::read_with(source, schema, data, FieldValues::read)
+        let path = locate(source)?;
+        let values = FieldValues::read(path, schema).map_err(|error| error.to_string())?;
+        if schema.fields.iter().all(|field| field.rules().reads_tool_output) {
+            Self::match_tool_output(values, path, schema, data)
+        } else {
+            Self::match_usual_keys(values, path, schema, data)
+        }
     }
 
-    /// As [`Self::read`], by the newest rules.
+    /// As [`Self::read`], for a person's table, which is read by the newest rules.
     pub(crate) fn read_whole(source: &str, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
-        Self::read_with(source, schema, data, FieldValues::read_whole)
+        let path = locate(source)?;
+        let values = FieldValues::read_whole(path, schema).map_err(|error| error.to_string())?;
+        Self::match_usual_keys(values, path, schema, data)
     }
 
-    fn read_with(
-        source: &str,
-        schema: &Schema,
-        data: &'a Dataset,
-        read: fn(&Path, &Schema) -> Result<FieldValues, DataError>,
-    ) -> Result<Self, String> {
-        if file_of(source) != source {
-            return Err("with --schema, each field is read from the column of its name; remove the #COLUMN".into());
-        }
-        let path = Path::new(source);
-        let values = read(path, schema).map_err(|error| error.to_string())?;
-        let fields = values.list_missing_fields();
-        if fields.len() == schema.fields.len() {
-            return Err(format!(
-                "it has no column for a field ({}), only {}; name its columns as the schema does",
-                printable(&fields.join(", "), 200),
-                printable(&values.columns().join(", "), 200)
-            ));
-        }
+    fn match_usual_keys(values: FieldValues, path: &Path, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
+        require_fields(&values, schema)?;
         let mut keys = read_keys(path)?;
         if schema.has_field("id") {
             // That column holds the field's values, and names no row.
             keys.iter_mut().for_each(|keys| keys.id = None);
         }
+        Self::match_keys(values, keys, path, data)
+    }
+
+    /// The table may have a row for each item of a list, and any column may name its files.
+    fn match_tool_output(
+        mut values: FieldValues,
+        path: &Path,
+        schema: &Schema,
+        data: &'a Dataset,
+    ) -> Result<Self, String> {
+        values.leave_out_notes();
+        let lists = values.add_item_rows(path).map_err(|error| error.to_string())?;
+        require_fields(&values, schema)?;
+
+        let fields = schema.fields.iter().map(|field| field.name.clone());
+        let answers = Vec::from_iter(fields.chain(lists.iter().flat_map(|list| list.columns.clone())));
+        let FoundKeys { mut keys, note } = find_keys(path, data.input_rows(), &answers)?;
+        values.notes.extend(note);
+        if lists.is_empty() {
+            return Self::match_keys(values, keys, path, data);
+        }
+
+        // A spreadsheet may name the file only beside the first item.
+        let mut continuing = Vec::new();
+        for line in 1..keys.len().min(values.lines().len()) {
+            if keys[line].name().is_empty() && values.continues_document(line, &lists) {
+                keys[line] = keys[line - 1].clone();
+                continuing.push(values.lines()[line]);
+            }
+        }
+        if let Some(first) = continuing.first() {
+            let lines = count(continuing.len() as u64, "line");
+            values
+                .notes
+                .push(format!("the document above gets the items of {lines} without a file, first line {first}"));
+        }
+        let mut table = Self::match_keys(values, keys, path, data)?;
+        // Rows of the data with the same content share their lines.
+        let documents = BTreeSet::from_iter(table.matches.rows.iter().map(|(_, lines)| lines.clone()));
+        for lines in documents {
+            table.values.join_item_rows(&lines, &lists)?;
+        }
+        for (_, lines) in &mut table.matches.rows {
+            lines.truncate(1);
+        }
+        Ok(table)
+    }
+
+    fn match_keys(values: FieldValues, keys: Vec<RowKeys>, path: &Path, data: &'a Dataset) -> Result<Self, String> {
         if keys.len() != values.lines().len() {
             return Err("it changed while it was read; repeat the command".into());
         }
@@ -80,4 +122,25 @@ impl<'a> FieldTable<'a> {
     pub fn name_line(&self, line: usize) -> String {
         format!("line {} ({})", self.values.lines()[line], printable(&self.keys[line].name(), 80))
     }
+}
+
+fn locate(source: &str) -> Result<&Path, String> {
+    if file_of(source) != source {
+        return Err("with --schema, each field is read from the column of its name, and this one has no replies with the fields; \
+ remove the #COLUMN".into());
+    }
+    Ok(Path::new(source))
+}
+
+fn require_fields(values: &FieldValues, schema: &Schema) -> Result<(), String> {
+    let missing = values.list_missing_fields();
+    if missing.len() < schema.fields.len() {
+        return Ok(());
+    }
+    Err(format!(
+        "it has no column for a field ({}), only {}; name its columns as the schema does, or give a column `response` \
+         with the text of each reply",
+        printable(&missing.join(", "), 200),
+        printable(&values.columns().join(", "), 200)
+    ))
 }

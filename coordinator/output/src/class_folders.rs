@@ -88,6 +88,10 @@ impl ClassFolders {
         fs::create_dir(folder)?;
         let mut names = UniqueNames::default();
         for image in images {
+            if let Err(error) = image.ensure_drawn() {
+                notify(&format!("warning: a page is left out: {error}"));
+                continue;
+            }
             // This also makes sure that the file is still the image that was labelled.
             let bytes = image.load()?;
             let original = image.file().or(image.path.as_deref().map(Path::new)).unwrap_or(Path::new("image"));

@@ -1,9 +1,9 @@
 //! The process that draws one document into the cache.
 
 use crate::cache::OPENING;
-use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB};
+use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB, Task};
 use crate::{Document, heic, pdf, tiff};
-use quorum_data::pages::DocumentFormat;
+use quorum_data::pages::{DocumentFormat, UnclearField};
 use std::io::{self, Read, Write};
 use std::process::ExitCode;
 
@@ -24,9 +24,11 @@ fn run(job: &str) -> io::Result<()> {
     renew_limits();
     let opened = match DocumentFormat::detect(&bytes) {
         Some(DocumentFormat::Pdf) => {
-            pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file, job.is_strict)))
+            pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file, job.is_strict, job.renders_more)))
         }
-        Some(DocumentFormat::Tiff) => tiff::TiffPages::open(&bytes).map(|pages| draw_pages(&job, pages)),
+        Some(DocumentFormat::Tiff) => {
+            tiff::TiffPages::open(&bytes, job.renders_more).map(|pages| draw_pages(&job, pages))
+        }
         Some(DocumentFormat::Heic) => Ok(draw_pages(&job, heic::Photograph(&bytes))),
         None => Err("it is no PDF, TIFF or HEIC file; was it downloaded completely?".to_owned()),
     };
@@ -38,17 +40,33 @@ fn draw_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
     if page_count == 0 {
         return job.cache.write_fatal(OPENING, "it has no pages");
     }
-    job.cache.write_count(page_count)?;
+    if job.cache.read_count().is_none() {
+        job.cache.write_unclear_fields(&list_unclear_fields(&document, page_count))?;
+        job.cache.write_count(page_count)?;
+    }
     // The parent reports a selection that does not fit.
     for page in job.select_pages(page_count).unwrap_or_default() {
-        if job.wants_words {
-            job.cache.write_words(page, &document.list_words(page as usize - 1))?;
-        } else if job.cache.read_page(page).is_none() {
-            renew_limits();
-            job.cache.write_page(page, &document.draw(page as usize - 1, job.max_pixels))?;
+        let index = page as usize - 1;
+        match job.task {
+            Task::ListWords => job.cache.write_words(page, &document.list_words(index))?,
+            Task::Draw if job.cache.read_page(page).is_none() => {
+                renew_limits();
+                let drawn = document.draw(index, job.max_pixels);
+                job.cache.write_page(page, &drawn, &document.take_font_use())?;
+            }
+            Task::Draw | Task::Nothing => {}
         }
     }
     Ok(())
+}
+
+fn list_unclear_fields(document: &impl Document, page_count: u32) -> Vec<UnclearField> {
+    let mut fields = Vec::new();
+    for page in 1..=page_count {
+        let names = document.list_unclear_fields(page as usize - 1);
+        fields.extend(names.into_iter().map(|name| UnclearField { page, name }));
+    }
+    fields
 }
 
 /// Has the kernel end this process if the next step takes too much time or memory. macOS does not limit the memory.

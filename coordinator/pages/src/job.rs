@@ -2,8 +2,9 @@
 
 use crate::cache::DocumentCache;
 use quorum_core::text::count;
-use quorum_data::pages::PageSelection;
+use quorum_data::pages::{PageRequest, PageSelection};
 use serde::{Deserialize, Serialize};
+use std::io;
 
 /// The child's first argument. The second is the job as JSON, and its standard input is the document.
 pub(crate) const ARGUMENT: &str = "--draw-pages";
@@ -18,11 +19,31 @@ pub(crate) struct Job {
     pub max_pages: u32,
     pub max_pixels: u64,
     pub is_strict: bool,
-    /// Whether the pages are read for their words, instead of being drawn.
-    pub wants_words: bool,
+    pub renders_more: bool,
+    pub task: Task,
+}
+
+/// What is done with the selected pages, after the document has been opened and its pages counted.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Task {
+    Nothing,
+    Draw,
+    ListWords,
 }
 
 impl Job {
+    pub fn new(request: &PageRequest, task: Task) -> io::Result<Self> {
+        Ok(Self {
+            cache: DocumentCache::locate(request)?,
+            selection: request.selection.clone(),
+            max_pages: request.max_pages,
+            max_pixels: request.max_pixels,
+            is_strict: request.is_strict,
+            renders_more: request.renders_more,
+            task,
+        })
+    }
+
     /// The numbers of the pages to draw, unless there are none or too many.
     pub fn select_pages(&self, page_count: u32) -> Result<Vec<u32>, String> {
         let pages = self.selection.list(page_count);

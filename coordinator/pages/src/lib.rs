@@ -28,6 +28,7 @@ pub use words::{Word, locate_value};
 #[doc(hidden)]
 pub fn install() {
     quorum_data::pages::install_renderer(parent::draw);
+    quorum_data::pages::install_inspector(parent::inspect);
 }
 
 /// An open file in one of the formats.
@@ -36,6 +37,16 @@ trait Document {
 
     /// Draws the page with this index, from 0, or says why it cannot be drawn whole.
     fn draw(&mut self, index: usize, max_pixels: u64) -> Result<image::DynamicImage, String>;
+
+    /// The installed fonts that the last page was drawn with, or whether it was refused for want of one.
+    fn take_font_use(&mut self) -> cache::FontUse {
+        cache::FontUse::default()
+    }
+
+    /// The names of the page's form fields that may be drawn with another text than their value.
+    fn list_unclear_fields(&self, _index: usize) -> Vec<String> {
+        Vec::new()
+    }
 
     fn list_words(&self, _index: usize) -> Vec<Word> {
         Vec::new()

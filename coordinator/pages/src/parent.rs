@@ -1,13 +1,13 @@
 //! Takes a document's pages from the cache, and starts a child to draw those that are not there.
 
-use crate::cache::{DocumentCache, OPENING};
+use crate::cache::OPENING;
 use crate::heic;
-use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB};
+use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB, Task};
 use crate::words::Word;
 use quorum_cluster::os::dies_with_us;
 use quorum_cluster::process::Child;
 use quorum_data::ImageBytes;
-use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, PageRequest, PageSelection};
+use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, Inspection, PageFile, PageRequest, PageSelection};
 use std::io::{self, Seek, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
@@ -24,26 +24,53 @@ enum Lookup {
     Lacks(u32),
 }
 
+/// This refusal is not stored, because another build may share the cache.
+fn lacks_decoder(request: &PageRequest) -> bool {
+    DocumentFormat::detect(request.bytes) == Some(DocumentFormat::Heic) && !cfg!(feature = "heic")
+}
+
 pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
-    // This refusal is not stored, because another build may share the cache.
-    if DocumentFormat::detect(request.bytes) == Some(DocumentFormat::Heic) && !cfg!(feature = "heic") {
+    if lacks_decoder(request) {
         return Err(heic::NOT_BUILT.to_owned());
     }
-    let job = Job {
-        cache: DocumentCache::locate(request.hash, request.max_pixels, request.is_strict).map_err(explain_io)?,
-        selection: request.selection.clone(),
-        max_pages: request.max_pages,
-        max_pixels: request.max_pixels,
-        is_strict: request.is_strict,
-        wants_words: false,
-    };
-    if let Lookup::Found(document) = look_up(&job)? {
+    let job = Job::new(request, Task::Draw).map_err(explain_io)?;
+    if let Lookup::Found(document) = look_up(&job, |page| job.cache.read_page(page))? {
         return Ok(document);
     }
     let status = run_child(&job, request.bytes).map_err(explain_io)?;
-    match look_up(&job)? {
+    let read_page = |page| job.cache.read_page(page).or_else(|| job.cache.read_lack_of_font(page).map(Err));
+    match look_up(&job, read_page)? {
         Lookup::Found(document) => Ok(document),
         Lookup::Lacks(page) => Err(record_failure(&job, page, status)),
+    }
+}
+
+/// Counts a document's pages without drawing any.
+pub(crate) fn inspect(request: &PageRequest) -> Result<Inspection, String> {
+    if lacks_decoder(request) {
+        return Ok(Inspection::Refused { reason: heic::NOT_BUILT.to_owned(), page_count: None });
+    }
+    let job = Job::new(request, Task::Nothing).map_err(explain_io)?;
+    let is_untried = || job.cache.read_count().is_none() && job.cache.read_fatal(OPENING).is_none();
+    if is_untried() {
+        let status = run_child(&job, request.bytes).map_err(explain_io)?;
+        let failure = is_untried().then(|| record_failure(&job, OPENING, status));
+        // A failure that was not recorded is not the document's fault.
+        if let Some(failure) = failure.filter(|_| is_untried()) {
+            return Err(failure);
+        }
+    }
+
+    let Some(page_count) = job.cache.read_count() else {
+        let reason = job.cache.read_fatal(OPENING).unwrap_or_default();
+        return Ok(Inspection::Refused { reason, page_count: None });
+    };
+    match job.select_pages(page_count) {
+        Ok(selected) => {
+            Ok(Inspection::Opened { page_count, selected, unclear_fields: job.cache.read_unclear_fields() })
+        }
+        Err(reason) if job.selection.list(page_count).is_empty() => Err(reason),
+        Err(reason) => Ok(Inspection::Refused { reason, page_count: Some(page_count) }),
     }
 }
 
@@ -51,13 +78,19 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
 pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
     let Some((document, page)) = image.locate_page() else { return Vec::new() };
     // The words are the same under all rules.
-    let is_strict = true;
-    let Ok(cache) = DocumentCache::locate(&document.hash(), max_pixels, is_strict) else { return Vec::new() };
-    if let Some(words) = cache.read_words(page) {
+    let request = PageRequest {
+        bytes: &[],
+        hash: &document.hash(),
+        selection: &PageSelection::only(page),
+        max_pages: 1,
+        max_pixels,
+        is_strict: true,
+        renders_more: true,
+    };
+    let Ok(job) = Job::new(&request, Task::ListWords) else { return Vec::new() };
+    if let Some(words) = job.cache.read_words(page) {
         return words;
     }
-    let job =
-        Job { cache, selection: PageSelection::only(page), max_pages: 1, max_pixels, is_strict, wants_words: true };
     let Ok(bytes) = document.load() else { return Vec::new() };
     if run_child(&job, &bytes).is_ok_and(|status| !status.success()) {
         // A page that takes too long is not tried again.
@@ -70,15 +103,15 @@ fn explain_io(error: io::Error) -> String {
     format!("its pages cannot be drawn into the cache ({error}); QUORUM_CACHE_DIR or cache.dir names another folder")
 }
 
-fn look_up(job: &Job) -> Result<Lookup, String> {
+fn look_up(job: &Job, read_page: impl Fn(u32) -> Option<Result<PageFile, String>>) -> Result<Lookup, String> {
     let lack = |page: u32| job.cache.read_fatal(page).map_or(Ok(Lookup::Lacks(page)), Err);
     let Some(page_count) = job.cache.read_count() else { return lack(OPENING) };
     let mut pages = Vec::new();
     for number in job.select_pages(page_count)? {
-        let Some(image) = job.cache.read_page(number) else { return lack(number) };
+        let Some(image) = read_page(number) else { return lack(number) };
         pages.push(DrawnPage { number, image });
     }
-    Ok(Lookup::Found(DrawnDocument { page_count, pages }))
+    Ok(Lookup::Found(DrawnDocument { page_count, pages, unclear_fields: job.cache.read_unclear_fields() }))
 }
 
 fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {

@@ -156,6 +156,7 @@ impl LabelJob {
         } else if run.serves_any_model() {
             notify("note: only VLMs run on servers, so these voters use no GPU");
         }
+        config.data.render_on_demand |= voters.has_file() && config.data.behaviours().renders_more;
         let data = read_data(&mut config, &voters)?;
         if let Some(output) = new_output {
             output.check(&data)?;

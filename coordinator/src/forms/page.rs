@@ -46,6 +46,10 @@ pub(crate) trait Session: Send + 'static {
 
     /// Applies the action, if any, and returns the reply.
     fn act(&mut self, action: Option<Self::Action>) -> anyhow::Result<Value>;
+    /// What is saved as soon as the person has finished it.
+    fn name_saved_unit(&self) -> &'static str {
+        Self::DECISION
+    }
     /// Whether the person has finished.
     fn is_over(&self) -> bool;
 }
@@ -94,6 +98,7 @@ impl Page {
 
     async fn run_server<S: Session>(self, state: &Arc<PageState<S>>, task: &str, token: &str) -> anyhow::Result<()> {
         let mut stop = StopSignals::watch()?;
+        let saved_unit = state.lock().name_saved_unit();
         let address = self.listener.local_addr()?;
         self.listener.set_nonblocking(true)?;
         let socket = tokio::net::TcpListener::from_std(self.listener)?;
@@ -108,7 +113,7 @@ impl Page {
         };
 
         notify(&format!("{task} at http://{address}/#{token}"));
-        notify(&format!("each {} is saved at once; Ctrl-C stops, and the same command goes on", S::DECISION));
+        notify(&format!("each {saved_unit} is saved at once; Ctrl-C stops, and the same command goes on"));
         tokio::select! {
             served = server => served?,
             () = shutdown_deadline => {}

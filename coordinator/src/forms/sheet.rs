@@ -53,6 +53,10 @@ pub(crate) fn write(output: &Output, columns: &[&str], rows: Vec<Vec<String>>) -
 
 /// A row's cell of image paths. The images are copied to `dir`, because they may be embedded in the data file.
 pub(crate) fn copy_images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<String> {
+    if let Err(error) = record.images.iter().try_for_each(quorum_data::ImageBytes::ensure_drawn) {
+        // The person can open the document itself.
+        return Ok(error.to_string());
+    }
     let mut files = Vec::new();
     for (index, image) in super::images::load_images(record)?.into_iter().enumerate() {
         let extension = image.media_type.strip_prefix("image/").unwrap_or("bin");

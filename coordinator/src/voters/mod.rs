@@ -5,6 +5,7 @@ mod captions;
 mod endpoint;
 mod file;
 mod local;
+mod pages;
 mod recorded;
 pub(crate) mod setup;
 pub(crate) mod start_model;

@@ -4,6 +4,7 @@ use super::ballots::{find_ballot, summarize_ballots};
 use super::endpoint::Endpoint;
 use super::file;
 use super::local::{LocalVoter, VoterTurn};
+use super::pages::draw_pages;
 use super::recorded::{self, EarlierRun};
 use super::setup::VotingSetup;
 use crate::options::RunOptions;
@@ -105,8 +106,23 @@ impl OpenVoter {
         self.vote_counts && !may_abstain
     }
 
+    fn is_model(&self) -> bool {
+        matches!(self.kind, VoterKind::Endpoint(_) | VoterKind::Local(_))
+    }
+
     /// Returns the ballots and what they depend on. The key is empty unless the voter is a local model.
     fn vote(&self, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<(Ballots, VoterKey)> {
+        let abstentions = if self.is_model() { draw_pages(records) } else { Ballots::new() };
+        let asked = Vec::from_iter(records.iter().copied().filter(|record| !abstentions.contains_key(&record.row)));
+        if asked.is_empty() && !abstentions.is_empty() {
+            return Ok((abstentions, VoterKey::default()));
+        }
+        let (mut ballots, key) = self.ask(turn, &asked)?;
+        ballots.extend(abstentions);
+        Ok((ballots, key))
+    }
+
+    fn ask(&self, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<(Ballots, VoterKey)> {
         let ballots = match &self.kind {
             VoterKind::Local(model) => return model.vote(turn, records),
             VoterKind::File => file::read_ballots(&self.source, turn.inputs)?,
@@ -164,6 +180,10 @@ impl Voters {
         self.voters.iter().any(|voter| matches!(&voter.kind, VoterKind::Local(model) if model.uses_servers))
     }
 
+    pub fn has_file(&self) -> bool {
+        self.voters.iter().any(|voter| matches!(voter.kind, VoterKind::File))
+    }
+
     pub fn are_files(&self) -> bool {
         self.voters.iter().all(|voter| matches!(voter.kind, VoterKind::File))
     }
@@ -190,7 +210,7 @@ impl Voters {
         let mut models_asked = 0;
         for &index in &order {
             let voter = &self.voters[index];
-            if matches!(voter.kind, VoterKind::Endpoint(_) | VoterKind::Local(_)) {
+            if voter.is_model() {
                 stages::enter(Stage::Voter(models_asked));
                 models_asked += 1;
             }

@@ -8,6 +8,8 @@ function createForm({ request, confirm, undo }) {
   // Each field with its cell or its list.
   let parts = [];
   let isEdited = false;
+  // The controls of this document that have had the focus.
+  const visited = new Set();
   // The edited forms that were confirmed last, so that Undo brings back what was typed.
   const drafts = new Map();
   const MOST_DRAFTS = 20;
@@ -28,6 +30,7 @@ function createForm({ request, confirm, undo }) {
     parts = draft ?? form.fields.map((field) => (field.list ? { field, list: createList(field) } : { field, cell: Cell.create(field, field.cell, { field }) }));
     $('fields').replaceChildren(...parts.map(({ field, cell, list }) => list?.section ?? makeLine(field, cell)));
     $('fields').scrollTop = 0;
+    visited.clear();
     $('document').textContent = form.name;
     const disputes = listDisputed().length;
     $('disputes').textContent = `${form.pages.length > 1 ? `${form.pages.length} pages, ` : ''}${disputes || 'nothing'} in dispute`;
@@ -63,6 +66,21 @@ function createForm({ request, confirm, undo }) {
   }
 
   const goToDispute = (by) => goTo(listDisputed(), by);
+
+  // The dispute that Enter goes to: the next one, or else one that was passed over.
+  function findNextDispute(control) {
+    const disputed = listDisputed();
+    const follows = (other) => control.compareDocumentPosition(other) & Node.DOCUMENT_POSITION_FOLLOWING;
+    return disputed.find(follows) ?? disputed.find((other) => !visited.has(other));
+  }
+
+  function goOnOrConfirm() {
+    const next = findNextDispute(document.activeElement);
+    if (!next) return confirm();
+    next.focus();
+    return next.select?.();
+  }
+
   const goToNextBox = () => goTo($('fields').querySelectorAll('textarea:not([tabindex="-1"])'), 1);
 
   const findRow = (control) => parts.map(({ list }) => list?.findRow(control)).find(Boolean);
@@ -118,7 +136,7 @@ function createForm({ request, confirm, undo }) {
     if (key === 'Enter' && hasControl) return findRow(target)?.addBelow;
     if (key === 'Enter' && (shiftKey || altKey || ['BUTTON', 'OPTION'].includes(target.tagName))) return undefined;
     // A touch keyboard has no Tab.
-    if (key === 'Enter') return isTouchScreen() ? goToNextBox : confirm;
+    if (key === 'Enter') return isTouchScreen() ? goToNextBox : goOnOrConfirm;
     if (hasControl) return key.toLowerCase() === 'z' && !shiftKey && !isEdited ? undo : undefined;
     // Without Num Lock, the number pad's digits arrive as arrows.
     const isDigitKey = location === KeyboardEvent.DOM_KEY_LOCATION_NUMPAD && target.tagName !== 'SELECT';
@@ -130,6 +148,7 @@ function createForm({ request, confirm, undo }) {
   }
 
   $('fields').addEventListener('focusin', ({ target }) => {
+    visited.add(target);
     showReadings(target);
     if (Cell.find(target)) target.scrollIntoView({ block: 'nearest', inline: 'nearest' });
   });

@@ -25,6 +25,7 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.image_root = String::new();
     // Covered by the content hash of the data.
     c.data.answer_lists = false;
+    c.data.render_on_demand = false;
     c.data.rules = rules::data::version_in_digest(c.data.rules);
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();

@@ -64,6 +64,12 @@ impl PoolSection {
         self.behaviours().weighs_by_labels
     }
 
+    /// Whether known labels can show that one voter is better than a majority which is often wrong.
+    #[doc(hidden)]
+    pub fn finds_better_voter(&self) -> bool {
+        self.behaviours().finds_better_voter
+    }
+
     /// Whether a field's text is spelled as most voters spell it, and a student is taught its own spelling.
     #[doc(hidden)]
     pub fn counts_spellings(&self) -> bool {

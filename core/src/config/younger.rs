@@ -118,6 +118,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("optim.warmup_ratio", "0.0")],
     &[("view.rotate_options", "false")],
     &[("sentinel.drift", "false")],
+    &[("data.render_on_demand", "false")],
 ];
 
 /// Parses a legacy value.

@@ -67,6 +67,15 @@ pub struct DataRules {
     /// Steps report their accuracy where there are labels, and evaluations keep responses and tell test sets apart.
     #[doc(hidden)]
     pub audits: bool,
+    /// Installed fonts stand in for missing ones, a grey TIFF may have alpha, and a name may give a range of pages.
+    #[doc(hidden)]
+    pub renders_more: bool,
+    /// A voter's file may have stored replies, a row for each item, typed values, or any column that names the files.
+    #[doc(hidden)]
+    pub reads_tool_output: bool,
+    /// A field with `format: time` is a time of day, and no text.
+    #[doc(hidden)]
+    pub reads_times: bool,
 }
 
 impl DataRules {
@@ -95,6 +104,9 @@ impl DataRules {
             foreign_prompts: version >= 8,
             reads_labels_as_data: version >= 8,
             audits: version >= 8,
+            renders_more: version >= 8,
+            reads_tool_output: version >= 8,
+            reads_times: version >= 8,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::RunConfig;
 
-pub(crate) const NEWEST: u32 = 5;
+pub(crate) const NEWEST: u32 = 6;
 
 /// What a version of `pool.rules` does.
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +23,8 @@ pub(crate) struct PoolRules {
     pub weighs_by_labels: bool,
     /// A field's text is spelled as most voters spell it, and a student is taught its own spelling.
     pub counts_spellings: bool,
+    /// Known labels can show that one voter is better than a majority which is often wrong.
+    pub finds_better_voter: bool,
 }
 
 impl PoolRules {
@@ -36,6 +38,7 @@ impl PoolRules {
             favours_majority: version >= 4,
             weighs_by_labels: version >= 4,
             counts_spellings: version >= 5,
+            finds_better_voter: version >= 6,
         }
     }
 }
@@ -49,8 +52,10 @@ pub(crate) fn version_in_digest(config: &RunConfig) -> u32 {
     let has_other_labellers = config.teacher.has_voters() || config.teacher.has_known_labels();
     // The fourth version differs from the third only for voters and known labels.
     let version = if has_other_labellers { config.pool.rules } else { config.pool.rules.min(3) };
+    // The sixth differs from the fifth only for known labels.
+    let version = if config.teacher.has_known_labels() { version } else { version.min(5) };
     // The fifth differs from the fourth only for fields.
-    let version = if config.data.schema.is_empty() { version.min(4) } else { version };
+    let version = if version == 5 && config.data.schema.is_empty() { 4 } else { version };
     // The first two differ only in the prior correction.
     let has_other_steps = config.pool.neighbours > 0 || has_other_labellers;
     let version_matters = config.pool.prior != 0.0 || (has_other_steps && PoolRules::new(version).guards_steps);

@@ -1,49 +1,160 @@
-//! Turns a document into the images of its pages, and counts them.
+//! Turns a document into the images of its pages, which are drawn at once or on demand.
 
 use super::OpenOptions;
 use super::name::quoted;
 use super::stored::{Page, StoredImage};
-use crate::decode::DecodeError;
+use crate::decode::{DecodeError, Limits};
+use crate::error::DataError;
 use crate::fault::Fault;
-use crate::pages::{self, DocumentFormat, DrawnPage, PageFile, PageRequest, PageSelection, name_page};
+use crate::pages::{self, DocumentFormat, Inspection, PageFile, PageRequest, PageSelection, UnclearField, name_page};
 use crate::prompt::IMAGE_PLACEHOLDER;
-use crate::record::{ImageBytes, Record};
-use quorum_core::text::count;
-use std::collections::{HashMap, HashSet};
+use crate::record::ImageBytes;
+use quorum_core::rules::DataRules;
+use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// A document whose selected pages have been drawn.
+/// What decides how a page is drawn, and whether it is refused.
+#[derive(Clone, Copy)]
+pub(crate) struct RenderSettings {
+    limits: Limits,
+    max_pages: u32,
+    rules: DataRules,
+}
+
+/// What happens once a page is asked for.
+#[derive(Clone)]
+pub(crate) enum Deferred {
+    Draw(Arc<DeferredPages>),
+    /// No page of its document can be drawn, for this reason.
+    Refuse(Arc<str>),
+}
+
+/// The selected pages of a document that is drawn on demand.
+pub(crate) struct DeferredPages {
+    settings: RenderSettings,
+    selection: PageSelection,
+    /// The pages that have been tried, by their numbers.
+    tried: Mutex<HashMap<u32, Result<PageFile, String>>>,
+}
+
+/// How much of a document to draw, when one of its pages is asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    OnePage,
+    /// This opens the file only once.
+    AllPages,
+}
+
+enum PageImage {
+    /// Or why it could not be drawn whole.
+    Drawn(Result<PageFile, String>),
+    Deferred(Deferred),
+}
+
+struct SelectedPage {
+    /// From 1.
+    number: u32,
+    image: PageImage,
+}
+
+/// A document with its selected pages.
 pub(super) struct Document<'a> {
     /// The file as it is.
     file: ImageBytes,
     is_photograph: bool,
     page_count: u32,
-    pages: Vec<DrawnPage>,
+    pages: Vec<SelectedPage>,
+    unclear_fields: Vec<UnclearField>,
     options: &'a OpenOptions,
 }
 
+impl RenderSettings {
+    fn to_request<'a>(self, bytes: &'a [u8], hash: &'a str, selection: &'a PageSelection) -> PageRequest<'a> {
+        PageRequest {
+            bytes,
+            hash,
+            selection,
+            max_pages: self.max_pages,
+            max_pixels: self.limits.max_pixels,
+            is_strict: self.rules.checks_all_parts,
+            renders_more: self.rules.renders_more,
+        }
+    }
+}
+
 impl<'a> Document<'a> {
-    /// `bytes` are those of `file`. A page that is named takes the place of `data.pages`.
-    pub fn draw(file: ImageBytes, bytes: &[u8], page: Option<u32>, options: &'a OpenOptions) -> Result<Self, Fault> {
+    /// `bytes` are those of `file`. Pages that are `named` take the place of `data.pages`.
+    pub fn open(
+        file: ImageBytes,
+        bytes: &[u8],
+        named: Option<PageSelection>,
+        options: &'a OpenOptions,
+    ) -> Result<Self, Fault> {
         let refuse = |reason: String| refuse(&file, &reason);
-        check_size(bytes.len() as u64, options).map_err(refuse)?;
+        check_size(bytes.len() as u64, &options.limits).map_err(refuse)?;
         let is_photograph = DocumentFormat::detect(bytes) == Some(DocumentFormat::Heic);
-        let selection = match page {
-            Some(page) => PageSelection::only(page),
+        let selection = match named {
+            Some(named) => named,
             None if is_photograph => PageSelection::default(),
             None => PageSelection::parse(&options.pages).map_err(refuse)?,
         };
-        let request = PageRequest {
-            bytes,
-            hash: &file.hash(),
-            selection: &selection,
-            max_pages: options.max_pages,
-            max_pixels: options.limits.max_pixels,
-            is_strict: options.rules().checks_all_parts,
+        let settings = RenderSettings { limits: options.limits, max_pages: options.max_pages, rules: options.rules() };
+        let hash = file.hash();
+        let request = settings.to_request(bytes, &hash, &selection);
+
+        let mut document = Self {
+            file: file.clone(),
+            is_photograph,
+            page_count: 1,
+            pages: Vec::new(),
+            unclear_fields: Vec::new(),
+            options,
         };
-        let drawn = pages::draw(&request).map_err(refuse)?;
-        Ok(Self { file, is_photograph, page_count: drawn.page_count, pages: drawn.pages, options })
+        if options.render_on_demand {
+            document.list_pages(&request, settings).map_err(refuse)?;
+        } else {
+            document.draw_pages(&request).map_err(refuse)?;
+        }
+        Ok(document)
+    }
+
+    fn draw_pages(&mut self, request: &PageRequest) -> Result<(), String> {
+        let drawn = pages::draw(request)?;
+        self.page_count = drawn.page_count;
+        self.unclear_fields = drawn.unclear_fields;
+        for page in drawn.pages {
+            self.pages.push(SelectedPage { number: page.number, image: PageImage::Drawn(page.image) });
+        }
+        Ok(())
+    }
+
+    /// A document that cannot be opened gets one page, so that files can vote on it.
+    fn list_pages(&mut self, request: &PageRequest, settings: RenderSettings) -> Result<(), String> {
+        match pages::inspect(request)? {
+            Inspection::Opened { page_count, selected, unclear_fields } => {
+                self.page_count = page_count;
+                self.unclear_fields = unclear_fields;
+                let pages = DeferredPages { settings, selection: request.selection.clone(), tried: Mutex::default() };
+                self.defer(selected, &Deferred::Draw(Arc::new(pages)));
+            }
+            // Its rows are numbered as if its pages were drawn at once.
+            Inspection::Refused { reason, .. } if self.is_split() => return Err(reason),
+            Inspection::Refused { reason, page_count } => {
+                self.page_count = page_count.unwrap_or(1);
+                let first = request.selection.ranges.first().and_then(|range| range.from).unwrap_or(1);
+                let selected = page_count.map_or(vec![first], |pages| request.selection.list(pages));
+                self.defer(selected, &Deferred::Refuse(reason.into()));
+            }
+        }
+        Ok(())
+    }
+
+    fn defer(&mut self, numbers: Vec<u32>, deferred: &Deferred) {
+        for number in numbers {
+            self.pages.push(SelectedPage { number, image: PageImage::Deferred(deferred.clone()) });
+        }
     }
 
     /// Whether each of its pages is to be a row.
@@ -62,6 +173,12 @@ impl<'a> Document<'a> {
         self.pages.iter().map(|page| self.make_image(page, name.take(), false)).collect()
     }
 
+    /// The images of a row that is about a range of pages, and not about the document. Only the first has a name.
+    pub fn join_range(&self, name: &str) -> Result<Vec<ImageBytes>, Fault> {
+        let mut name = Some(name.to_owned());
+        self.pages.iter().map(|page| self.make_image(page, name.take(), true)).collect()
+    }
+
     /// Each page by itself, with its name.
     pub fn split_pages(&self) -> impl Iterator<Item = (String, Result<ImageBytes, Fault>)> {
         self.pages.iter().map(|page| {
@@ -70,32 +187,80 @@ impl<'a> Document<'a> {
         })
     }
 
-    fn make_image(&self, page: &DrawnPage, name: Option<String>, stands_alone: bool) -> Result<ImageBytes, Fault> {
-        let place = if self.is_photograph { String::new() } else { format!("page {}: ", page.number) };
-        let refuse = |reason: &String| refuse(&self.file, &format!("{place}{reason}"));
-        let PageFile { path, size, dimensions } = page.image.as_ref().map_err(refuse)?;
-        check_size(*size, self.options).map_err(|reason| refuse(&reason))?;
-        let origin = Page {
+    fn make_image(&self, page: &SelectedPage, name: Option<String>, stands_alone: bool) -> Result<ImageBytes, Fault> {
+        let unclear_fields = self.unclear_fields.iter().filter(|field| field.page == page.number);
+        let mut origin = Page {
             document: self.file.clone(),
             number: page.number,
             page_count: (!self.is_photograph).then_some(self.page_count),
             stands_alone,
+            deferred: None,
+            unclear_fields: unclear_fields.map(|field| field.name.clone()).collect(),
+            fonts: Vec::new(),
         };
-        let stored = StoredImage {
+        let mut stored = StoredImage {
             // Ballots and corrections are stored under this, so it must not depend on the pixels.
             hash: blake3::hash(name_page(&self.file.hash(), page.number).as_bytes()),
-            size: *size,
-            dimensions: *dimensions,
-            file: path.as_path().into(),
+            size: 0,
+            dimensions: (0, 0),
+            file: Path::new("").into(),
             row: AssertUnwindSafe(None),
-            page: Some(Box::new(origin)),
+            page: None,
         };
+        match &page.image {
+            PageImage::Deferred(deferred) => origin.deferred = Some(deferred.clone()),
+            PageImage::Drawn(drawn) => {
+                let refuse = |reason: &String| refuse(&self.file, &origin.add_number(reason));
+                let file = drawn.as_ref().map_err(refuse)?;
+                check_size(file.size, &self.options.limits).map_err(|reason| refuse(&reason))?;
+                stored.size = file.size;
+                stored.dimensions = file.dimensions;
+                stored.file = file.path.as_path().into();
+                origin.fonts.clone_from(&file.fonts);
+            }
+        }
+        stored.page = Some(Box::new(origin));
         Ok(ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) })
     }
 }
 
-fn check_size(bytes: u64, options: &OpenOptions) -> Result<(), String> {
-    let max = options.limits.max_bytes;
+impl Page {
+    /// Draws it, or finds it in the cache. `None` if it was drawn when its data set was opened.
+    pub(crate) fn draw_on_demand(&self, demand: Demand) -> Option<Result<PageFile, DataError>> {
+        let drawn = match self.deferred.as_ref()? {
+            Deferred::Refuse(reason) => Err(reason.to_string()),
+            Deferred::Draw(pages) => self.draw(pages, demand),
+        };
+        Some(drawn.map_err(|reason| DataError::Unrenderable { reason: refuse(&self.document, &reason).reason }))
+    }
+
+    fn draw(&self, pages: &DeferredPages, demand: Demand) -> Result<PageFile, String> {
+        let mut tried = pages.tried.lock().unwrap_or_else(PoisonError::into_inner);
+        // The user may have emptied the cache meanwhile.
+        let is_current = |outcome: &Result<PageFile, String>| outcome.as_ref().map_or(true, |file| file.path.exists());
+        if !tried.get(&self.number).is_some_and(is_current) {
+            let bytes = self.document.load().map_err(|error| error.to_string())?;
+            let hash = self.document.hash();
+            let draw = |selection: &PageSelection| pages::draw(&pages.settings.to_request(&bytes, &hash, selection));
+            // A page that crashes the renderer costs no other.
+            let all = if demand == Demand::AllPages { draw(&pages.selection).ok() } else { None };
+            let drawn = all.map_or_else(|| draw(&PageSelection::only(self.number)), Ok)?;
+            tried.extend(drawn.pages.into_iter().map(|page| (page.number, page.image)));
+        }
+        let outcome = tried.get(&self.number).cloned().ok_or("it has no such page")?;
+        let file = outcome.map_err(|reason| self.add_number(&reason))?;
+        check_size(file.size, &pages.settings.limits).map_err(|reason| self.add_number(&reason))?;
+        Ok(file)
+    }
+
+    /// Says which page a reason is about. A photograph has no pages.
+    fn add_number(&self, reason: &str) -> String {
+        if self.page_count.is_some() { format!("page {}: {reason}", self.number) } else { reason.to_owned() }
+    }
+}
+
+fn check_size(bytes: u64, limits: &Limits) -> Result<(), String> {
+    let max = limits.max_bytes;
     if bytes > max { Err(DecodeError::TooManyBytes { bytes, max }.to_string()) } else { Ok(()) }
 }
 
@@ -114,23 +279,4 @@ pub(super) fn place_pages(question: &str, page_counts: impl IntoIterator<Item = 
         placed += text;
     }
     placed
-}
-
-/// A line on the documents of these records and their pages, if there are any.
-pub(super) fn count_pages(records: &[Record], options: &OpenOptions) -> Option<String> {
-    let mut page_counts = HashMap::new();
-    let mut read = HashSet::new();
-    for image in records.iter().flat_map(|record| &record.images) {
-        if let Some(Page { document, page_count: Some(page_count), .. }) = image.page() {
-            page_counts.insert((&document.path, document.hash()), u64::from(*page_count));
-            read.insert((&document.path, image.hash()));
-        }
-    }
-    let all: u64 = page_counts.values().sum();
-    let found = format!("{} with {}", count(page_counts.len() as u64, "document"), count(all, "page"));
-    let selection = if options.pages.is_empty() { String::new() } else { format!(" (--pages {})", options.pages) };
-    match all - read.len() as u64 {
-        0 => (all > 0).then_some(found),
-        unread => Some(format!("{found}; {} left out{selection}", count(unread, "page"))),
-    }
 }

@@ -2,11 +2,13 @@
 //! every such table which cells are values, which are empty and which have failed.
 
 use super::SheetRequest;
-use super::fields::{Values, read_typed_values, read_values};
+use super::fields::{Values, parse_literal, read_typed_values, read_values};
 use super::kinds::{Kind, kind_of};
 use super::label_studio::{self, ANNOTATION_ID};
+use super::line_errors::{find_line_error, is_cut_off};
 use super::list_values::read_lists;
 use super::name::{folded, quoted};
+use super::typed_values::unwrap_typed_cell;
 use crate::error::DataError;
 use crate::schema::is_exact;
 use crate::schema::{
@@ -28,11 +30,6 @@ const LINE_COLUMNS: [&str; 10] = [
     "response",
     "source",
 ];
-const CUT_OFF: [&str; 6] = ["length", "max_tokens", "content_filter", "safety", "recitation", "error"];
-const FAILED: [&str; 6] = ["error", "failed", "failure", "timeout", "timed out", "refused"];
-const NO_SUCCESS: [&str; 4] = ["false", "no", "0", "0.0"];
-const NO_ERROR: [&str; 14] =
-    ["", "false", "0", "0.0", "ok", "success", "no", "none", "null", "nan", "n/a", "-", "[]", "{}"];
 
 /// What a line has for a field.
 #[doc(hidden)]
@@ -47,9 +44,9 @@ pub enum FieldCell<'a> {
 
 #[doc(hidden)]
 pub struct FieldValues {
-    schema: Schema,
+    pub(super) schema: Schema,
     /// Each field's column, then each field's confidences, and then [`LINE_COLUMNS`].
-    table: Values,
+    pub(super) table: Values,
     /// False if the table is read by older rules, which know no types and no failures.
     is_whole: bool,
     /// What the user should know about how it was read.
@@ -103,7 +100,7 @@ impl FieldValues {
             let place = keys.iter().position(|key| *key == field.top_key());
             let Some(place) = place.filter(|&place| objects.found[place]) else { continue };
             for (row, objects) in self.table.rows.iter_mut().zip(&objects.rows).filter(|(row, _)| row[at].is_null()) {
-                let parsed = objects[place].as_str().and_then(|text| super::fields::parse_literal(text, field.rules()));
+                let parsed = objects[place].as_str().and_then(|text| parse_literal(text, field.rules()));
                 row[at] = field.find_below(parsed.as_ref().unwrap_or(&objects[place]));
                 self.table.found[at] |= !row[at].is_null();
             }
@@ -270,7 +267,7 @@ impl FieldValues {
     /// have filled in since.
     pub fn cell(&self, field: usize, line: usize) -> FieldCell<'_> {
         let value = &self.table.rows[line][field];
-        if self.read_line_column(line, "finish_reason").is_some_and(|reason| is_one_of(&reason, &CUT_OFF)) {
+        if self.read_line_column(line, "finish_reason").is_some_and(|reason| is_cut_off(&reason)) {
             return FieldCell::Failed("its response was cut off".into());
         }
         if !self.is_blank(field, value) {
@@ -295,15 +292,7 @@ impl FieldValues {
 
     /// The failure of a cell's line, unless a confidence above 0 shows that this field was read.
     fn find_failure(&self, field: usize, line: usize) -> Option<FieldCell<'_>> {
-        let find_error = |name: &str| self.read_line_column(line, name).filter(|error| !is_one_of(error, &NO_ERROR));
-        let is_failure =
-            |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<f64>(), Ok(400.0..600.0));
-        let lacks_success = || self.read_line_column(line, "success").is_some_and(|said| is_one_of(&said, &NO_SUCCESS));
-        let error = ["error", "error_message", "refusal"]
-            .into_iter()
-            .find_map(find_error)
-            .or_else(|| self.read_line_column(line, "status").filter(is_failure))
-            .or_else(|| lacks_success().then(|| "no success".to_owned()))?;
+        let error = find_line_error(|name| self.read_line_column(line, name))?;
         let confidence = &self.table.rows[line][self.schema.fields.len() + field];
         let is_read = plain_text(confidence).contains(|c| matches!(c, '1'..='9'));
         (!is_read).then(|| FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))))
@@ -322,14 +311,16 @@ impl FieldValues {
     }
 }
 
-fn read_documents(path: &Path, names: &[&str], schema: &Schema) -> Result<Values, DataError> {
-    read_typed_values(path, names, SheetRequest::for_documents(schema), schema.rules())
+pub(super) fn read_documents(path: &Path, names: &[&str], schema: &Schema) -> Result<Values, DataError> {
+    let mut values = read_typed_values(path, names, SheetRequest::for_documents(schema), schema.rules())?;
+    if schema.rules().reads_tool_output {
+        for cell in values.rows.iter_mut().flatten() {
+            unwrap_typed_cell(cell, schema.rules());
+        }
+    }
+    Ok(values)
 }
 
 fn write_exact_float(cell: &Value) -> Option<String> {
     (cell.is_f64() && cell.as_f64().is_some_and(is_exact)).then(|| cell.to_string())
-}
-
-fn is_one_of(text: &str, words: &[&str]) -> bool {
-    words.contains(&text.to_lowercase().as_str())
 }

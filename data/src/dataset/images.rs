@@ -8,7 +8,7 @@ use super::stored::{MAX_INLINE_BYTES, Reread, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
 use crate::decode::{DecodeError, Loss, decode_noting, dimensions};
 use crate::fault::Fault;
-use crate::pages::{DocumentFormat, split_page_name};
+use crate::pages::{DocumentFormat, PageSelection, split_page_name, split_range_name};
 use crate::record::ImageBytes;
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -89,16 +89,24 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Loads a file that a table names, or one page of it.
+    /// Loads a file that a table names, or some pages of it.
     fn load_named(&self, name: &str) -> Result<Checked, Fault> {
-        let Some((name, page)) = split_page_name(name).filter(|_| self.options.rules().documents) else {
-            return self.load_file(name, name)?.into_images();
-        };
+        let rules = self.options.rules();
+        if let Some((file, page)) = split_page_name(name).filter(|_| rules.documents) {
+            let document = self.open_pages(file, PageSelection::only(page))?;
+            let images = document.split_pages().map(|(_, image)| image).collect::<Result<_, _>>()?;
+            return Ok((images, None));
+        }
+        if let Some((file, selection)) = split_range_name(name).filter(|_| rules.renders_more) {
+            return Ok((self.open_pages(file, selection)?.join_range(name)?, None));
+        }
+        self.load_file(name, name)?.into_images()
+    }
+
+    fn open_pages(&self, name: &str, selection: PageSelection) -> Result<Document<'a>, Fault> {
         let (bytes, path) = self.read(name, name)?;
         let file = keep_document(&bytes, Some(name.to_owned()), Some((path, None)));
-        let document = Document::draw(file, &bytes, Some(page), self.options)?;
-        let images = document.split_pages().map(|(_, image)| image).collect::<Result<_, _>>()?;
-        Ok((images, None))
+        Document::open(file, &bytes, Some(selection), self.options)
     }
 
     /// Loads the file at `path` as the image or document `name`.
@@ -130,7 +138,7 @@ impl<'a> Loader<'a> {
         let is_misnamed = is_document(Path::new(shown)) && !is_image(&bytes);
         if self.options.rules().documents && (DocumentFormat::detect(&bytes).is_some() || is_misnamed) {
             let file = keep_document(&bytes, name, origin);
-            return Document::draw(file, &bytes, None, self.options).map(LoadedFile::Document);
+            return Document::open(file, &bytes, None, self.options).map(LoadedFile::Document);
         }
         let (image, loss) = self.check(bytes, name, origin).map_err(|error| undecodable(shown, &error))?;
         Ok(LoadedFile::Image(image, loss))
@@ -189,6 +197,9 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
     let path = find(name).or_else(|| find(&slashed)).or_else(|| completed.find_map(|name| find(&name)));
     let Some(path) = path else {
         let tried = starts.first().map(|s| quoted(&s.join(name).display().to_string())).unwrap_or_default();
+        if options.rules().renders_more && name.contains("#page") {
+            return Err(fault("write its pages as in #page=2, #page=1-3 or #page=2-last".to_owned()));
+        }
         return Err(fault(format!("{tried} does not exist; paths start at the data file, or at data.image_root")));
     };
     let real = path.canonicalize().map_err(|e| fault(e.to_string()))?;

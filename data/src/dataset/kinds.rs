@@ -2,7 +2,7 @@
 
 use super::name::quoted;
 use crate::error::DataError;
-use crate::pages::split_page_name;
+use crate::pages::split_range_name;
 use quorum_core::rules::DataRules;
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
@@ -107,7 +107,7 @@ pub(super) fn is_image(path: &Path) -> bool {
 
 /// Whether a table's cell names an image, a document that these rules read, or a page of one.
 pub(super) fn names_image(name: &str, rules: DataRules) -> bool {
-    let file = split_page_name(name).map_or(name, |(file, _)| file);
+    let file = split_range_name(name).map_or(name, |(file, _)| file);
     is_image(name.as_ref()) || rules.documents && is_document(file.as_ref())
 }
 

@@ -18,6 +18,7 @@ mod class_folders;
 mod classes;
 mod columns;
 mod digest;
+mod document_notes;
 mod documents;
 mod field_labels;
 mod field_values;
@@ -26,10 +27,12 @@ mod folder;
 mod formats;
 mod images;
 mod implied;
+mod item_rows;
 mod kinds;
 mod label_studio;
 mod labels;
 mod letters;
+mod line_errors;
 mod list_values;
 mod literal;
 mod markup;
@@ -50,18 +53,22 @@ mod split_folders;
 mod split_names;
 mod splits;
 mod stored;
+mod typed_values;
 mod walk;
 
 pub use crate::skipped::Skipped;
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
 pub use class_folders::may_be_unsorted;
+pub(crate) use documents::Demand;
 pub use field_values::{FieldCell, FieldValues};
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
 #[doc(hidden)]
 pub use formats::{CsvExpectation, ParquetType, SavedCsv, SavedRow, SheetRequest};
 pub use formats::{Worksheet, read_worksheet, shows_percentage_or_date, workbook_as_csv};
 pub(crate) use implied::{PREFILL, SHOWN_CHOICES};
+pub use item_rows::ItemRows;
+pub use line_errors::{find_line_error, is_cut_off};
 #[doc(hidden)]
 pub use name::folded as fold_column_name;
 pub use options::{ImageCheck, OpenOptions};
@@ -70,6 +77,7 @@ pub use rows::SourceRow;
 pub use select::select_files;
 pub(crate) use stored::Page;
 pub use stored::StoredImage;
+pub use typed_values::unwrap_typed_cell;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
@@ -208,15 +216,21 @@ impl Dataset {
         self.file_counts.as_ref()
     }
 
-    /// One line on the files of a folder, one on any documents, and one on the rows if any is skipped.
+    /// One line on the files of a folder, some on any documents, and one on the rows if any is skipped.
     pub fn account(&self) -> Vec<String> {
         let rows = self.skipped_rows.first().map(|first| {
             let used = self.input_rows().len();
             let all = count(used as u64 + self.skipped_count(), "row");
             format!("{all}, {used} used, {} skipped; the first: {first}", count(self.skipped_count(), "row"))
         });
-        let pages = documents::count_pages(self.input_rows().records(), &self.options);
+        let pages = document_notes::describe_documents(self.input_rows().records(), &self.options);
         self.file_counts.iter().map(FileCounts::to_string).chain(pages).chain(rows).collect()
+    }
+
+    /// Whether each record is an image file, with its path in the folder as its id.
+    #[doc(hidden)]
+    pub fn is_image_folder(&self) -> bool {
+        self.is_image_folder
     }
 
     /// The columns of its files, used or ignored.

@@ -54,6 +54,8 @@ pub struct OpenOptions {
     pub split_pages: bool,
     /// As `data.max_pages`.
     pub max_pages: u32,
+    /// As `data.render_on_demand`.
+    pub render_on_demand: bool,
     /// The bytes that the cells of a schema may take, if there is a limit.
     #[doc(hidden)]
     pub memory: Option<u64>,
@@ -124,6 +126,7 @@ impl From<&DataSection> for OpenOptions {
             pages: section.pages.clone(),
             split_pages: section.split_pages,
             max_pages: section.max_pages,
+            render_on_demand: section.render_on_demand,
             memory: None,
             cell_bytes: CELL_BYTES,
             sheet: SheetRequest::default(),

@@ -8,7 +8,7 @@ use super::name::quoted;
 use super::picture::{self, ImageCell};
 use super::stored::read_file;
 use crate::error::DataError;
-use crate::pages::{DocumentFormat, split_page_name};
+use crate::pages::{DocumentFormat, split_range_name};
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -44,7 +44,7 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
             first.get("path").unwrap_or(first).as_str()?.split('?').next()?.to_owned()
         }
     };
-    let file = split_page_name(&name).map_or(&*name, |(file, _)| file);
+    let file = split_range_name(&name).map_or(&*name, |(file, _)| file);
     if rules.documents && is_document(file.as_ref()) && loader.locate(file).is_some() {
         return Some((Sign::Document, blake3::hash(name.as_bytes())));
     }

@@ -1,6 +1,7 @@
 //! Images that are left on disk: what is known of each, and reading it again.
 
 use super::cells::Cell;
+use super::documents::{Deferred, Demand};
 use super::picture;
 use crate::error::DataError;
 use crate::record::ImageBytes;
@@ -38,10 +39,21 @@ pub(crate) struct Page {
     pub page_count: Option<u32>,
     /// Whether its row is about this page, and not about the document.
     pub stands_alone: bool,
+    /// Set if it is drawn on demand. Its image's size, dimensions and file then mean nothing.
+    pub deferred: Option<Deferred>,
+    /// The form fields on it that may be drawn with another text than their value.
+    pub unclear_fields: Vec<String>,
+    /// The installed fonts that it was drawn with.
+    pub fonts: Vec<String>,
 }
 
 impl StoredImage {
     pub(crate) fn load(&self) -> Result<Arc<[u8]>, DataError> {
+        if let Some(file) = self.page.as_ref().and_then(|page| page.draw_on_demand(Demand::OnePage)) {
+            let path = file?.path;
+            let bytes = std::fs::read(&path).map_err(|error| DataError::Changed { path, reason: error.to_string() });
+            return bytes.map(Arc::from);
+        }
         let reason = match catch_unwind(|| self.find()) {
             Ok(Ok(Some(bytes))) => return Ok(bytes.into()),
             Ok(Err(e)) => e.to_string(),

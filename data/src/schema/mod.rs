@@ -31,6 +31,7 @@ pub(crate) use read::marks::{MERGED, PARTLY_HIDDEN};
 pub(crate) use read::number::write_label as write_number_label;
 pub use read::{ColumnFormat, ColumnNote, Reading, WrittenCell, is_ambiguous};
 pub use reply::ReplyFields;
+pub(crate) use reply::fold_key;
 pub use shape::ColumnShape;
 
 use kinds::Behaviour;
@@ -92,6 +93,8 @@ pub enum FieldKind {
     DateTime,
     /// Any number of values or objects, in order.
     List(ItemSchema),
+    /// A time of day.
+    Time,
 }
 
 /// The type of a field's column in a table.

@@ -2,7 +2,7 @@
 
 use super::Found;
 use super::folder_labels::FolderLabels;
-use crate::data::open;
+use crate::data::open_within_memory;
 use crate::labels_file::run_beside;
 use crate::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
@@ -10,7 +10,7 @@ use quorum_core::answer::Label;
 use quorum_core::config::DataSection;
 use quorum_core::text::count;
 use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
-use quorum_data::{Dataset, Record};
+use quorum_data::{Dataset, OpenOptions, Record};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Origin, Respellings, is_same_spelling, strip_new_marker};
 use quorum_store::rundir::reviewed::JOURNAL;
@@ -32,7 +32,7 @@ pub(super) struct Written {
 pub(super) fn read_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
     let section =
         DataSection { answer_column: column.into(), response_column: "none".into(), ..inputs.config.data.clone() };
-    let data = open(&section.train, &section).map_err(|e| e.to_string())?;
+    let data = open(&section.train, &section)?;
     let mut cells = Vec::new();
     let mut several = 0;
     for row in data.records() {
@@ -178,9 +178,15 @@ fn open_folder(inputs: &RunInputs, dir: &str) -> Result<Dataset, String> {
         choice_ids,
         max_image_pixels,
         max_image_bytes,
+        render_on_demand: inputs.config.data.render_on_demand,
         ..DataSection::default()
     };
-    open(dir, &section).map_err(|e| e.to_string())
+    open(dir, &section)
+}
+
+/// It has the same rows as the run's own data, also if that keeps the documents that cannot be rendered.
+fn open(path: &str, section: &DataSection) -> Result<Dataset, String> {
+    open_within_memory(path, section, OpenOptions::default().cell_bytes).map_err(|error| error.to_string())
 }
 
 /// Warns of folders that may wrongly count as classes, or wrongly not.

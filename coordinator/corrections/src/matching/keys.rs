@@ -80,8 +80,14 @@ fn is_item(text: &str) -> bool {
 /// # Errors
 /// The file cannot be read, or has no column that names rows.
 pub fn read_keys(path: &Path) -> Result<Vec<RowKeys>, String> {
-    let other_names = Vec::from_iter(OTHER_NAMES.split(' '));
-    let columns = [KEYS[0], KEYS[1], KEYS[2], KEYS[3], &other_names, &["item"], &["image_hash"]];
+    read_keys_beside(path, |_| false)
+}
+
+/// As [`read_keys`], for a table in which the column `id`, or one that only may name the image, may hold answers.
+pub(super) fn read_keys_beside(path: &Path, is_answer: impl Fn(&str) -> bool) -> Result<Vec<RowKeys>, String> {
+    let ids = Vec::from_iter(KEYS[0].iter().copied().filter(|name| !is_answer(name)));
+    let other_names = Vec::from_iter(OTHER_NAMES.split(' ').filter(|name| !is_answer(name)));
+    let columns = [&ids, KEYS[1], KEYS[2], KEYS[3], &other_names, &["item"], &["image_hash"]];
     let table = read_fields(path, columns).map_err(|error| error.to_string())?;
     // A user's own column `item` may hold anything, even long numbers.
     let items = Vec::from_iter(table.rows.iter().filter_map(|[.., item, _]| item.text.as_deref()));

@@ -3,6 +3,7 @@
 //! A line goes by its strongest key: content, then the image's path, then id, question and row number. Weaker keys only
 //! choose among the rows that it leaves. A line that fits no row, or different ones, costs that line alone.
 
+mod file_column;
 mod index;
 mod keys;
 mod paths;
@@ -10,6 +11,7 @@ mod resolve;
 #[cfg(test)]
 mod tests;
 
+pub use file_column::{FoundKeys, find_keys};
 pub(crate) use keys::is_key_column;
 pub use keys::{ITEM_LETTERS, KEYS, RowKeys, item_as_letters, read_keys};
 

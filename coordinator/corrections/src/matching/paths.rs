@@ -1,7 +1,7 @@
 //! Compares the paths in a file with those of the data's images, however a tool wrote them. Pure.
 
 use percent_encoding::percent_decode_str;
-use quorum_data::pages::split_page_name;
+use quorum_data::pages::split_range_name;
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use unicode_normalization::UnicodeNormalization;
@@ -14,7 +14,7 @@ const OUTER_FOLDERS: usize = 4;
 const MOST_FOLDERS: usize = 32;
 
 pub(super) fn has_image_ending(name: &str) -> bool {
-    let name = split_page_name(name).map_or(name, |(document, _)| document);
+    let name = split_range_name(name).map_or(name, |(document, _)| document);
     name.rsplit_once('.').is_some_and(|(_, ending)| IMAGE_ENDINGS.contains(&ending.to_lowercase().as_str()))
 }
 
@@ -56,7 +56,7 @@ impl Spelling {
         match self {
             Self::Exact => split_path(path),
             Self::Loose => split_path(&path.to_lowercase()),
-            Self::WithoutEnding if split_page_name(path).is_some() => Self::Loose.spell_ours(path),
+            Self::WithoutEnding if split_range_name(path).is_some() => Self::Loose.spell_ours(path),
             Self::WithoutEnding => {
                 let stem = path.rsplit_once('.').filter(|_| has_image_ending(path)).map_or(path, |(stem, _)| stem);
                 Self::Loose.spell_ours(stem)

@@ -13,6 +13,11 @@ use std::collections::HashMap;
 const WRONG_FOR_EACH_RIGHT: f64 = 2.0;
 /// A sample may lack the answers of this many more of its rows than expected.
 const MISSED_ROWS: f64 = 5.0;
+/// Fewer confirmed labels among a voter's rows say too little about the size of the sample.
+const FEWEST_CONFIRMED: usize = 5;
+const FEWEST_CONFIRMED_DISPUTES: usize = 2;
+/// A sign test is clear at this many standard errors.
+const CLEAR: f64 = 2.0;
 
 /// A labelled row on which the voters differ, and one of them is right.
 pub(super) struct Dispute {
@@ -57,6 +62,8 @@ pub(super) struct LabelledPool<'a> {
     pub sources: &'a Sources,
     pub sure: SureRows,
     pub labels: &'a [Label],
+    /// Whether the labels can show that one voter is better than a majority which is often wrong.
+    pub finds_better_voter: bool,
 }
 
 /// The disputes of all pools, pool by pool, with at most `most` of each. `skips_much` says whether the person has
@@ -90,32 +97,86 @@ impl LabelledPool<'_> {
         let found = Vec::from_iter(labels.iter().filter_map(find));
         let confirmed = found.iter().filter(|(_, is_confirmed)| *is_confirmed).count();
         let balanced = WRONG_FOR_EACH_RIGHT * confirmed as f64 / (found.len() - confirmed).max(1) as f64;
-        let is_limited = balanced < most_weight && confirmed < found.len() && !self.shows_better_voter(labels);
+        let is_limited = balanced < most_weight
+            && confirmed < found.len()
+            && !self.shows_better_voter(labels)
+            && !self.has_voter_that_wins_sign_test(labels, most_weight);
         let correction_weight = if is_limited { balanced } else { most_weight };
         let weigh =
             |(dispute, is_confirmed)| Dispute { weight: if is_confirmed { 1.0 } else { correction_weight }, ..dispute };
         found.into_iter().map(weigh).filter(|dispute| dispute.weight > 0.0).collect()
     }
 
+    fn shows_better_voter(&self, labels: &[&Label]) -> bool {
+        self.sources.leaders[1..].iter().any(|answers| self.is_better_by_corrections(answers, labels))
+    }
+
     /// Whether the corrections alone show that a voter beats the vote. If their errors are independent, its accuracy
     /// shows even there, and its agreement with the vote is at least the product of the two accuracies.
-    fn shows_better_voter(&self, labels: &[&Label]) -> bool {
+    fn is_better_by_corrections(&self, answers: &[Option<usize>], labels: &[&Label]) -> bool {
         let corrections = Vec::from_iter(labels.iter().filter(|label| !self.confirms(label)));
-        self.sources.leaders[1..].iter().any(|answers| {
-            let right = corrections.iter().filter(|label| answers[label.row] == Some(label.answer)).count();
-            // One more wrong answer is assumed, because a few corrections flatter.
-            let accuracy = right as f64 / (corrections.len() + 1) as f64;
-            let answered = answers.iter().zip(&self.sources.leaders[LABEL_FREE]).filter(|(own, _)| own.is_some());
-            let agreeing = answered.clone().filter(|(own, vote)| own == vote).count();
-            accuracy.powi(2) * answered.count() as f64 > agreeing as f64
-        })
+        let right = corrections.iter().filter(|label| answers[label.row] == Some(label.answer)).count();
+        // One more wrong answer is assumed, because a few corrections flatter.
+        let accuracy = right as f64 / (corrections.len() + 1) as f64;
+        let answered = answers.iter().zip(&self.sources.leaders[LABEL_FREE]).filter(|(own, _)| own.is_some());
+        let agreeing = answered.clone().filter(|(own, vote)| own == vote).count();
+        accuracy.powi(2) * answered.count() as f64 > agreeing as f64
+    }
+
+    /// Whether the labels confirm the vote against some voter too. A person who corrects the errors and confirms only
+    /// the easy rows makes every voter look better than the vote.
+    fn confirms_disputes(&self, labels: &[&Label]) -> bool {
+        let is_disputed = |label: &Label| {
+            self.sources.leaders[1..].iter().any(|answers| answers[label.row].is_some_and(|own| own != label.answer))
+        };
+        labels.iter().filter(|label| self.confirms(label) && is_disputed(label)).count() >= FEWEST_CONFIRMED_DISPUTES
+    }
+
+    /// Whether a voter would fix clearly more of these rows than it would break. Corrections have this weight.
+    fn has_voter_that_wins_sign_test(&self, labels: &[&Label], correction_weight: f64) -> bool {
+        let wins = |answers: &Vec<Option<usize>>| {
+            let mut fixed = 0.0;
+            let mut broken = 0.0;
+            for label in labels {
+                let Some(answer) = answers[label.row] else { continue };
+                match (self.confirms(label), answer == label.answer) {
+                    (false, true) => fixed += correction_weight,
+                    (true, false) => broken += 1.0,
+                    _ => {}
+                }
+            }
+            fixed - broken > CLEAR * f64::sqrt(fixed + broken)
+        };
+        self.finds_better_voter && self.confirms_disputes(labels) && self.sources.leaders[1..].iter().any(wins)
+    }
+
+    /// The size of the random sample that the `confirmed` labels come from, as the rows show on which a voter agrees
+    /// with the vote. If poor voters form the majority, even its sure rows are often wrong, but those that a good voter
+    /// agrees with are not.
+    fn estimate_sample_by_voter(&self, answers: &[Option<usize>], confirmed: &[&&Label]) -> f64 {
+        let agrees = |row: usize| answers[row].is_some() && answers[row] == self.sources.label_free(row);
+        let labelled = confirmed.iter().filter(|label| agrees(label.row)).count();
+        if labelled < FEWEST_CONFIRMED {
+            return 0.0;
+        }
+        let rows = self.sources.rows();
+        let share = (0..rows).filter(|&row| agrees(row)).count() as f64 / rows as f64;
+        labelled as f64 / share
     }
 
     /// The share of the corrections among these labels that a random sample would have. The confirmed sure rows show
     /// how large that sample is.
     fn find_sampled_share(&self, picked: &[&Label]) -> f64 {
         let confirmed = Vec::from_iter(picked.iter().filter(|label| self.confirms(label)));
-        let sample = confirmed.iter().filter(|label| self.is_sure(label.row)).count() as f64 / self.sure.share;
+        let mut sample = confirmed.iter().filter(|label| self.is_sure(label.row)).count() as f64 / self.sure.share;
+        if self.finds_better_voter {
+            let confirms_disputes = self.confirms_disputes(picked);
+            for answers in &self.sources.leaders[1..] {
+                if confirms_disputes || self.is_better_by_corrections(answers, picked) {
+                    sample = sample.max(self.estimate_sample_by_voter(answers, &confirmed));
+                }
+            }
+        }
         let corrections = picked.len() - confirmed.len();
         ((sample - confirmed.len() as f64) / corrections.max(1) as f64).clamp(0.0, 1.0)
     }

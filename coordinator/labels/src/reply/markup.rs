@@ -3,6 +3,8 @@
 use super::pattern;
 use serde_json::{Map, Value};
 
+/// Wrappers are stripped until none is left, but a hostile reply must not take long.
+pub(super) const DEEPEST_MARKUP: usize = 64;
 /// The marks that open and close a thought, in the chat templates of various models.
 const THOUGHTS: [(&str, &str); 11] = [
     ("<think>", "</think>"),
@@ -55,10 +57,36 @@ pub(super) fn strip_fence(text: &str) -> &str {
     fenced.and_then(|found| found.get(1)).map_or(text, |content| content.as_str().trim())
 }
 
-/// The text inside one pair of tags that a model has made up, such as `<label>pear</label>`, or else the whole text.
+/// The text inside the pairs of tags that a model has made up, such as `<label>pear</label>`, or else the whole text.
 pub(super) fn strip_tags(text: &str) -> &str {
-    let tagged = pattern!(r"^<(\w+)>([^<>]+)</(\w+)>$").captures(text).filter(|found| found[1] == found[3]);
-    tagged.and_then(|found| found.get(2)).map_or(text, |content| content.as_str().trim())
+    let pair = pattern!(r"(?s)^<(\w+)>(.+)</(\w+)>$");
+    let mut inner = text;
+    for _ in 0..DEEPEST_MARKUP {
+        let tagged = pair.captures(inner).filter(|found| found[1] == found[3]);
+        let Some(content) = tagged.and_then(|found| found.get(2)) else { break };
+        inner = content.as_str().trim();
+    }
+    // Any tag that is left belongs to several pairs side by side, or to the answer itself.
+    if inner.contains(['<', '>']) { text } else { inner }
+}
+
+/// Keeps only the innermost of nested `<answer>` tags.
+pub(super) fn flatten_answer_tags(text: &str) -> String {
+    let tags = Vec::from_iter(pattern!(r"(?i)</?answer>").find_iter(text));
+    let opens = |at: usize| tags.get(at).map(|tag| !tag.as_str().starts_with("</"));
+    let mut flat = String::new();
+    let mut copied = 0;
+    for (at, tag) in tags.iter().enumerate() {
+        let is_outer = match opens(at) {
+            Some(true) => opens(at + 1) == Some(true),
+            _ => at.checked_sub(1).and_then(opens) == Some(false),
+        };
+        if is_outer {
+            flat += &text[copied..tag.start()];
+            copied = tag.end();
+        }
+    }
+    flat + &text[copied..]
 }
 
 /// The JSON object that the text holds, perhaps between other words, or the list of strings that it is.

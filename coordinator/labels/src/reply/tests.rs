@@ -26,7 +26,11 @@ const REFUSALS: [&str; 18] = [
     "抱歉，我无法识别这张图片。",
     r#"{"answer": "I can't help with that."}"#,
 ];
-const MARKUP: [&str; 20] = [
+const MARKUP: [&str; 24] = [
+    "<answer><|begin_of_box|>banana<|end_of_box|></answer>",
+    "<answer>It is a <|begin_of_box|>banana<|end_of_box|>.</answer>",
+    "<result><fruit><label>banana</label></fruit></result>",
+    "<answer>\n```json\n{\"label\": \"<answer>\\\\boxed{banana}</answer>\"}\n```\n</answer>",
     "<|begin_of_box|>banana<|end_of_box|>",
     "It is no apple. <|begin_of_box|>banana<|end_of_box|>",
     "◁think▷Not a lemon.◁/think▷banana",

@@ -12,12 +12,11 @@ const SHORT_TOKENS: u32 = 32;
 
 /// A longer reply is not searched for a listed answer, in bytes.
 const LONGEST_PROSE: usize = 4000;
-const DEEPEST_MARKUP: usize = 4;
 
 impl Ballot {
     /// Builds a ballot from the reply of a chat endpoint.
     pub fn from_reply(inputs: &RunInputs, record: &Record, reply: &str) -> Self {
-        let text = strip_markup(reply);
+        let text = markup::flatten_answer_tags(&strip_markup(reply));
         let vote = &inputs.config.vote;
         if vote.extract.whole {
             return read_whole_reply(inputs, record, &text).unwrap_or_else(Self::abstention);
@@ -93,7 +92,7 @@ fn find_free_answer(text: &str, token_limit: u32, wants_json: bool) -> Result<St
 
 /// Takes an answer out of the markup that stands inside other markup, as in `{"answer": "\\boxed{pear}"}`.
 fn unwrap_further(inputs: &RunInputs, mut text: String, is_listed: impl Fn(&str) -> bool) -> String {
-    for _ in 0..DEEPEST_MARKUP {
+    for _ in 0..markup::DEEPEST_MARKUP {
         let bare = short::strip_emphasis(&text);
         match unwrap_answer(inputs, &bare, false) {
             Ok(inner) if inner != bare && !inner.is_empty() && !is_listed(&text) => text = inner,

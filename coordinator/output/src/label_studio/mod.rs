@@ -143,6 +143,10 @@ fn make_url(image: &ImageLocation, root: &Path) -> anyhow::Result<String> {
             Ok(format!("/data/local-files/?d={}", percent_encode(relative, ESCAPED_IN_PATH)))
         }
         ImageLocation::Embedded(image) => {
+            if let Err(error) = image.ensure_drawn() {
+                notify(&format!("warning: a task has no image: {error}"));
+                return Ok(String::new());
+            }
             let bytes = image.load()?;
             let media_type = image::guess_format(&bytes)?.to_mime_type();
             Ok(format!("data:{media_type};base64,{}", BASE64_STANDARD.encode(bytes)))

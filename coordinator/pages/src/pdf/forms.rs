@@ -3,6 +3,7 @@
 
 mod lenient;
 
+use super::advise_redrawing;
 use super::damage::read_text;
 use super::formats::{keep_comparable, may_be_formatted_from};
 use hayro::hayro_syntax::content::TypedIter;
@@ -12,6 +13,8 @@ use hayro::hayro_syntax::page::Page;
 
 /// The flags Hidden and NoView.
 const UNSEEN: u32 = 1 << 1 | 1 << 5;
+/// The flag of a text field whose lines are wrapped.
+const MULTILINE: u32 = 1 << 12;
 /// The flag of a field that shows asterisks.
 const PASSWORD: u32 = 1 << 13;
 /// The flag of a choice that shows only its value, and not its whole list.
@@ -21,19 +24,55 @@ const MARKS: [&str; 8] = ["Ink", "StrikeOut", "Square", "Circle", "Line", "Polyg
 /// Fields inherit from at most so many parents, which may form a circle.
 const MOST_PARENTS: usize = 32;
 
+/// The error ends with a remedy.
 pub(super) fn check_annotations(page: &Page, annotations: &[Dict], is_strict: bool) -> Result<(), String> {
-    let catalogue: Dict = page.xref().get(page.xref().root_id()).unwrap_or_default();
-    let may_be_stale = catalogue.get::<Dict>(b"AcroForm").and_then(|form| form.get(b"NeedAppearances")) == Some(true);
+    let may_be_stale = asks_for_new_appearances(page);
     for annotation in annotations {
         if !shows_mark(annotation) {
-            return Err("a note or a mark on it is stored without its appearance".to_owned());
+            return Err(advise_redrawing("a note or a mark on it is stored without its appearance"));
         }
         if !shows_value(annotation, may_be_stale, is_strict) {
             let name = inherit_text(annotation, b"T");
-            return Err(format!("the value of its form field `{name:.60}` has no current appearance"));
+            return Err(format!(
+                "the value of its form field `{name:.60}` has no current appearance; make one with `qpdf \
+                 --generate-appearances OLD.pdf NEW.pdf`, or print it to a new PDF"
+            ));
         }
     }
     Ok(())
+}
+
+fn asks_for_new_appearances(page: &Page) -> bool {
+    let catalogue: Dict = page.xref().get(page.xref().root_id()).unwrap_or_default();
+    catalogue.get::<Dict>(b"AcroForm").and_then(|form| form.get(b"NeedAppearances")) == Some(true)
+}
+
+/// If the form asks for new appearances: the fields whose text is not their value, or cannot be read. Only a viewer
+/// that runs the form's scripts can tell a formatted value from an outdated one.
+pub(super) fn list_unclear_fields(page: &Page) -> Vec<String> {
+    let annotations = page.raw().get::<Array>(b"Annots").filter(|_| asks_for_new_appearances(page));
+    let visible = annotations.iter().flat_map(Array::filter_iter::<Dict>).filter(is_visible);
+    visible.filter(|field| !shows_exact_value(field)).map(|field| inherit_text(&field, b"T")).collect()
+}
+
+fn shows_exact_value(field: &Dict) -> bool {
+    let kind = find_owner(field, b"FT").get::<Name>(b"FT");
+    let kind = kind.as_ref().map(Name::as_str);
+    if !matches!(kind, Some("Tx" | "Ch")) || has_flag(field, PASSWORD) {
+        return true;
+    }
+    let shown = match read_appearance(field) {
+        Appearance::Missing => String::new(),
+        Appearance::Unknown => return false,
+        Appearance::Text(shown) => shown,
+    };
+    let is_list_box = kind == Some("Ch") && !has_flag(field, DROP_DOWN);
+    let without_spaces = |text: &str| text.replace(char::is_whitespace, "");
+    list_chosen_names(field).iter().any(|value| {
+        shown.trim() == value.trim()
+            || is_list_box && shown.contains(value.trim())
+            || has_flag(field, MULTILINE) && without_spaces(&shown) == without_spaces(value)
+    })
 }
 
 fn shows_mark(annotation: &Dict) -> bool {

@@ -7,21 +7,25 @@ mod fonts;
 mod formats;
 mod forms;
 mod glyphs;
+mod installed;
 #[cfg(test)]
 mod tests;
 mod text;
 mod times;
 
+use crate::cache::FontUse;
 use crate::{Document, Word, check_pixels};
 use annotations::Annotations;
 use fonts::Substitutes;
 use hayro::hayro_interpret::{InterpreterCache, InterpreterSettings, InterpreterWarning, RenderContent};
 use hayro::hayro_syntax::object::Dict;
+use hayro::hayro_syntax::page::Page;
 use hayro::hayro_syntax::{DecryptionError, LoadPdfError, Pdf};
 use hayro::vello_cpu::color::palette::css::WHITE;
 use hayro::vello_cpu::peniko::ImageAlphaType;
 use hayro::{PixmapSettings, RenderCache, RenderSettings};
 use image::{DynamicImage, RgbaImage};
+use installed::InstalledFonts;
 use std::sync::{Arc, OnceLock};
 
 pub const USUAL_DPI: f32 = 150.0;
@@ -69,22 +73,65 @@ fn check_catalogue(file: &Pdf) -> Result<(), String> {
 
 pub(crate) struct PdfPages<'a> {
     file: &'a Pdf,
-    cache: RenderCache<'a>,
-    substitutes: Substitutes<'a>,
+    /// Draws with the bundled fonts.
+    renderer: PageRenderer<'a>,
+    /// `None` under rules that use no installed fonts.
+    installed: Option<InstalledFonts>,
+    font_use: FontUse,
     is_strict: bool,
 }
 
 impl<'a> PdfPages<'a> {
-    pub fn new(file: &'a Pdf, is_strict: bool) -> Self {
-        Self { file, cache: RenderCache::new(), substitutes: Substitutes::default(), is_strict }
+    pub fn new(file: &'a Pdf, is_strict: bool, uses_installed_fonts: bool) -> Self {
+        Self {
+            file,
+            renderer: PageRenderer::new(Substitutes::default()),
+            installed: uses_installed_fonts.then(InstalledFonts::default),
+            font_use: FontUse::default(),
+            is_strict,
+        }
     }
 
-    fn draw_whole(&self, index: usize, scale: f32) -> Result<DynamicImage, String> {
+    /// The error ends with a remedy.
+    fn draw_whole(&mut self, index: usize, scale: f32) -> Result<DynamicImage, String> {
         let page = &self.file.pages()[index];
-        damage::check_page(page)?;
-        let annotations = Annotations::from_page(page, self.is_strict)?;
+        damage::check_page(page).map_err(advise_redrawing)?;
+        let annotations = Annotations::from_page(page, self.is_strict).map_err(advise_redrawing)?;
         forms::check_annotations(page, &annotations.shown, self.is_strict)?;
 
+        let image = self.renderer.draw(page, &annotations, scale)?;
+        let Err(lost_text) = self.renderer.substitutes.check_text(page) else { return Ok(image) };
+        let Some(installed) = &self.installed else { return Err(advise_redrawing(lost_text)) };
+
+        if let Some(chosen) = fonts::list_needs(page).and_then(|needs| installed.choose(&needs)) {
+            let renderer = PageRenderer::new(Substitutes::with_installed(chosen.clone()));
+            let image = renderer.draw(page, &annotations, scale)?;
+            if renderer.substitutes.check_text(page).is_ok() {
+                self.font_use.installed = chosen.list_fonts();
+                return Ok(image);
+            }
+        }
+        self.font_use.is_lacking = true;
+        Err(format!("{lost_text}; install a font with its letters, such as Noto; or, {REDRAW}"))
+    }
+}
+
+fn advise_redrawing(fault: impl std::fmt::Display) -> String {
+    format!("{fault}; {REDRAW}")
+}
+
+/// Draws pages with one set of fonts, which its cache depends on.
+struct PageRenderer<'a> {
+    cache: RenderCache<'a>,
+    substitutes: Substitutes<'a>,
+}
+
+impl<'a> PageRenderer<'a> {
+    fn new(substitutes: Substitutes<'a>) -> Self {
+        Self { cache: RenderCache::new(), substitutes }
+    }
+
+    fn draw(&self, page: &'a Page<'a>, annotations: &Annotations, scale: f32) -> Result<DynamicImage, String> {
         let first_fault = Arc::new(OnceLock::new());
         let reported = first_fault.clone();
         let warning_sink = Arc::new(move |warning| {
@@ -99,9 +146,8 @@ impl<'a> PdfPages<'a> {
         let size = PixmapSettings { x_scale: scale, y_scale: scale, bg_color: WHITE };
         let pixmap = hayro::render(page, &self.cache, &settings, &RenderSettings::default(), &size);
         if let Some(fault) = first_fault.get() {
-            return Err((*fault).to_owned());
+            return Err(advise_redrawing(fault));
         }
-        self.substitutes.check_text(page)?;
 
         let width = pixmap.width().into();
         let height = pixmap.height().into();
@@ -122,7 +168,15 @@ impl Document for PdfPages<'_> {
         let (width, height) = self.file.pages()[index].render_dimensions();
         let scale = choose_scale(width.min(height), width.max(height))?;
         check_pixels((width * scale) as u32, (height * scale) as u32, max_pixels)?;
-        self.draw_whole(index, scale).map_err(|fault| format!("{fault}; {REDRAW}"))
+        self.draw_whole(index, scale)
+    }
+
+    fn take_font_use(&mut self) -> FontUse {
+        std::mem::take(&mut self.font_use)
+    }
+
+    fn list_unclear_fields(&self, index: usize) -> Vec<String> {
+        forms::list_unclear_fields(&self.file.pages()[index])
     }
 
     fn list_words(&self, index: usize) -> Vec<Word> {

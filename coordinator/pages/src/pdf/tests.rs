@@ -26,7 +26,7 @@ fn draw_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], St
         to_form("BT /F 9 Tf 0 12 Td (1:15) Tj 0 -12 Td (11:30) Tj ET"),
     );
     let file = open(file.into())?;
-    Ok(PdfPages::new(&file, is_strict).draw_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
+    Ok(PdfPages::new(&file, is_strict, false).draw_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
 }
 
 #[test]

@@ -92,7 +92,8 @@ pub fn rows_file(config: &RunConfig) -> PathBuf {
 }
 
 fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
-    let mut data = unlabelled_data(config)?;
+    // Its rows must be numbered as those of the command that asks it.
+    let mut data = open_unlabelled(config, quorum_data::OpenOptions::default().cell_bytes)?;
     let file = rows_file(config);
     let rows = std::fs::read(&file).and_then(|json| Ok(serde_json::from_slice::<HashSet<u64>>(&json)?));
     let rows = rows.map_err(|e| PrepareError::Unfit(format!("cannot read {}: {e}", file.display())))?;
@@ -101,10 +102,13 @@ fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
 }
 
 pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
-    open_unlabelled(config, quorum_data::OpenOptions::default().cell_bytes)
+    let mut config = config.clone();
+    config.data.render_on_demand = false;
+    open_unlabelled(&config, quorum_data::OpenOptions::default().cell_bytes)
 }
 
-/// As [`unlabelled_data`], for a command that needs this many bytes for each cell of a schema.
+/// As [`unlabelled_data`], for a command that needs this many bytes for each cell of a schema. It follows
+/// `data.render_on_demand`.
 ///
 /// # Errors
 /// The data cannot be read, or its cells would not fit into memory.

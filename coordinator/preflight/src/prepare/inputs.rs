@@ -66,6 +66,7 @@ pub(super) fn open_inputs(
         Some(weights) => weights,
         None => check_weights(&config, &checkpoint, trains)?,
     };
+    hashes.extend(train.list_installed_fonts().map(|fonts| ("fonts", fonts)));
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
 

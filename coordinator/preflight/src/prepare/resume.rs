@@ -217,7 +217,14 @@ pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), Prepa
             "data_train" => "data.train",
             _ => "data.test",
         };
-        if stored.meta.get(*key).is_some_and(|then| then != hash) {
+        if let Some(then) = stored.meta.get(*key).filter(|then| *then != hash) {
+            if *key == "fonts" {
+                return Err(PrepareError::Unfit(format!(
+                    "the fonts that stand in for those missing from data.train changed since run {} began, from \
+                     [{then}] to [{hash}]; install the old ones again, or start a new run",
+                    stored.path.display()
+                )));
+            }
             if stored.is_sample_only() {
                 return Err(stored.refuse_mixing(if name == "model.path" { "another model" } else { "other data" }));
             }

@@ -109,6 +109,10 @@ impl Session for ReviewState {
         ("/review.css", include_str!("../../../web/review/review.css")),
     ];
 
+    fn name_saved_unit(&self) -> &'static str {
+        if self.inputs.train().schema().is_some() { "document that you confirm" } else { Self::DECISION }
+    }
+
     fn is_over(&self) -> bool {
         self.is_finished
     }

@@ -3,7 +3,7 @@
 
 mod images;
 mod job;
-mod object;
+pub(super) mod object;
 mod request;
 mod stored;
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// A ballot on the whole image, whose answer is the object without any keys that the schema lacks. Its error
 /// says why a field is missing from it.
-pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
+pub(in crate::voters) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, reply: &str) -> Ballot {
     let fields = match find_fields(schema, reply) {
         Ok(fields) => fields,
         Err(why) => return Ballot::abstention(why),
@@ -31,7 +31,12 @@ pub(super) fn read_reply(inputs: &RunInputs, schema: &Schema, image: &Record, re
 }
 
 /// The ballots on an image's cells, from that on the whole image.
-pub(super) fn split_by_field(inputs: &RunInputs, schema: &Schema, image: &Record, whole: &Ballot) -> Ballots {
+pub(in crate::voters) fn split_by_field(
+    inputs: &RunInputs,
+    schema: &Schema,
+    image: &Record,
+    whole: &Ballot,
+) -> Ballots {
     let object: Value = whole.answer().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let mut ballots = Ballots::new();
     for (field, cells) in schema.by_field(inputs.train().cells_in(image.input_row())) {

@@ -19,7 +19,12 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
     let mut ballots = Ballots::with_capacity(table.matches.rows.len() * schema.questions.len());
     for (index, (field, questions)) in schema.by_field(&schema.questions).enumerate() {
         let Some(column) = table.column(index) else {
-            notes.push(format!("it has no column `{}`, so it does not vote on that field", field.name));
+            let remedy = if field.items().is_some() {
+                "; if each row is an item, name its columns as the items' fields"
+            } else {
+                ""
+            };
+            notes.push(format!("it has no column `{}`, so it does not vote on that field{remedy}", field.name));
             continue;
         };
         let confidences = table.confidences(index);

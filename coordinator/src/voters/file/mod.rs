@@ -1,6 +1,7 @@
 //! A voter that is a file of answers from any tool.
 
 mod fields;
+mod replies;
 mod strays;
 mod table;
 
@@ -13,22 +14,38 @@ use quorum_data::Record;
 use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::matching::{match_lines, read_keys};
+use quorum_preflight::prepare::matching::{FoundKeys, find_keys, match_lines, read_keys};
+use replies::StoredReplies;
 use std::collections::BTreeMap;
 use std::path::Path;
 use strays::describe_strays;
 use table::{VoteLine, VoteTable};
 
+/// The numbers whose exponent is written out. Spreadsheets give larger ones an exponent in place of their last digits.
+const WRITTEN_OUT: std::ops::Range<f64> = 1e-15..1e11;
+
 /// The answers of `FILE` or `FILE#COLUMN`.
 pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
-    if let Some(schema) = inputs.train().schema() {
-        return fields::read_ballots(source, schema, inputs);
-    }
     let file = file_of(source);
     let path = Path::new(file);
     let named_column = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
-    let table = VoteTable::read(path, named_column)?;
-    let keys = read_keys(path).map_err(anyhow::Error::msg)?;
+    let schema = inputs.train().schema();
+    let reads_tool_output = inputs.config.data.behaviours().reads_tool_output;
+    if reads_tool_output && let Some(replies) = StoredReplies::read(path, named_column, inputs)? {
+        return replies.to_ballots(inputs);
+    }
+    if let Some(schema) = schema {
+        return fields::read_ballots(source, schema, inputs);
+    }
+
+    let mut table = VoteTable::read(path, named_column)?;
+    let found = if reads_tool_output {
+        find_keys(path, inputs.train(), std::slice::from_ref(&table.column))
+    } else {
+        read_keys(path).map(|keys| FoundKeys { keys, note: None })
+    };
+    let FoundKeys { keys, note } = found.map_err(anyhow::Error::msg)?;
+    table.notes.extend(note);
     anyhow::ensure!(keys.len() == table.lines.len(), "it changed while it was read; repeat the command");
     let matches = match_lines(&keys, inputs.train(), Some(path)).require_any().map_err(anyhow::Error::msg)?;
 
@@ -116,15 +133,33 @@ impl BallotReader<'_> {
         if self.column.eq_ignore_ascii_case("response")
             && let Some(text) = &line.answer.text
         {
-            return Ballot::from_response(self.inputs, record, text);
+            return self.read_response(record, text);
         }
 
         let Some(text) = self.read_single_answer(record, line) else { return self.build_ballot(record, &line.scores) };
         if line.scores.is_empty() {
             let confidence = line.confidence.unwrap_or(1.0);
-            return self.build_ballot(record, &[(text.to_owned(), confidence)]);
+            let answer = self.expand_exponent(record, text).unwrap_or_else(|| text.to_owned());
+            return self.build_ballot(record, &[(answer, confidence)]);
         }
         self.reconcile_with_scores(record, line, text)
+    }
+
+    fn read_response(&self, record: &Record, text: &str) -> Ballot {
+        if self.inputs.config.data.behaviours().reads_tool_output {
+            replies::read_answer(self.inputs, record, text)
+        } else {
+            Ballot::from_response(self.inputs, record, text)
+        }
+    }
+
+    /// Writes out a number that a spreadsheet or Python gave an exponent, such as `1.2345E+03`.
+    fn expand_exponent(&self, record: &Record, text: &str) -> Option<String> {
+        let is_free = self.inputs.config.data.behaviours().reads_tool_output && self.inputs.choices(record).is_empty();
+        let (mantissa, exponent) = text.split_once(['E', 'e']).filter(|_| is_free)?;
+        let whole_digits = mantissa.trim_start_matches('-').split('.').next()?.len();
+        let number: f64 = text.parse().ok().filter(|_| whole_digits == 1 && exponent.starts_with(['+', '-']))?;
+        WRITTEN_OUT.contains(&number.abs()).then(|| number.to_string())
     }
 
     /// Reads a line that has both an answer, `text`, and scores. The scores vote unless they contradict the answer.

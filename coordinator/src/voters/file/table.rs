@@ -7,7 +7,7 @@ use quorum_data::dataset::{Field, Fields, read_fields};
 use std::path::Path;
 
 /// Candidate answer columns, with the one most likely to hold a model's output first.
-const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
+pub(super) const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
 /// Columns that must hold probabilities.
 const CONFIDENCE: [&str; 2] = ["confidence", "probability"];
 /// Columns that may as well hold logits or marks.
@@ -164,6 +164,12 @@ fn read_columns(path: &Path, answer_names: &[&str]) -> anyhow::Result<Fields<6>>
     let own_names: Vec<String> = shared_names.iter().map(|name| format!("{}_{name}", answer_names[0])).collect();
     let own_names: Vec<&str> = own_names.iter().map(String::as_str).collect();
     Ok(read_fields(path, [answer_names, &ANSWER, &own_names, &shared_names, &["probabilities"], &["finish_reason"]])?)
+}
+
+/// Whether any of these columns says how sure an answer is.
+pub(super) fn has_confidences(columns: &[String]) -> bool {
+    let is_confidence = |name: String| CONFIDENCE.iter().chain(&SCORE).any(|word| name.ends_with(word));
+    columns.iter().map(|name| name.to_lowercase()).any(is_confidence)
 }
 
 fn is_token_limit(finish_reason: &Field) -> bool {

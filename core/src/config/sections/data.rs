@@ -91,6 +91,9 @@ pub struct DataSection {
     pub split_pages: bool,
     /// Documents with more pages to read are refused.
     pub max_pages: u32,
+    /// Render a page only when a model or a person needs it, and keep the documents that cannot be rendered. `label`
+    /// sets this if a file votes. Training ignores it.
+    pub render_on_demand: bool,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
@@ -165,6 +168,7 @@ impl Default for DataSection {
             pages: String::new(),
             split_pages: false,
             max_pages: 100,
+            render_on_demand: false,
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),

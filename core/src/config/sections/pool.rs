@@ -14,7 +14,7 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
-    /// Version of the rules of fusion, these steps and known labels, from 1 to 5. Those before 4 can fall below a plain
+    /// Version of the rules of fusion, these steps and known labels, from 1 to 6. Those before 4 can fall below a plain
     /// majority. Stored runs keep theirs.
     pub rules: u32,
 }

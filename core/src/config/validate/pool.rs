@@ -17,7 +17,7 @@ pub(super) fn check_pool(config: &RunConfig, need: &mut Need) {
     let pool = &config.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
-    need(rules::pool::is_known(pool.rules), "pool.rules must be from 1 to 5");
+    need(rules::pool::is_known(pool.rules), "pool.rules must be from 1 to 6");
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || config.teacher.votes(),

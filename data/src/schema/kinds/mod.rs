@@ -8,6 +8,7 @@ mod listed;
 mod number;
 mod tags;
 mod text;
+mod time;
 
 pub use tags::NO_TAGS;
 pub use text::text_key;
@@ -135,6 +136,7 @@ impl Behaviour {
             FieldKind::Boolean => Arc::new(boolean::Boolean::new()),
             FieldKind::Date => Arc::new(date::Date { has_time: false }),
             FieldKind::DateTime => Arc::new(date::Date { has_time: true }),
+            FieldKind::Time => Arc::new(time::Time),
             FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
             FieldKind::Tags(names) => Arc::new(tags::Tags::new(names, rules)),
             FieldKind::List(items) => Arc::new(list::List(items.clone())),

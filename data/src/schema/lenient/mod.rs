@@ -183,7 +183,7 @@ pub(super) fn read(question: &FieldQuestion, text: &str, format: LenientFormat) 
         FieldKind::Number => format.read_number(text, false),
         FieldKind::Integer => format.read_number(text, true),
         FieldKind::Date => format.read_date(text),
-        FieldKind::DateTime | FieldKind::Enumeration(_) => None,
+        FieldKind::DateTime | FieldKind::Time | FieldKind::Enumeration(_) => None,
         _ if YES_WORDS.contains(&lower.as_str()) => Some(YES.to_owned()),
         _ => NO_WORDS.contains(&lower.as_str()).then(|| NO.to_owned()),
     }

@@ -69,6 +69,22 @@ impl ItemSchema {
         (1..).zip(&nodes).map(split).collect()
     }
 
+    /// A list without its entries that are no items, and their number. `None` if it has none, or nothing else.
+    pub(crate) fn leave_out_notes(&self, text: &str) -> Option<(String, usize)> {
+        let rules = self.schema.rules();
+        // A list that can be read as it is has no notes.
+        self.split_items(text).err()?;
+        let found = find_list(text, rules).ok().filter(|found| self.has_objects && found.key.is_none())?;
+        let is_note = |node: &Node| {
+            let mut decoded = node.clone();
+            decoded.decode_object(rules);
+            !node.is_ellipsis(rules) && self.split_item(&decoded).is_err()
+        };
+        let (notes, items): (Vec<Node>, Vec<Node>) = found.items.into_iter().partition(is_note);
+        let has_items = items.iter().any(|item| *item != Node::Null);
+        (has_items && !notes.is_empty()).then(|| (Node::List(items).to_json_text(), notes.len()))
+    }
+
     fn split_item(&self, node: &Node) -> Result<WrittenItem, &'static str> {
         if !self.has_objects {
             return Ok(vec![split_cell(&self.schema.fields[0], &[node])]);

@@ -160,6 +160,7 @@ impl<'a> FieldReader<'a> {
         match variant.type_name.as_deref() {
             Some("string") if format == Some("date") => Ok(FieldKind::Date),
             Some("string") if format == Some("date-time") && self.rules.whole_values => Ok(FieldKind::DateTime),
+            Some("string") if format == Some("time") && self.rules.reads_times => Ok(FieldKind::Time),
             Some("string") => Ok(FieldKind::Text),
             Some("number") => Ok(FieldKind::Number),
             Some("integer") => Ok(FieldKind::Integer),
@@ -216,9 +217,10 @@ impl<'a> FieldReader<'a> {
         };
         for (keyword, bound) in variant.list_other_keywords(&FOLLOWED) {
             let is_followed = match keyword {
+                "format" if field.kind == FieldKind::Time => true,
                 "format" => field.has_formats() && values == Limited::Strings || bound == "enum",
                 // Zod's pattern for a time demands a time zone, which few images show.
-                "pattern" if field.kind == FieldKind::DateTime => false,
+                "pattern" if matches!(field.kind, FieldKind::DateTime | FieldKind::Time) => false,
                 // In draft 4 and OpenAPI 3.0, these are flags on the other bounds.
                 "exclusiveMinimum" | "exclusiveMaximum" if bound.is_boolean() => {
                     let plain = variant.get(&keyword["exclusive".len()..].to_lowercase());

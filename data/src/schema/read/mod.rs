@@ -12,7 +12,7 @@ pub(super) mod marks;
 mod notes;
 pub(super) mod number;
 mod style;
-mod time;
+pub(super) mod time;
 mod words;
 
 pub use column::{ColumnFormat, WrittenCell};

@@ -1,6 +1,6 @@
-//! Finds the time of day in a date's text. Pure.
+//! Reads a time of day, alone or in a date's text. Pure.
 
-use super::chars::{is_in, list_words, runs_together};
+use super::chars::{is_in, list_words, normalize, runs_together};
 use super::pattern;
 use fancy_regex::Captures;
 
@@ -37,6 +37,21 @@ impl Timed {
             && self.time.as_ref().is_some_and(|time| time.starts_with("T12"));
         zone.is_match(&self.rest).unwrap_or(false) || may_move && has_late_word || may_be_midnight
     }
+}
+
+/// Reads a text that is a time of day and nothing else, as `14:05:00` with any fraction and offset.
+pub(in crate::schema) fn read_time(text: &str) -> Result<String, &'static str> {
+    let mut text = complete_half_of_day(&normalize(text));
+    // Without a date beside it, a point can only part hours and minutes.
+    if pattern!(r"^[0-9]{1,2}(\.[0-9]{2}){1,2}$").is_match(&text).unwrap_or(false) {
+        text = text.replace('.', ":");
+    }
+    let timed = split_off_time(&text);
+    let time = timed.time.ok_or("")?;
+    if timed.rest.contains(|c: char| !c.is_whitespace() && c != '.') {
+        return Err("it has more than a time of day");
+    }
+    Ok(time.trim_start_matches('T').to_owned())
 }
 
 /// The text with single spaces, and with `10:30Pm` for the `10:30P` of tickets and tills.

@@ -15,7 +15,7 @@ pub(in crate::schema) struct MatchedKeys<'a> {
 }
 
 /// A key may be in another style than the field's name, as `shopName` and `Shop Name` are.
-pub(in crate::schema) fn fold_key(key: &str) -> String {
+pub(crate) fn fold_key(key: &str) -> String {
     key.to_lowercase().replace([' ', '_', '-', '.'], "")
 }
 

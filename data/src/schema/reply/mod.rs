@@ -5,7 +5,7 @@ pub(super) mod json;
 mod keys;
 mod rest;
 
-pub(super) use keys::fold_key;
+pub(crate) use keys::fold_key;
 
 use super::read::chars::is_in;
 use super::read::quote;

@@ -69,7 +69,7 @@ impl Project {
     fn command(&self, line: &str) -> Command {
         let mut command = coordinator(&Vec::from_iter(line.split_whitespace()));
         command.current_dir(self.0.path()).env("QUORUM_SET", SETTINGS).env("QUORUM_CACHE_DIR", self.at("cache"));
-        command.env("QUORUM_VOTER_KEY", "secret");
+        command.env("QUORUM_VOTER_KEY", "secret").env("FONTCONFIG_FILE", self.at("fonts.conf"));
         command
     }
 

@@ -74,6 +74,7 @@ impl Review {
         self.pools.push(ReviewPool {
             answers,
             sure: SureRows::find(&sources),
+            finds_better_voter: rules.finds_better_voter(),
             spread: Spread::new(sources, similarity),
             earlier: labels,
             weights: self.voters.iter().filter_map(|&voter| pool.weights.get(voter).copied()).collect(),

@@ -36,6 +36,7 @@ struct ReviewPool {
     /// The labels of those earlier rows.
     earlier: Vec<Label>,
     sure: SureRows,
+    finds_better_voter: bool,
     /// The label-free weights of [`Review::voters`].
     weights: Vec<f32>,
     /// For each of the run's voters, its answer to each item, or [`NO_ANSWER`].
@@ -189,7 +190,12 @@ impl Review {
         let mut labelled = Vec::new();
         for (pool, labels) in self.pools.iter().zip(&mut labels_by_pool) {
             labels.extend(&pool.earlier);
-            labelled.push(LabelledPool { sources: &pool.spread.sources, sure: pool.sure, labels });
+            labelled.push(LabelledPool {
+                sources: &pool.spread.sources,
+                sure: pool.sure,
+                labels,
+                finds_better_voter: pool.finds_better_voter,
+            });
         }
         let weights = Vec::from_iter(self.pools.iter().map(|pool| &pool.weights[..]));
         let shares = choose_shares(&labelled, &weights, self.skips_much());

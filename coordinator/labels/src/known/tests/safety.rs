@@ -3,7 +3,8 @@
 use super::*;
 
 const ROWS: usize = 240;
-const RULES: [&str; 2] = ["pool.rules=3", "pool.rules=4"];
+const NEWEST: &str = "pool.rules=6";
+const RULES: [&str; 3] = ["pool.rules=3", "pool.rules=4", NEWEST];
 
 /// Voters without features. Each is right on this share of the rows, and those of one name share their errors.
 fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
@@ -64,6 +65,26 @@ fn fifty_labels_overrule_two_voters_that_share_their_errors() {
     }
 }
 
+/// The wrong labels that 50 random ones leave, beside a good voter and two poor ones that mostly agree.
+fn count_wrong_beside_copies(seed: u64, rules: &str) -> usize {
+    let names = ["good", "poor", "other"].map(|name| format!("{name}{seed}"));
+    let mut pool = with_files([(&names[0], 0.96), (&names[1], 0.55), (&names[2], 0.55)], rules);
+    let mut noise = Stream::named("copies", &[seed]);
+    for (row, answer) in &mut pool.answered {
+        if noise.uniform(*row) < 0.75 {
+            answer.ballots[2] = answer.ballots[1].clone();
+        }
+    }
+    count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4]))))
+}
+
+#[test]
+fn random_labels_overrule_two_poor_voters_that_mostly_agree() {
+    let count_worst = |rules: &str| (0..12).map(|seed| count_wrong_beside_copies(seed, rules)).max().unwrap();
+    assert!(count_worst(NEWEST) < ROWS * 7 / 100, "{}", count_worst(NEWEST));
+    assert!(count_worst("pool.rules=5") > ROWS / 5, "stored runs keep their rules");
+}
+
 /// A model with scores and features, beside a file that gives each class one of these `answers`.
 fn with_consistent_file(answers: [&str; 4], setting: &str) -> TestPool {
     let mut pool = TestPool::new(ROWS, 3.0, &[setting], noisy(2.0));
@@ -92,7 +113,7 @@ fn the_prior_is_corrected_where_a_models_scores_divide_a_files_vote() {
 
 #[test]
 fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
-    let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], RULES[1]);
+    let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], NEWEST);
     let before = pool.relabel([]);
     let is_easy = |row: &usize| before.lessons[*row].1.confidence() > 0.99;
     let easy = (0..ROWS).filter(is_easy).take(50).map(|row| (row, NAMES[row % 4]));
@@ -101,7 +122,7 @@ fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
 
 #[test]
 fn labels_of_one_answer_do_not_reward_a_voter_for_always_giving_it() {
-    let mut pool = with_files([("good", 0.7), ("fair", 0.7), ("plums", 0.7)], RULES[1]);
+    let mut pool = with_files([("good", 0.7), ("fair", 0.7), ("plums", 0.7)], NEWEST);
     for (_, answer) in pool.answered.iter_mut().step_by(2) {
         answer.ballots[2].answers[0].0 = "plum".into();
     }
@@ -111,7 +132,7 @@ fn labels_of_one_answer_do_not_reward_a_voter_for_always_giving_it() {
 
 #[test]
 fn a_review_in_which_the_right_rows_are_skipped_is_no_sample() {
-    let mut pool = with_files([("good", 0.85), ("fair", 0.8), ("poor", 0.7)], RULES[1]);
+    let mut pool = with_files([("good", 0.85), ("fair", 0.8), ("poor", 0.7)], NEWEST);
     let before = pool.relabel([]);
     let mut review = pool.review(&before);
     let mut labels = Vec::new();

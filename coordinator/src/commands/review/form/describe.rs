@@ -7,6 +7,7 @@ use quorum_labels::known::Guess;
 use quorum_labels::lists::{CastList, VotedItem, VotedList};
 use serde_json::{Value, json};
 
+const A4: (u32, u32) = (210, 297);
 const MOST_READINGS: usize = 6;
 /// A reading with less of the vote is not offered.
 const NEGLIGIBLE: f32 = 0.005;
@@ -17,7 +18,9 @@ impl ReviewState {
         let limits = Limits::from(&self.inputs.config.data);
         let describe_page = |image: &quorum_data::ImageBytes| {
             let number = image.locate_page().filter(|_| image.is_page()).map(|(_, number)| number);
-            json!({"size": image.dimensions(&limits).unwrap_or((1, 1)), "number": number})
+            // The page corrects the size once it has the image.
+            let size = if image.is_drawn_on_demand() { A4 } else { image.dimensions(&limits).unwrap_or((1, 1)) };
+            json!({"size": size, "number": number})
         };
         let cells = self.inputs.train().cells_in(record.input_row());
         json!({

@@ -9,7 +9,7 @@ use std::fs;
 const FORM: &str = "/Subtype /Form /BBox [0 0 200 200]";
 const TEXT: &str = "BT /F 40 Tf 10 150 Td (42) Tj ET";
 
-fn read_fixture(name: &str) -> Vec<u8> {
+pub(super) fn read_fixture(name: &str) -> Vec<u8> {
     fs::read(repository().join("tests/fixtures/documents").join(name)).unwrap()
 }
 
@@ -21,11 +21,23 @@ fn fill_form(field: &str) -> String {
 }
 
 /// A page with Chinese text in a font that is not embedded, in this rendering mode.
-fn write_chinese(mode: u8) -> String {
+pub(super) fn write_chinese(mode: u8) -> String {
     let resources = "/Font << /F << /Type /Font /Subtype /Type0 /BaseFont /STSong-Light /Encoding /UniGB-UCS2-H \
                      /DescendantFonts [<< /Type /Font /Subtype /CIDFontType0 /BaseFont /STSong-Light \
                      /CIDSystemInfo << /Registry (Adobe) /Ordering (GB1) /Supplement 2 >> >>] >> >>";
     Pdf { resources: resources.into(), ..Pdf::new(&[&format!("BT {mode} Tr /F 20 Tf <53d17968> Tj ET")]) }.write()
+}
+
+/// A page with Czech letters in Helvetica, which the bundled fonts lack.
+fn write_czech() -> String {
+    let resources = "/Font << /F << /Type /Font /Subtype /Type1 /BaseFont /Helvetica \
+                     /Encoding << /Differences [65 /rcaron /ccaron] >> >> >>";
+    Pdf { resources: resources.into(), ..Pdf::new(&["BT /F 40 Tf 10 150 Td (AB4) Tj ET"]) }.write()
+}
+
+fn install_font(office: &Office, content: &[u8]) {
+    fs::create_dir_all(office.project.at("fonts")).unwrap();
+    fs::write(office.project.at("fonts/blocks.ttf"), content).unwrap();
 }
 
 /// The second page draws the first of these objects.
@@ -76,6 +88,61 @@ fn text_forms_and_turned_pages_are_drawn() {
 }
 
 #[test]
+fn a_missing_font_is_taken_from_the_installed_ones() {
+    let office = Office::new();
+    office.add("good.pdf", Pdf::from_greys(&[5]).write());
+    office.add("chinese.pdf", write_chinese(0));
+    office.add("czech.pdf", write_czech());
+    office.add("other.pdf", write_czech().replace("ccaron", "dcaron"));
+    office.label("docs --to before.jsonl");
+    assert!(office.read("before.jsonl")["czech.pdf"].as_str().unwrap().contains("install a font"));
+    assert_eq!(office.take_received().len(), 1);
+
+    install_font(&office, &read_fixture("blocks.ttf"));
+    office.label("docs --set data.rules=7 --to old.jsonl");
+    assert!(office.take_received().is_empty(), "stored runs keep their rows");
+    office.label("docs --to after.jsonl");
+    let mut inks = Vec::from_iter(office.take_received().iter().map(find_ink));
+    inks.sort();
+    assert_eq!(inks, [[false, false, true, false], [true, false, false, false]]);
+    assert!(office.read("after.jsonl")["other.pdf"].as_str().unwrap().contains("install a font"));
+}
+
+#[test]
+fn a_run_does_not_resume_with_another_font() {
+    let office = Office::new();
+    office.add("czech.pdf", write_czech());
+    let font = read_fixture("blocks.ttf");
+    install_font(&office, &font);
+    let train = "train --model model --data docs --question Colour? --recipe adapt --choices choices.txt --workers 1 \
+                 --set run.steps=1 --set rollout.prompts_per_step=1";
+    office.project.train("run", train);
+    install_font(&office, &[&font[..], &[0; 4]].concat());
+    office.project.output_of("extend run --steps 2");
+    office.project.refuses("resume run", "Blocks-Regular");
+}
+
+#[test]
+fn a_form_field_whose_text_is_not_its_value_is_named() {
+    let office = Office::new();
+    office.add("exact.pdf", fill_form("/FT /Tx /V (42) /AP << /N 3 0 R >>"));
+    office.add("rounded.pdf", fill_form("/FT /Tx /V (41.96) /AA << >> /AP << /N 3 0 R >>"));
+    // The second command finds the pages in the cache.
+    for output in ["first.csv", "second.csv"] {
+        let said = office.label(&format!("docs --to {output}"));
+        assert!(said.contains("than their value: `total` in rounded.pdf. Check"), "{said}");
+    }
+}
+
+#[test]
+fn a_grey_tiff_with_alpha_is_drawn_on_white() {
+    let office = Office::new();
+    office.add("alpha.tif", read_fixture("alpha.tif"));
+    office.label("docs --to out.csv");
+    assert_eq!(Vec::from_iter(office.take_received().iter().map(find_ink)), [[true, false, false, false]]);
+}
+
+#[test]
 fn each_kind_of_tiff_gives_the_same_page() {
     let office = Office::new();
     office.add("kinds.TIF", read_fixture("kinds.tif"));
@@ -107,7 +174,7 @@ fn what_cannot_be_drawn_is_reported_and_never_sent() {
         (Pdf::new(&[TEXT]).write().replace("Helvetica", "Wingdings").into(), "font `Wingdings`"),
         (image("ASCII85Decode"), "`X` is missing or damaged"),
         (fill_form("/FT /Btn /V (Yes) /AS /Off /AP << /N << /Yes 3 0 R >> >>").into(), "form field `total`"),
-        (fill_form("/FT /Tx /V (42)").into(), "form field `total`"),
+        (fill_form("/FT /Tx /V (42)").into(), "qpdf --generate-appearances"),
         (fill_form("/FT /Tx /V (43) /AP << /N 3 0 R >>").into(), "form field `total`"),
         (fill_form("/FT /Btn /V /Yes /AS /Off /AP << /N << /Yes 3 0 R >> >>").into(), "form field `total`"),
         (Pdf { catalogue: "/NeedsRendering true".into(), ..Pdf::new(&[TEXT]) }.write().into(), "XFA"),

@@ -2,8 +2,10 @@
 
 mod drawing;
 mod line_items;
+mod on_demand;
 mod pdf;
 mod student;
+mod tool_output;
 
 use super::Project;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -26,6 +28,9 @@ impl Office {
     fn new() -> Self {
         let project = Project::new();
         fs::create_dir(project.at("docs")).unwrap();
+        // The only installed fonts are those in the folder `fonts`.
+        let fonts = format!("<fontconfig><dir>{}</dir></fontconfig>", project.at("fonts").display());
+        fs::write(project.at("fonts.conf"), fonts).unwrap();
         fs::write(project.at("schema.json"), r#"{"properties": {"greys": {"type": "string"}}}"#).unwrap();
         let received = Arc::new(Mutex::new(Vec::new()));
         let recorded = received.clone();
@@ -97,6 +102,20 @@ fn a_page_can_be_a_row_and_a_table_can_name_it() {
     fs::write(office.project.at("list.csv"), "scan,n\ndocs/a.pdf#page=3,1\ndocs/b.pdf; docs/a.pdf,2\n").unwrap();
     office.label("list.csv --to listed.jsonl");
     assert_eq!(office.read("listed.jsonl"), json!({"docs/a.pdf#page=3": "3", "docs/b.pdf; docs/a.pdf": "4123"}));
+}
+
+#[test]
+fn a_table_can_name_a_range_of_pages() {
+    let office = Office::with_two_documents();
+    let project = &office.project;
+    fs::write(project.at("list.csv"), "image\ndocs/a.pdf#page=1-2\ndocs/a.pdf#page=last\ndocs/a.pdf#page=2-\n")
+        .unwrap();
+    fs::write(project.at("ocr.csv"), "image,greys\na.pdf#page=1-2,12\n").unwrap();
+    let said = office.label("list.csv --voter ocr.csv --to out.jsonl");
+    assert!(said.contains("ocr.csv answered 1 of 2"), "{said}");
+    let rows = office.read("out.jsonl");
+    assert_eq!([&rows["docs/a.pdf#page=1-2"], &rows["docs/a.pdf#page=last"]], ["12", "3"]);
+    assert!(rows["docs/a.pdf#page=2-"].as_str().unwrap().contains("#page=1-3"), "{rows}");
 }
 
 fn list_files(dir: PathBuf) -> Vec<PathBuf> {
