@@ -158,16 +158,16 @@ impl TaskKind {
 
     /// (sample index, augmentation index) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
-        if self == Self::AnchorVote {
-            return list_start_votes(if config.imitates() { config.teacher.views } else { config.view.count });
-        }
-        match self.settings_kind(config) {
-            Self::Train | Self::Blind | Self::Anchor | Self::AnchorVote => {
-                (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
+        let is_teacher = self.settings_kind(config) == Self::Teach;
+        let views = if is_teacher { config.teacher.views } else { config.view.count };
+        match self {
+            Self::Train | Self::Blind | Self::Anchor | Self::Teach => {
+                let samples = if is_teacher { config.teacher.samples } else { config.rollout.group_size };
+                (0..samples).map(|i| (i, i % views.max(1))).collect()
             }
+            Self::AnchorVote => list_start_votes(views),
             Self::EvalGreedy | Self::Spell | Self::AnchorGreedy => vec![(0, 0)],
             Self::EvalSampled | Self::EvalCool => (0..config.eval.samples).map(|i| (i, 0)).collect(),
-            Self::Teach => (0..config.teacher.samples).map(|i| (i, i % config.teacher.views.max(1))).collect(),
         }
     }
 

@@ -126,8 +126,9 @@ impl<'a> FieldTable<'a> {
 
 fn locate(source: &str) -> Result<&Path, String> {
     if file_of(source) != source {
-        return Err("with --schema, each field is read from the column of its name, and this one has no replies with the fields; \
- remove the #COLUMN".into());
+        let message = "with --schema, each field is read from the column of its name, and this one has no replies \
+                       with the fields; remove the #COLUMN";
+        return Err(message.into());
     }
     Ok(Path::new(source))
 }

@@ -77,10 +77,10 @@ pub struct RunOptions {
     /// model, data or file is given. Not tuned for other models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: adapt for short answers that recur, mm_upt_views for reading, ensemble_replay or ensemble with
-    /// --voter, ensemble_fields with --voter and --schema, mm_upt (the default) or mm_upt_lora for MM-UPT. For
-    /// comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation.
-    /// Overrides --config.
+    /// Training method: mm_upt (the default) or mm_upt_lora for MM-UPT, mm_upt_choices for multiple choice,
+    /// mm_upt_views for reading, adapt for short answers that recur, ensemble_replay or ensemble with --voter,
+    /// ensemble_fields with --voter and --schema. For comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding,
+    /// scpo, srlm, stic, genixer, distillation. Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// Reward responses with a Python function, written as for EasyR1, verl or TRL. Repeatable, each with a weight as

@@ -24,10 +24,11 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 19] = methods![
+const METHODS: [Method; 20] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
     "mm_upt_views" on "digits-grpo",
+    "mm_upt_choices" on "digits-grpo",
     "adapt" on "digits",
     "ensemble" on "digits",
     "ensemble_replay" on "digits",
@@ -108,6 +109,29 @@ mod tests {
     fn adapt_implies_short_answers_and_no_tiles() {
         let own = ["model.path=m", "data.train=d", "recipe=adapt"];
         assert_eq!(with(&own), with(&[&own[..], &super::super::SHORT_ANSWERS, &["data.tiles=false"]].concat()));
+    }
+
+    #[test]
+    fn the_recipe_for_multiple_choice_has_the_settings_of_its_benchmark() {
+        let own = ["model.path=m", "data.train=d"];
+        let benchmark = [
+            "recipe=mm_upt_views",
+            "run.epochs=1",
+            "objective.skip_flat_groups=true",
+            "optim.learning_rate=2e-4",
+            "teacher.samples=60",
+            "teacher.temperature=0.7",
+            "view.count=1",
+            "view.rotate_options=true",
+            "sentinel.on_trip=stop",
+        ];
+        let mut measured = with(&[&own[..], &benchmark].concat());
+        let recipe = with(&[&own[..], &["recipe=mm_upt_choices"]].concat());
+        // The image has only its original view, so these settings have no effect.
+        measured.view.rotate = recipe.view.rotate;
+        measured.view.crop = recipe.view.crop;
+        measured.view.fixed = recipe.view.fixed;
+        assert_eq!(recipe, measured);
     }
 
     #[test]

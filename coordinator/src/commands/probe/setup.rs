@@ -229,6 +229,7 @@ mod tests {
         );
         assert_eq!((probe.run.dir.as_str(), probe.run.mirror.as_str(), probe.run.steps), ("/t/run", "", 2));
         assert!(!probe.teacher.votes());
+        assert!(!probe.eval.enabled);
         assert_eq!((probe.eval.samples, probe.data.test.as_str()), (6, ""));
         assert!(probe.cluster.listen.ends_with(":0"));
         // Self-training is probed with the teacher's sampling settings.

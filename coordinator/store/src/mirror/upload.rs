@@ -216,6 +216,9 @@ impl Uploader {
 fn find_checkpoint_before_drift(dir: &Path, newest: &CheckpointRow) -> Option<CheckpointRow> {
     let history = Ledger::inspect(&dir.join(crate::rundir::LEDGER)).ok()?;
     let config = quorum_core::config::from_toml(history.meta.get("config")?, "the ledger").ok()?;
+    if !config.learns_from_itself() {
+        return None;
+    }
     let recovery = recover(&history, None).ok()?;
     let drift = recovery.assess_drift(&config, &list_saved_steps(dir, &recovery.checkpoints))?;
     let good = recovery.checkpoints.into_iter().find(|checkpoint| checkpoint.steps == drift.good_step)?;

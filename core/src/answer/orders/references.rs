@@ -22,14 +22,11 @@ pub(super) fn list_movable(question: &str, options: &[String]) -> Vec<usize> {
         // The images keep their order.
         is_fixed[index] |= option.contains("<image");
     }
-    for mention in pattern!(r"(?:\b(?i:option|choice)s? |选项 ?)\(?([A-Z])\b").captures_iter(question) {
-        for named in list_named_options(&mention[1], options.len()) {
-            is_fixed[named] = true;
-        }
-    }
+    let mentions = pattern!(r"(?:\b(?i:option|choice)s? |选项 ?)\(?([A-Z])\b").captures_iter(question);
     // A worked example gives its answer as a letter.
-    for example in pattern!(r"(?m)\b(?i:answer):? \(?([A-Z])\)?\.?$").captures_iter(question) {
-        for named in list_named_options(&example[1], options.len()) {
+    let examples = pattern!(r"(?m)\b(?i:answer):? \(?([A-Z])\)?\.?$").captures_iter(question);
+    for found in mentions.chain(examples) {
+        for named in list_named_options(&found[1], options.len()) {
             is_fixed[named] = true;
         }
     }

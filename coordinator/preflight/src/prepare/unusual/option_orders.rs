@@ -24,7 +24,8 @@ pub(super) fn check(config: &RunConfig, train: &Dataset) -> Option<String> {
     (votes_on_letters && movable > 0 && 4 * movable >= sampled).then(|| {
         format!(
             "about {percent} % of the rows are multiple choice, where a vote on letters can teach the model a \
-             favourite letter: set view.rotate_options=true to vote across the orders of the options"
+             favourite letter: set view.rotate_options=true to vote across the orders of the options, or use \
+             --recipe mm_upt_choices if the model answers without reasoning"
         )
     })
 }
