@@ -2,8 +2,8 @@
 
 use quorum_core::seed::Stream;
 
-const FEWEST_ROWS: usize = 10;
-pub const MOST_ROWS: usize = 2000;
+const MIN_ROWS: usize = 10;
+pub const MAX_ROWS: usize = 2000;
 const VOTERS: [usize; 5] = [2, 3, 3, 4, 5];
 /// The number of open values.
 const OPEN: u64 = 1 << 30;
@@ -194,7 +194,7 @@ impl Panel {
 
 impl DrawnRows {
     fn draw(kind: AnswerKind, is_constant: bool, dice: &mut Dice) -> Self {
-        let rows = dice.draw_between((FEWEST_ROWS as f64).ln(), (MOST_ROWS as f64).ln()).exp().round() as usize;
+        let rows = dice.draw_between((MIN_ROWS as f64).ln(), (MAX_ROWS as f64).ln()).exp().round() as usize;
         let rare_share = dice.draw_between(0.01, 0.12);
         let mut truth = vec![0; rows];
         for answer in truth.iter_mut().filter(|_| !is_constant) {

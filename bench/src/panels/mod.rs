@@ -139,6 +139,19 @@ mod tests {
     }
 
     #[test]
+    fn labels_overrule_a_voter_that_makes_up_a_value_for_every_row() {
+        let measure_gap = |rules: u32| {
+            // Two voters label 60 rows of a field that is mostly absent, and one of them answers at random.
+            let mut dice = Dice::new("MostlyAbsent,Blind", &[1, 45]);
+            let panel = Panel::draw(AnswerKind::MostlyAbsent, VoterKind::Blind, &mut dice);
+            let result = Blanks::new(rules).unwrap().measure(&panel, AnswerKind::MostlyAbsent, &mut dice).unwrap();
+            result.above_better_voter.unwrap()
+        };
+        assert!(measure_gap(6) > -BELOW_BETTER_VOTER);
+        assert!(measure_gap(5) < -20.0);
+    }
+
+    #[test]
     fn the_panels_show_the_faults_of_older_rules() {
         let failures = list_failures(3, &[VoterKind::RightlyConstant]);
         assert!(failures.iter().any(|failure| failure.starts_with("RightlyConstant: vote")), "{failures:?}");

@@ -1,6 +1,6 @@
 //! Labels one panel as `label` would, without known labels and with several kinds of them.
 
-use super::draw::{AnswerKind, Dice, MOST_ROWS, Panel};
+use super::draw::{AnswerKind, Dice, MAX_ROWS, Panel};
 use anyhow::Context;
 use quorum_core::config;
 use quorum_core::vote::vote;
@@ -49,7 +49,7 @@ struct Cells<'a> {
 impl Blanks {
     pub fn new(rules: u32) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
-        for row in 0..MOST_ROWS {
+        for row in 0..MAX_ROWS {
             let [low, high, ..] = row.to_le_bytes();
             let image = image::RgbImage::from_pixel(1, 1, image::Rgb([low, high, 0]));
             image.save(dir.path().join(format!("{row:04}.png")))?;
@@ -104,7 +104,7 @@ impl Blanks {
             AnswerKind::Open | AnswerKind::MostlyAbsent => "text",
         };
         let is_of_field = |record: &&Record| record.field.as_ref().is_some_and(|asked| asked.field.name == field);
-        let first = dice.draw_below((MOST_ROWS - panel.truth.len() + 1) as u64) as usize;
+        let first = dice.draw_below((MAX_ROWS - panel.truth.len() + 1) as u64) as usize;
         let records = self.inputs.train().records().iter().filter(is_of_field).skip(first).take(panel.truth.len());
         Cells {
             records: records.collect(),

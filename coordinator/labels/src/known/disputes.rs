@@ -5,6 +5,7 @@
 //! picked count only as far as they look like a random sample.
 
 use super::Origin;
+use super::sign_test::SignTest;
 use super::sources::{LABEL_FREE, Label, Sources};
 use std::collections::HashMap;
 
@@ -14,15 +15,15 @@ const WRONG_FOR_EACH_RIGHT: f64 = 2.0;
 /// A sample may lack the answers of this many more of its rows than expected.
 const MISSED_ROWS: f64 = 5.0;
 /// Fewer confirmed labels among a voter's rows say too little about the size of the sample.
-const FEWEST_CONFIRMED: usize = 5;
-const FEWEST_CONFIRMED_DISPUTES: usize = 2;
-/// A sign test is clear at this many standard errors.
-const CLEAR: f64 = 2.0;
+const MIN_CONFIRMED: usize = 5;
+const MIN_CONFIRMED_DISPUTES: usize = 2;
 
 /// A labelled row on which the voters differ, and one of them is right.
 pub(super) struct Dispute {
     pub pool: usize,
     pub row: usize,
+    /// The known label.
+    pub label: usize,
     /// How much it counts, from 0 to 1.
     pub weight: f64,
     /// The label-free share of each answer that a voter gave.
@@ -129,23 +130,19 @@ impl LabelledPool<'_> {
         let is_disputed = |label: &Label| {
             self.sources.leaders[1..].iter().any(|answers| answers[label.row].is_some_and(|own| own != label.answer))
         };
-        labels.iter().filter(|label| self.confirms(label) && is_disputed(label)).count() >= FEWEST_CONFIRMED_DISPUTES
+        labels.iter().filter(|label| self.confirms(label) && is_disputed(label)).count() >= MIN_CONFIRMED_DISPUTES
     }
 
     /// Whether a voter would fix clearly more of these rows than it would break. Corrections have this weight.
     fn has_voter_that_wins_sign_test(&self, labels: &[&Label], correction_weight: f64) -> bool {
         let wins = |answers: &Vec<Option<usize>>| {
-            let mut fixed = 0.0;
-            let mut broken = 0.0;
+            let mut test = SignTest::default();
             for label in labels {
                 let Some(answer) = answers[label.row] else { continue };
-                match (self.confirms(label), answer == label.answer) {
-                    (false, true) => fixed += correction_weight,
-                    (true, false) => broken += 1.0,
-                    _ => {}
-                }
+                let is_confirmed = self.confirms(label);
+                test.add(is_confirmed, answer == label.answer, if is_confirmed { 1.0 } else { correction_weight });
             }
-            fixed - broken > CLEAR * f64::sqrt(fixed + broken)
+            test.is_clear_gain()
         };
         self.finds_better_voter && self.confirms_disputes(labels) && self.sources.leaders[1..].iter().any(wins)
     }
@@ -156,7 +153,7 @@ impl LabelledPool<'_> {
     fn estimate_sample_by_voter(&self, answers: &[Option<usize>], confirmed: &[&&Label]) -> f64 {
         let agrees = |row: usize| answers[row].is_some() && answers[row] == self.sources.label_free(row);
         let labelled = confirmed.iter().filter(|label| agrees(label.row)).count();
-        if labelled < FEWEST_CONFIRMED {
+        if labelled < MIN_CONFIRMED {
             return 0.0;
         }
         let rows = self.sources.rows();
@@ -191,7 +188,13 @@ impl LabelledPool<'_> {
         let singles = counts.values().filter(|count| **count == 1).count() as f64;
         let sure_rows = (0..self.sources.rows()).filter(|&row| self.is_sure(row));
         let answers = Vec::from_iter(sure_rows.filter_map(|row| self.sources.label_free(row)));
-        let lacking = answers.iter().filter(|answer| !counts.contains_key(answer)).count();
+        let mut rows_by_answer = HashMap::<usize, usize>::new();
+        for &answer in &answers {
+            *rows_by_answer.entry(answer).or_default() += 1;
+        }
+        // A voter that makes values up gives each only once, and no sample of true labels would have those.
+        let is_class = |answer: &usize| !self.finds_better_voter || rows_by_answer[answer] > 1;
+        let lacking = answers.iter().filter(|answer| is_class(answer) && !counts.contains_key(answer)).count();
         (lacking * picked.len()) as f64 <= (2.0 * singles + MISSED_ROWS) * answers.len() as f64
     }
 
@@ -214,6 +217,6 @@ impl LabelledPool<'_> {
                 votes.push(CastVote { source: entry.source, answer, probability });
             }
         }
-        Some(Dispute { pool, row: label.row, weight: 1.0, shares, right, votes })
+        Some(Dispute { pool, row: label.row, label: label.answer, weight: 1.0, shares, right, votes })
     }
 }

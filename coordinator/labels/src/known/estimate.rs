@@ -1,4 +1,8 @@
 //! How many pseudo-labels are still wrong, from the rows that were drawn at random.
+//!
+//! The review checks whether each spot check would have been labelled correctly without your answer to it. From that
+//! sample it computes an exact hypergeometric interval for all errors, and subtracts those that you have found. It
+//! assumes that your answers are right. If you stop as soon as the interval looks good, it is too hopeful.
 
 use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
@@ -6,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Each end of the interval is wrong at most this often.
 const TAIL: f64 = 0.025;
 /// Fewer draws say next to nothing.
-const LEAST_DRAWN: usize = 5;
+const MIN_DRAWN: usize = 5;
 
 /// The wrong pseudo-labels among the rows that no person has labelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +95,7 @@ impl Estimate {
         let judged = counts.right + counts.wrong;
         let unlabelled_inside = counts.rows - counts.labelled;
         let unlabelled = unlabelled_inside + counts.outside;
-        if judged < LEAST_DRAWN || unlabelled == 0 {
+        if judged < MIN_DRAWN || unlabelled == 0 {
             return None;
         }
 

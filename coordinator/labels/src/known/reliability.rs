@@ -16,8 +16,8 @@ const BY_VOTER: f64 = 0.35;
 const BY_FIELD: f64 = 0.3;
 const BY_KIND: f64 = 0.7;
 /// No weight changes on fewer disputes, or unless that raises their penalised log-likelihood by this much.
-const FEWEST_DISPUTES: f64 = 5.0;
-const LEAST_GAIN: f64 = 1.2;
+const MIN_DISPUTES: f64 = 5.0;
+const MIN_GAIN: f64 = 1.2;
 const ROUNDS: usize = 20;
 
 /// For each pool, what to add to each voter's share of the weight: first for giving a value, and then for saying that
@@ -25,7 +25,7 @@ const ROUNDS: usize = 20;
 /// the voters' label-free weights in each pool.
 pub(super) fn fit_adjustments(disputes: &[&Dispute], weights: &[&[f32]], voters: usize) -> Option<Vec<Vec<f64>>> {
     let pools = weights.len();
-    if disputes.iter().map(|dispute| dispute.weight).sum::<f64>() < FEWEST_DISPUTES {
+    if disputes.iter().map(|dispute| dispute.weight).sum::<f64>() < MIN_DISPUTES {
         return None;
     }
     let scale = VOTE * voters as f64;
@@ -38,7 +38,7 @@ pub(super) fn fit_adjustments(disputes: &[&Dispute], weights: &[&[f32]], voters:
         }
     }
     let penalty: f64 = terms.iter().map(|term| (term.value / term.deviation).powi(2) / 2.0).sum();
-    if sum_log_likelihoods(&cases) - penalty - before < LEAST_GAIN {
+    if sum_log_likelihoods(&cases) - penalty - before < MIN_GAIN {
         return None;
     }
 

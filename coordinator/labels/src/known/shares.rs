@@ -1,5 +1,6 @@
 //! Chooses the shares in which each pool's sources are mixed, by a run's rules.
 
+use super::better_voter::favour_better_voter;
 use super::disputes::{Dispute, LabelledPool, list_disputes};
 use super::reliability::fit_adjustments;
 use super::sources::Mixing;
@@ -8,10 +9,10 @@ use super::takeover::choose_takeover;
 /// A labelled row is predicted with weights that were fitted without the rows of its fold.
 const FOLDS: usize = 5;
 /// More disputes would take longer to fit, and change little. Each pool gets its part, but at least the second number.
-const MOST_DISPUTES: usize = 1000;
-const MOST_OF_A_POOL: usize = 50;
+const MAX_DISPUTES: usize = 1000;
+const MAX_PER_POOL: usize = 50;
 /// A voter keeps at least this part of its label-free weight.
-const LEAST_KEPT: f64 = 0.05;
+const MIN_KEPT: f64 = 0.05;
 
 /// A share for each source of a pool.
 #[derive(Default)]
@@ -47,28 +48,45 @@ pub(super) fn choose_shares(pools: &[LabelledPool], weights: &[&[f32]], skips_mu
 
 fn adjust_weights(pools: &[LabelledPool], weights: &[&[f32]], skips_much: bool) -> Vec<Shares> {
     let voters = pools[0].sources.voters();
-    let most = (MOST_DISPUTES / pools.len()).max(MOST_OF_A_POOL);
+    let most = (MAX_DISPUTES / pools.len()).max(MAX_PER_POOL);
     let disputes = if voters > 1 { list_disputes(pools, skips_much, most) } else { Vec::new() };
     let fit_without = |fold: Option<usize>| {
         let is_kept = |dispute: &&Dispute| Some(dispute.row % FOLDS) != fold;
-        fit_adjustments(&Vec::from_iter(disputes.iter().filter(is_kept)), weights, voters)
+        fit_shares(pools, weights, &Vec::from_iter(disputes.iter().filter(is_kept)))
     };
-    let fitted = fit_without(None);
-    let folds = if fitted.is_some() { FOLDS } else { 0 };
-    let held_out = Vec::from_iter((0..folds).map(|fold| fit_without(Some(fold))));
 
-    let to_shares = |pool: usize, fitted: &Option<Vec<Vec<f64>>>| {
+    let mut all = Vec::new();
+    for by_source in fit_without(None) {
+        all.push(Shares { by_source, held_out: Vec::new() });
+    }
+    let is_adjusted = |shares: &Shares| shares.by_source[1..].iter().any(|share| *share != 0.0);
+    if all.iter().any(is_adjusted) {
+        for fold in 0..FOLDS {
+            for (shares, held_out) in all.iter_mut().zip(fit_without(Some(fold))) {
+                shares.held_out.push(held_out);
+            }
+        }
+    }
+    all
+}
+
+/// Fits each pool's shares to these disputes, which are in the order of their pools.
+fn fit_shares(pools: &[LabelledPool], weights: &[&[f32]], disputes: &[&Dispute]) -> Vec<Vec<f64>> {
+    let voters = pools[0].sources.voters();
+    let adjustments = fit_adjustments(disputes, weights, voters);
+    let mut by_pool = Vec::new();
+    for (index, pool) in pools.iter().enumerate() {
         let mut shares = vec![1.0];
         for at in 0..2 * voters {
-            let weight = weights[pool].get(at % voters).copied().map_or(0.0, f64::from);
-            let adjustment = fitted.as_ref().map_or(0.0, |fitted| fitted[pool][at]);
-            shares.push(adjustment.max((LEAST_KEPT - 1.0) * weight));
+            let weight = weights[index].get(at % voters).copied().map_or(0.0, f64::from);
+            let adjustment = adjustments.as_ref().map_or(0.0, |adjustments| adjustments[index][at]);
+            shares.push(adjustment.max((MIN_KEPT - 1.0) * weight));
         }
-        shares
-    };
-    let of_pool = |pool: usize| Shares {
-        by_source: to_shares(pool, &fitted),
-        held_out: held_out.iter().map(|fitted| to_shares(pool, fitted)).collect(),
-    };
-    (0..pools.len()).map(of_pool).collect()
+        if pool.finds_better_voter {
+            let own = Vec::from_iter(disputes.iter().copied().filter(|dispute| dispute.pool == index));
+            shares = favour_better_voter(pool.sources, &own, shares);
+        }
+        by_pool.push(shares);
+    }
+    by_pool
 }

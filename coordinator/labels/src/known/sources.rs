@@ -143,6 +143,12 @@ impl Sources {
         entries.iter().map(move |entry| (entry.answer, scale * weigh(entry)))
     }
 
+    /// The answer that leads a row's mixture. The earlier answer wins a tie.
+    pub fn find_likeliest(&self, row: usize, shares: &[f64]) -> Option<usize> {
+        let mixture = merge(self.mix(row, shares));
+        mixture.into_iter().rev().max_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(answer, _)| answer)
+    }
+
     /// The likeliest mixture, by expectation maximisation. It takes the labelled rows for a fair sample, which
     /// corrections are not, so it serves only runs under older rules.
     pub fn fit_mixture(&self, labels: &[Label]) -> Vec<f64> {

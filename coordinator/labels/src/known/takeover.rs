@@ -5,15 +5,14 @@
 //! chose may all be corrections, on which any voter beats the pseudo-labels, so they must first pass some checks.
 
 use super::Origin;
-use super::sources::{LABEL_FREE, Label, Sources, merge};
+use super::sign_test::SignTest;
+use super::sources::{LABEL_FREE, Label, Sources};
 use crate::interval::{SCORE, interval};
 use std::collections::HashMap;
 
 /// The shares that a voter may get. A small one overturns only close votes, which is all that doubtful rows can
 /// justify.
 const SHARES: [f64; 8] = [0.02, 0.1, 0.2, 0.3, 0.4, 0.55, 0.7, 0.9];
-/// Evidence is clear at this many standard errors.
-const CLEAR: f64 = 2.0;
 /// Taken off the lower bound of a voter's accuracy on corrections, because a wrong takeover spoils many labels.
 const SAFETY: f64 = 0.1;
 /// A person's rows must cover this share of the answers that as many random rows would.
@@ -42,7 +41,7 @@ pub(super) fn choose_takeover(sources: &Sources, labels: &[Label]) -> Vec<f64> {
 fn order_shares(labels: &[Label]) -> [f64; SHARES.len()] {
     let mut shares = SHARES;
     let doubtful = labels.iter().filter(|label| label.origin == Origin::Doubtful).count();
-    // A sample of all rows speaks for the sure ones too, so it justifies a large share.
+    // A sample of all rows is evidence about the sure ones too, so it justifies a large share.
     if 2 * doubtful < labels.len() {
         shares.reverse();
     }
@@ -57,23 +56,15 @@ fn share_out(sources: &Sources, voter: usize, share: f64) -> Vec<f64> {
     shares
 }
 
-/// How many more labelled rows the mixture mends than it breaks; 0 if a sign test puts that down to chance.
+/// How many more labelled rows the mixture fixes than it breaks; 0 if a sign test puts that down to chance.
 fn count_clear_gain(sources: &Sources, labels: &[Label], shares: &[f64]) -> f64 {
-    let mut mended = 0.0;
-    let mut broken = 0.0;
+    let mut test = SignTest::default();
     for label in labels {
-        let mixture = merge(sources.mix(label.row, shares));
-        // Reversed, so that the earlier answer wins a tie.
-        let best = mixture.into_iter().rev().max_by(|(_, a), (_, b)| a.total_cmp(b));
-        let is_right = best.is_some_and(|(answer, _)| answer == label.answer);
         let was_right = sources.label_free(label.row) == Some(label.answer);
-        match (was_right, is_right) {
-            (false, true) => mended += 1.0,
-            (true, false) => broken += 1.0,
-            _ => {}
-        }
+        let is_right = sources.find_likeliest(label.row, shares) == Some(label.answer);
+        test.add(was_right, is_right, 1.0);
     }
-    if mended - broken > CLEAR * f64::sqrt(mended + broken) { mended - broken } else { 0.0 }
+    if test.is_clear_gain() { test.count_gain() } else { 0.0 }
 }
 
 /// Each row's label-free pseudo-label, and one voter's answer.
@@ -93,7 +84,7 @@ impl VoterComparison<'_> {
         let is_chosen_by_review = |label: &&Label| matches!(label.origin, Origin::Random | Origin::Doubtful);
         let (mut evidence, mut chosen_by_person): (Vec<Label>, Vec<Label>) = answered.partition(is_chosen_by_review);
         if !self.may_count(&chosen_by_person) {
-            // They can still speak against the voter.
+            // They can still count against the voter.
             chosen_by_person.retain(|label| self.label_free[label.row] == Some(label.answer));
         }
         evidence.extend(chosen_by_person);

@@ -27,7 +27,7 @@ use std::collections::{BTreeSet, HashMap};
 
 /// A person who skips more than this share of the review's rows may be answering only the wrong ones.
 #[doc(hidden)]
-pub const MOST_SKIPPED: f64 = 0.2;
+pub const MAX_SKIPPED: f64 = 0.2;
 
 /// The rows of one pool: first its items, then the rows of earlier runs that serve it.
 struct ReviewPool {
@@ -205,7 +205,7 @@ impl Review {
     }
 
     fn skips_much(&self) -> bool {
-        self.skipped as f64 > MOST_SKIPPED * (self.shown_at_random + self.shown_in_doubt) as f64
+        self.skipped as f64 > MAX_SKIPPED * (self.shown_at_random + self.shown_in_doubt) as f64
     }
 
     fn find_most_doubtful(&self) -> Option<usize> {

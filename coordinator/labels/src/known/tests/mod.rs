@@ -244,7 +244,7 @@ fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_the
         }
         assert!(covered as f64 >= 0.93 * DRAWS as f64, "{covered} of {DRAWS}");
         assert!(extra_rows <= 2 * DRAWS, "{DRAWS} estimates needed {extra_rows} more rows");
-        // Random choice mends the share of the errors that it labels.
+        // Random choice fixes the share of the errors that it labels.
         let left_by_chance = count_wrong(&before) as f64 * 88.0 / 120.0;
         let mean_left = left as f64 / DRAWS as f64;
         assert!(mean_left < left_by_chance, "{mean_left} {left_by_chance}");

@@ -12,8 +12,8 @@ fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
     for (row, answer) in &mut pool.answered {
         let ballot = |(name, right): (&str, f64)| {
             let mut noise = Stream::named(name, &[*row]);
-            let slip = if noise.uniform(0) < right { 0 } else { 1 + noise.below(3, 1) };
-            Ballot { answers: vec![(NAMES[(*row + slip) as usize % 4].into(), 1.0)], ..Ballot::default() }
+            let typo = if noise.uniform(0) < right { 0 } else { 1 + noise.below(3, 1) };
+            Ballot { answers: vec![(NAMES[(*row + typo) as usize % 4].into(), 1.0)], ..Ballot::default() }
         };
         answer.ballots = files.map(ballot).into();
     }
@@ -83,6 +83,25 @@ fn random_labels_overrule_two_poor_voters_that_mostly_agree() {
     let count_worst = |rules: &str| (0..12).map(|seed| count_wrong_beside_copies(seed, rules)).max().unwrap();
     assert!(count_worst(NEWEST) < ROWS * 7 / 100, "{}", count_worst(NEWEST));
     assert!(count_worst("pool.rules=5") > ROWS / 5, "stored runs keep their rules");
+}
+
+#[test]
+fn random_labels_overrule_a_confident_voter_beside_a_better_one_with_flat_scores() {
+    let scores = |row: usize, voter: usize| {
+        let is_wrong = voter == 1 && Stream::named("errors", &[row as u64]).uniform(0) < 0.4;
+        let answer = if is_wrong { (row + 1) % 4 } else { row % 4 };
+        let lead = if voter == 0 { 1.2 } else { 20.0 };
+        std::array::from_fn(|class| if class == answer { lead } else { 1.0 })
+    };
+    let count_left = |rules: &str| {
+        let mut pool = TestPool::new(ROWS, 0.0, &[rules, "pool.neighbours=0"], scores);
+        for ballot in pool.answered.iter_mut().flat_map(|(_, answer)| &mut answer.ballots) {
+            ballot.features = None;
+        }
+        count_wrong(&pool.relabel((0..80).map(|row| (row, NAMES[row % 4]))))
+    };
+    assert_eq!(count_left(NEWEST), 0);
+    assert!(count_left("pool.rules=5") > ROWS / 5);
 }
 
 /// A model with scores and features, beside a file that gives each class one of these `answers`.

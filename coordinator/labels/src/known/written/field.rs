@@ -1,4 +1,4 @@
-//! Reads what a person wrote for a field of a schema. Its type tells a slip from an answer.
+//! Reads what a person wrote for a field of a schema. Its type tells a typo from an answer.
 
 use super::{NONE_OF_THESE, UnclearLabel, is_same_spelling, strip_new_marker};
 use crate::inputs::RunInputs;

@@ -1,4 +1,4 @@
-//! The answers that a run's rows already have. Without a list, only they show what is a slip.
+//! The answers that a run's rows already have. Without a list, only they show what is a typo.
 
 use super::listed::fold;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ const OPPOSITES: [&[&str]; 8] = [
 ];
 
 /// Without a list, a text is compared with this many of the commonest answers.
-const MOST_CLASSES: usize = 256;
+const MAX_CLASSES: usize = 256;
 
 /// The answers that rows already have.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ impl AnswersInUse {
         let are_classes = 3 * rows.len() <= 2 * rows.values().sum::<usize>();
         let mut recurring = Vec::from_iter(rows.iter().filter(|(_, count)| are_classes || **count > 1));
         recurring.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-        let classes = recurring.into_iter().take(MOST_CLASSES).map(|(answer, _)| (*answer).to_owned());
+        let classes = recurring.into_iter().take(MAX_CLASSES).map(|(answer, _)| (*answer).to_owned());
         Self { classes: Some(classes.collect()), folded: rows.keys().map(|answer| fold(answer)).collect() }
     }
 

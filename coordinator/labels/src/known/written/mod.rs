@@ -4,9 +4,9 @@ mod field;
 mod forms;
 mod in_use;
 mod listed;
-mod slips;
 #[cfg(test)]
 mod tests;
+mod typos;
 mod unclear;
 
 pub use field::{read_item_cell, refuse_as_ambiguous};
@@ -15,7 +15,7 @@ pub(crate) use forms::find_listed_form;
 pub use in_use::AnswersInUse;
 pub(crate) use listed::ListedNames;
 pub use listed::is_same_spelling;
-pub use slips::is_mark;
+pub use typos::is_remark;
 pub use unclear::UnclearLabel;
 
 use super::{KnownLabel, NONE_OF_THESE, Origin};
@@ -43,8 +43,8 @@ impl RunInputs {
     /// other text is a new answer. `None` for a blank.
     ///
     /// # Errors
-    /// The text is no answer, names none of the row's own options, or may be a mark or a slip and is not written as
-    /// `new: ANSWER`.
+    /// The text is no answer, names none of the row's own options, or may be a remark such as "ok", or a typo and is
+    /// not written as `new: ANSWER`.
     pub fn known_label(&self, record: &Record, text: &str, origin: Origin) -> Result<Option<KnownLabel>, String> {
         self.known_label_among(self.answers_in_use(), record, text, origin).map_err(|unclear| unclear.to_string())
     }
@@ -104,7 +104,7 @@ impl RunInputs {
             if let Some(name) = forms::find_listed_form(self, record, text) {
                 return accept(Some(name));
             }
-            if let Some(unclear) = slips::find_doubt(self, in_use, record, text, origin) {
+            if let Some(unclear) = typos::find_doubt(self, in_use, record, text, origin) {
                 return Err(unclear);
             }
         }
@@ -139,7 +139,7 @@ impl RunInputs {
         self.listed_names.get_or_init(|| ListedNames::new(&self.config.data))
     }
 
-    /// Records the models' answers, one for each row that has it. Without a list, only they show what is a slip.
+    /// Records the models' answers, one for each row that has it. Without a list, only they show what is a typo.
     /// The first call counts.
     pub fn set_answers_in_use<'a>(&self, answers: impl IntoIterator<Item = &'a str>) {
         self.answers_in_use.get_or_init(|| AnswersInUse::count(answers));

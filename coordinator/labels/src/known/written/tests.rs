@@ -56,7 +56,7 @@ fn a_clearly_new_answer_stays_as_it_was_typed() {
 }
 
 #[test]
-fn a_mark_or_a_slip_becomes_an_answer_only_on_request() {
+fn a_remark_or_a_typo_becomes_an_answer_only_on_request() {
     let listed = with_list(&["apple", "lime", "4-6"]);
     let open = with_list(&[]);
     open.set_answers_in_use(["apple", "lime", "4-6"].repeat(2));

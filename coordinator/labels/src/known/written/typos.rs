@@ -1,4 +1,4 @@
-//! Tells a clearly new answer from a word that may be a reviewer's mark, a slip or a spreadsheet's doing.
+//! Tells a clearly new answer from a word that may be a remark such as "ok", a typo or a spreadsheet's doing.
 
 use super::forms::{SIGNS, is_distinct, is_other_code, is_plural_of};
 use super::listed::fold;
@@ -8,7 +8,7 @@ use crate::known::{NONE_OF_THESE, Origin};
 use quorum_data::Record;
 
 /// What people write to judge a label rather than to give one, without spaces.
-const MARKS: &str = "ok okay o.k k yes y yep yeah yup true t correct right good fine same ditto agree agreed accept \
+const REMARKS: &str = "ok okay o.k k yes y yep yeah yup true t correct right good fine same ditto agree agreed accept \
                      accepted approve approved confirm confirmed checked done keep valid verified ja oui si sí v x xx \
                      no n nope false f wrong incorrect bad nok notok ng reject rejected nein non none neither nothing \
                      noneoftheabove noneofthem na unsure notsure uncertain unclear maybe idk dunno don'tknow dontknow \
@@ -16,7 +16,7 @@ const MARKS: &str = "ok okay o.k k yes y yep yeah yup true t correct right good 
 /// Among this many single letters, even `X` and `Y` are answers.
 const MANY_LETTERS: usize = 8;
 /// Two wrong keys take two letters from a name and add two others.
-const MOST_OTHER_LETTERS: u32 = 4;
+const MAX_OTHER_LETTERS: u32 = 4;
 
 /// What to ask before an unlisted text becomes an answer; `None` if it is clearly meant as one.
 pub(super) fn find_doubt(
@@ -32,9 +32,9 @@ pub(super) fn find_doubt(
     }
     let names = if list.is_empty() { Vec::from_iter(in_use.classes()?) } else { Vec::from_iter(list.iter().flatten()) };
 
-    if is_mark(text) && !is_further_letter(text, &names) {
+    if is_remark(text) && !is_further_letter(text, &names) {
         let question =
-            format!("looks like a mark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?");
+            format!("looks like a remark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?");
         return Some(UnclearLabel::ask(text, &question));
     }
     if let Some(name) = inputs.listed_names().find_id(text) {
@@ -60,12 +60,12 @@ fn find_spelling_doubt(
     origin: Origin,
 ) -> Option<UnclearLabel> {
     let list = &inputs.config.data.choices;
-    // Codes and amounts that differ in a digit are no slips, and they are the bulk of what is read from images.
+    // Codes and amounts that differ in a digit are no typos, and they are the bulk of what is read from images.
     if list.is_empty() && text.contains(char::is_numeric) {
         return None;
     }
     let letters = letter_set(text);
-    names.retain(|name| (letters ^ letter_set(name)).count_ones() <= MOST_OTHER_LETTERS);
+    names.retain(|name| (letters ^ letter_set(name)).count_ones() <= MAX_OTHER_LETTERS);
     if names.iter().any(|name| is_distinct(text, name)) {
         return None;
     }
@@ -113,10 +113,10 @@ fn letter_set(text: &str) -> u32 {
 
 /// Whether people write this to judge a label rather than to give one.
 #[doc(hidden)]
-pub fn is_mark(text: &str) -> bool {
+pub fn is_remark(text: &str) -> bool {
     let folded = fold(text);
     let word = folded.trim_end_matches(|c: char| !c.is_alphanumeric() && !SIGNS.contains(&c));
-    !text.contains(char::is_alphanumeric) || MARKS.split(' ').any(|mark| mark == word)
+    !text.contains(char::is_alphanumeric) || REMARKS.split(' ').any(|remark| remark == word)
 }
 
 /// Whether the text is a spreadsheet's error, such as `#NAME?`, or a date that it may have made of one of the `names`.
